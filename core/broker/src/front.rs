@@ -184,6 +184,7 @@ impl Front {
                 Waiter::Request(_) => self.on_answer(now, ticket, Answer::Shard(answer)),
             },
             ShardReply::Ready(key) => self.context.sessions.on_ready(key),
+            ShardReply::Elected => self.context.sessions.on_elected(now.mono),
             ShardReply::Call(id, call) => {
                 api::own_calls::on_call(&mut self.context, now, id, call);
             }

@@ -80,6 +80,15 @@ pub const SESSION_PARTITIONS: usize = 1 << 20;
 /// A cached fetch session that was idle this long may be replaced by any other.
 pub const SESSION_IDLE_MS: i64 = 120_000;
 
+/// How often in `replica.lag.time.max.ms` a follower's idle partitions are read: its lag is known to that part of the time.
+pub const SWEEPS: i64 = 10;
+
+/// So long after an election followers may still be on their way to ask for the partition: they have to hear of it, and to open or cut their log.
+pub const AFTER_ELECTION_MS: i64 = 1_000;
+
+/// So long a follower's fetch waits meanwhile: 40 small requests more for each follower.
+pub const BRIEF_WAIT_MS: i64 = 25;
+
 /// Topics being created because somebody asked for their metadata; past it the names are only answered as unknown.
 pub const CREATING_TOPICS: usize = 1_000;
 

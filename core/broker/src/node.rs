@@ -207,7 +207,13 @@ impl Broker {
                 self.life = Life::Closing;
                 self.metadata_node_mut().close(now, fx);
             }
-            Some(ShardReply::Answer(..) | ShardReply::Ready(_) | ShardReply::Call(..)) | None => {}
+            Some(
+                ShardReply::Answer(..)
+                | ShardReply::Ready(_)
+                | ShardReply::Elected
+                | ShardReply::Call(..),
+            )
+            | None => {}
         }
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod bounds;
 pub(crate) mod clusters;
 pub(crate) mod controller;
 pub(crate) mod raft;
+mod replica_session;
 pub(crate) mod replicas;
 mod voters;
 
@@ -25,6 +26,7 @@ use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_shard::{CallId, FetchRound, Fetched, Follower};
 
 use self::bounds::Bounds;
+use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
 use crate::Broker;
 use crate::boot::founding::Belongs;
@@ -47,7 +49,7 @@ pub(crate) enum PeerCall {
     /// Is this broker there? The question is only whether somebody listens.
     Probe(NodeId),
     /// What partitions of this node lack that the other node leads.
-    Replicate(FetchRound, Follower),
+    Replicate(ReplicaFetch, Follower),
     /// Where the log of the other node begins and ends.
     Bounds(Box<Bounds>),
 }
@@ -120,8 +122,8 @@ impl Call for Said {
                 w.raw(&call.body);
                 Ok(())
             }
-            PeerCall::Replicate(round, by) => {
-                replicas::write_request(round, *by, &self.fetches, w, version)
+            PeerCall::Replicate(fetch, by) => {
+                replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
             PeerCall::Cluster(_) => clusters::write_request(w, version),
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
@@ -163,6 +165,8 @@ pub(crate) struct Peers {
     cluster_id: Arc<str>,
     client_id: Arc<str>,
     fetches: FetchSettings,
+    /// By leader.
+    sessions: BTreeMap<NodeId, ReplicaSession>,
     channels: BTreeMap<Key, Channel<Said>>,
     by_conn: BTreeMap<Conn, Key>,
     names: Connections,
@@ -184,6 +188,7 @@ impl Peers {
             cluster_id,
             client_id,
             fetches,
+            sessions: BTreeMap::new(),
             channels: BTreeMap::new(),
             by_conn: BTreeMap::new(),
             names: Connections::default(),
@@ -222,6 +227,11 @@ impl Peers {
         };
         channel.call(now, said, &mut self.ended);
         self.stirred = true;
+    }
+
+    /// The fetch for a round of the shard's, in the session with its leader. No round may be left out: each says only what has changed.
+    pub fn fetch_for(&mut self, round: FetchRound) -> ReplicaFetch {
+        self.sessions.entry(round.leader).or_default().next(round)
     }
 
     /// A connection is there.
@@ -289,11 +299,13 @@ impl Peers {
             (PeerCall::Called(id, _), result) => {
                 PeerAnswered::Called(id, result.ok().map(|(_, body)| body))
             }
-            (PeerCall::Replicate(round, _), result) => {
+            (PeerCall::Replicate(fetch, _), result) => {
+                let session = self.sessions.entry(fetch.leader).or_default();
                 let read = result.ok();
-                let read = read
-                    .and_then(|(version, body)| replicas::read_response(&round, version, &body));
-                PeerAnswered::Replicated(round.leader, round.number, read)
+                let read = read.and_then(|(version, body)| {
+                    replicas::read_response(&fetch, session, version, &body)
+                });
+                PeerAnswered::Replicated(fetch.leader, fetch.number, read)
             }
             (PeerCall::Cluster(at), result) => {
                 let read = result.ok();

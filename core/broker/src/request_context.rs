@@ -105,11 +105,7 @@ impl RequestContext {
     ) -> RequestContext {
         RequestContext {
             connections: Connections::new(&config, switch),
-            sessions: Sessions::new(
-                config.max_incremental_fetch_session_cache_slots,
-                rng,
-                switch,
-            ),
+            sessions: Sessions::new(&config, rng, switch),
             config,
             image,
             log_dirs: Vec::new(),

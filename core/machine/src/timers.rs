@@ -51,6 +51,16 @@ impl<K: Ord + Clone> Timers<K> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
+    /// Whether `key` has a deadline.
+    pub fn has(&self, key: K) -> bool {
+        self.by_key.contains_key(&key)
+    }
+
+    /// How many keys have one.
+    pub fn count(&self) -> usize {
+        self.by_key.len()
+    }
+
     /// Forgets all.
     pub fn clear(&mut self) {
         self.by_key.clear();

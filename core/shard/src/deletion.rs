@@ -27,6 +27,7 @@ impl Shard {
         }
         self.note_offsets(slot, fx);
         self.mark_dirty(slot);
+        self.wake_replicas(slot, fx);
         let checkpoints = &self.dirs[dir].checkpoints;
         sometimes!(fx, "records were deleted while checkpoints were saved", if checkpoints.is_saving());
         let early = planted!(fx, "deletion-answered-before-checkpoint");
@@ -38,9 +39,16 @@ impl Shard {
         self.park(slot, Wait::Saved(save), asked, fx);
     }
 
-    /// The leader has deleted what lies below its log's start, and so has this copy. It is told so when that is durable here as well: any copy may lead after a
+    /// The leader has deleted what lies below its log's start, and so does this copy. It is told so when that is durable here as well: any copy may lead after a
     /// crash of all.
-    pub(crate) fn keep_start(&mut self, slot: u32, before: Offset, fx: &mut Effects<Shard>) {
+    pub(crate) fn follow_start(&mut self, slot: u32, start: Offset, fx: &mut Effects<Shard>) {
+        let replica = self.partitions[slot].replica_mut();
+        let log = replica.expect("who follows has a log").log_mut();
+        let before = log.start_offset();
+        log.advance_start(start);
+        if log.start_offset() == before {
+            return;
+        }
         self.note_offsets(slot, fx);
         let partition = &mut self.partitions[slot];
         let checkpoints = &self.dirs[partition.dir].checkpoints;
@@ -73,13 +81,16 @@ impl Shard {
                 self.schedule.checkpointing = true;
             }
         }
-        // Copies that have deleted something since that save began tell their leaders after the next.
-        let checkpoints = &self.dirs[at].checkpoints;
-        let mut copies = self.partitions.iter().filter(|(_, it)| it.dir == at);
-        let untold = copies.any(|(_, it)| {
-            it.start_before
-                .is_some_and(|(save, _)| !checkpoints.has_saved(save))
-        });
-        self.schedule.checkpointing |= untold;
+        // Copies that have deleted something tell their leaders now, or after the next save.
+        let copies = self.partitions.iter().filter(|(_, it)| it.dir == at);
+        let untold = copies.filter_map(|(slot, it)| Some((slot, it.start_before?.0)));
+        for (slot, save) in untold.collect::<Vec<_>>() {
+            if self.dirs[at].checkpoints.has_saved(save) {
+                self.partitions[slot].start_before = None;
+                self.mark_dirty(slot);
+            } else {
+                self.schedule.checkpointing = true;
+            }
+        }
     }
 }

@@ -10,19 +10,20 @@
 //! J1: a fetch offset is never above what this node has promised of the log.
 //! J2: what comes for a partition that follows another leader, or in another epoch, by now is dropped; so is what comes for one whose log takes no more
 //! (the node stops, or the disk is broken).
+//! J3: a round names only the partitions that have settled, begun or ceased to follow since the one before: its cost does not grow with idle ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::{Log, Refusal};
 use ottla_machine::{
-    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, planted, sometimes,
+    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, planted, sometimes,
 };
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Promise, Replica};
 
 use crate::checkpoints::Checkpoints;
 use crate::partition::Partition;
-use crate::{FetchRound, Fetched, Shard, ShardReply, Timer, Wanted, limits};
+use crate::{FetchRound, Fetched, PartitionId, Shard, ShardReply, Timer, Wanted, limits};
 
 /// The fetchers, by leader.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +34,10 @@ pub(crate) struct Fetchers {
 
 #[derive(Clone, Debug, Default)]
 struct Fetcher {
-    slots: BTreeSet<u32>,
+    slots: BTreeMap<u32, PartitionId>,
+    /// What the next round names (J3).
+    changed: BTreeSet<u32>,
+    forgotten: BTreeSet<PartitionId>,
     /// What they have written and not promised yet.
     unpromised: BTreeSet<u32>,
     /// The fetch that is under way.
@@ -41,48 +45,67 @@ struct Fetcher {
     /// Not before this.
     again_at: Option<Time>,
     /// What the leader has refused is not asked for before then: the others go on.
-    resting: BTreeMap<u32, Time>,
+    resting: Timers<u32>,
 }
 
 impl Fetcher {
-    /// What is asked for now, if anything may be asked.
-    fn wants(&self) -> impl Iterator<Item = u32> {
+    /// Whether its leader is to be asked now.
+    fn is_due(&self) -> bool {
         let idle = self.asked.is_none() && self.unpromised.is_empty() && self.again_at.is_none();
-        let slots = self.slots.iter().copied().filter(move |_| idle);
-        slots.filter(|slot| !self.resting.contains_key(slot))
+        idle && self.resting.count() < self.slots.len()
+    }
+
+    /// A partition is left out of the fetches until then.
+    fn rest(&mut self, slot: u32, until: Time) {
+        if let Some(id) = self.slots.get(&slot) {
+            self.forgotten.insert(*id);
+            self.resting.set(slot, Some(until));
+        }
+    }
+
+    /// Partitions whose rest is over by then are asked for again.
+    fn end_rests(&mut self, by: Time) {
+        while let Some(slot) = self.resting.due(by) {
+            self.changed.insert(slot);
+        }
     }
 
     /// Pauses that are over by then end. When the next one does.
     fn wake(&mut self, now: Time) -> Option<Time> {
         self.again_at = self.again_at.filter(|at| *at > now);
-        self.resting.retain(|_, at| *at > now);
-        self.resting.values().copied().chain(self.again_at).min()
+        self.end_rests(now);
+        self.resting.next().into_iter().chain(self.again_at).min()
     }
 }
 
 impl Fetchers {
-    /// A partition follows this leader from now on, or none.
-    fn follow(&mut self, slot: u32, leader: Option<NodeId>) {
-        let before = self.following.get(&slot).copied();
-        if before == leader {
-            return;
+    /// A partition follows this leader from now on.
+    fn follow(&mut self, slot: u32, id: PartitionId, leader: NodeId) {
+        if self.following.get(&slot) != Some(&leader) {
+            self.unfollow(slot);
+            self.following.insert(slot, leader);
+            self.by_leader
+                .entry(leader)
+                .or_default()
+                .slots
+                .insert(slot, id);
         }
-        if let Some(before) = before.and_then(|leader| self.by_leader.get_mut(&leader)) {
-            before.slots.remove(&slot);
-            before.unpromised.remove(&slot);
-            before.resting.remove(&slot);
+    }
+
+    fn unfollow(&mut self, slot: u32) {
+        if let Some(fetcher) = self.of(slot) {
+            fetcher.forgotten.extend(fetcher.slots.remove(&slot));
+            fetcher.changed.remove(&slot);
+            fetcher.unpromised.remove(&slot);
+            fetcher.resting.set(slot, None);
         }
         self.following.remove(&slot);
-        if let Some(leader) = leader {
-            self.following.insert(slot, leader);
-            self.by_leader.entry(leader).or_default().slots.insert(slot);
-        }
     }
 
     /// Nobody rests any more.
     pub fn rouse(&mut self) {
         let fetchers = self.by_leader.values_mut();
-        fetchers.for_each(|it| it.resting.clear());
+        fetchers.for_each(|it| it.end_rests(Time::NEVER));
     }
 
     fn of(&mut self, slot: u32) -> Option<&mut Fetcher> {
@@ -94,32 +117,34 @@ impl Shard {
     /// The partition has the role that the image gives it: it follows, if another node leads it.
     pub(crate) fn follow_leader(&mut self, slot: u32) {
         let node = self.node();
-        let Some(partition) = self.partitions.get(slot) else {
-            return self.fetchers.follow(slot, None);
+        let follows = |partition: &&Partition| {
+            let leader = partition.metadata.leader;
+            partition.is_open() && leader != node && leader.0 >= 0
+        };
+        let Some(partition) = self.partitions.get(slot).filter(follows) else {
+            return self.follow_nobody(slot);
         };
         let leader = partition.metadata.leader;
-        let follows = partition.is_open() && leader != node && leader.0 >= 0;
-        self.fetchers.follow(slot, follows.then_some(leader));
-        if follows {
-            if partition.metadata.isr.contains(&node)
-                && let Some(fetcher) = self.fetchers.of(slot)
-            {
-                fetcher.resting.remove(&slot); // producers wait for it now
-            }
-            self.wait_for_promise(slot);
+        self.fetchers.follow(slot, partition.id, leader);
+        if partition.metadata.isr.contains(&node)
+            && let Some(fetcher) = self.fetchers.of(slot)
+        {
+            fetcher.resting.set(slot, None); // producers wait for it now
         }
+        self.wait_for_promise(slot);
     }
 
     /// It does not follow any more: it is gone, or its log is closed.
     pub(crate) fn follow_nobody(&mut self, slot: u32) {
-        self.fetchers.follow(slot, None);
+        self.fetchers.unfollow(slot);
     }
 
-    /// What a follower has written and not promised holds up the next fetch (J1).
+    /// A follower's log may have moved: the next fetch says so, and is held up by what is written and not promised (J1).
     pub(crate) fn wait_for_promise(&mut self, slot: u32) {
         let Some(fetcher) = self.fetchers.of(slot) else {
             return;
         };
+        fetcher.changed.insert(slot);
         let partition = &mut self.partitions[slot];
         let replica = partition.replica().expect("who follows has a log");
         let end = replica.log().assigned();
@@ -137,7 +162,7 @@ impl Shard {
     /// Whether a leader is to be asked at once.
     pub(crate) fn fetch_goes_on(&self) -> bool {
         let mut fetchers = self.fetchers.by_leader.values();
-        self.stage == crate::Stage::Running && fetchers.any(|it| it.wants().next().is_some())
+        self.stage == crate::Stage::Running && fetchers.any(Fetcher::is_due)
     }
 
     /// A pause is over.
@@ -157,21 +182,23 @@ impl Shard {
             let number = self.number();
             let fetcher = self.fetchers.by_leader.get_mut(&leader);
             let fetcher = fetcher.expect("it was just named");
-            let wanted = fetcher.wants();
-            let wanted = wanted.filter_map(|slot| {
+            if !fetcher.is_due() {
+                continue;
+            }
+            let changed = std::mem::take(&mut fetcher.changed).into_iter();
+            let awake = changed.filter(|slot| !fetcher.resting.has(*slot));
+            let wanted = awake.filter_map(|slot| {
                 let partition = self.partitions.get(slot)?;
                 wanted_by(partition, &self.dirs[partition.dir].checkpoints)
             });
             let wanted: Vec<Wanted> = wanted.collect();
-            if wanted.is_empty() {
-                continue;
-            }
             fetcher.asked = Some(number);
             fx.spend(Spend::Partitions, wanted.len());
             fx.reply(ShardReply::Fetch(FetchRound {
                 leader,
                 number,
                 wanted,
+                forgotten: std::mem::take(&mut fetcher.forgotten),
             }));
         }
     }
@@ -193,8 +220,7 @@ impl Shard {
         fetcher.again_at = fetched.is_none().then_some(pause);
         let refused = fetched.iter().flatten().filter(|it| it.error.is_some());
         let refused = refused.filter_map(|it| self.by_id.get(&it.partition));
-        let refused = refused.filter(|slot| fetcher.slots.contains(*slot));
-        fetcher.resting.extend(refused.map(|slot| (*slot, pause)));
+        refused.for_each(|slot| fetcher.rest(*slot, pause));
         self.fetch_again(now);
         for part in fetched.into_iter().flatten() {
             let slot = self.by_id.get(&part.partition).copied();
@@ -222,7 +248,7 @@ impl Shard {
         let slots: Vec<u32> = slots.filter(|slot| self.is_held_back(*slot)).collect();
         for slot in slots {
             if let Some(fetcher) = self.fetchers.of(slot) {
-                fetcher.resting.insert(slot, until);
+                fetcher.rest(slot, until);
             }
         }
         self.fetch_again(now);
@@ -250,11 +276,6 @@ impl Shard {
         let durable = replica.promise() == Promise::Flushed;
         let taken = replica.take(now, part.records, part.high_watermark);
         let end = replica.log().assigned();
-        let start = replica.log().start_offset();
-        let deletes = part.log_start > start && part.log_start <= replica.high_watermark();
-        if deletes {
-            replica.log_mut().advance_start(part.log_start);
-        }
         match taken {
             Ok(()) => partition.told.clear(),
             Err(refusal) => self.on_bad_batch(now, slot, &refusal, fx),
@@ -262,18 +283,17 @@ impl Shard {
         if durable {
             self.partitions[slot].unflushed.want(end);
         }
-        if deletes {
-            self.keep_start(slot, start, fx);
-        }
+        // A session tells the leader's log start once, and it counts only up to the high watermark that came with it.
+        self.advance(now, slot, fx);
+        self.follow_start(slot, part.log_start, fx);
         self.mark_dirty(slot);
-        self.wait_for_promise(slot);
     }
 
     /// What the leader has sent cannot be what it was given. It may have been damaged on the way: it is asked for again, though not at once.
     fn on_bad_batch(&mut self, now: Now, slot: u32, refusal: &Refusal, fx: &mut Effects<Shard>) {
         if let Some(fetcher) = self.fetchers.of(slot) {
             let pause = now.mono.after_ms(limits::FETCH_PAUSE_MS);
-            fetcher.resting.insert(slot, pause);
+            fetcher.rest(slot, pause);
             self.fetch_again(now);
         }
         let partition = &mut self.partitions[slot];

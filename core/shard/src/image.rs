@@ -415,7 +415,11 @@ impl Shard {
             // Whoever is answered now is told the high watermark of this leader term, not that of a checkpoint.
             self.advance(now, slot, fx);
             self.state_changed(now, slot, fx);
+            if metadata.leader == node && metadata.replicas.len() > 1 {
+                fx.reply(crate::ShardReply::Elected);
+            }
         } else {
+            self.wake_replicas(slot, fx);
             self.answer_deleted(now, slot, fx);
         }
         self.mark_dirty(slot);

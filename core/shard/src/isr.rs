@@ -115,6 +115,13 @@ impl Shard {
         self.answer_deleted(now, slot, fx);
     }
 
+    /// The ISR or the log's start may be another one: replicas that had caught up are read again.
+    pub(crate) fn wake_replicas(&mut self, slot: u32, fx: &mut Effects<Shard>) {
+        for key in self.partitions[slot].watches.of_replicas() {
+            fx.reply(ShardReply::Ready(key));
+        }
+    }
+
     /// Replicas whose broker may not be in sync just now are no members to come.
     fn leave_out(&mut self, slot: u32) {
         let Some(image) = &self.image else { return };

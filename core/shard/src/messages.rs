@@ -5,6 +5,7 @@
 //! W3: every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
 //! W2: a watch is told at most once; the next `Read` with the same key arms it again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -166,8 +167,10 @@ pub struct FetchRound {
     pub leader: NodeId,
     /// By which the answer is known.
     pub number: u64,
-    /// Every partition that follows it here.
+    /// Partitions that are new, or may want something else than in the round before. The others are asked for as they were.
     pub wanted: Vec<Wanted>,
+    /// Partitions that are asked for no more. One that is wanted as well has begun to follow anew.
+    pub forgotten: BTreeSet<PartitionId>,
 }
 
 /// What a replica lacks.
@@ -305,6 +308,8 @@ pub enum ShardReply {
     Ready(WatchKey),
     /// Another node leads partitions that are replicated here: it is asked for what follows.
     Fetch(FetchRound),
+    /// A leader term has begun here for a partition with other replicas: they are about to ask for it.
+    Elected,
     /// The controller is to be asked for this.
     Alter(IsrWish),
     /// This is to be done elsewhere.
@@ -413,6 +418,8 @@ pub struct ReadAnswer {
     pub aborted: Option<Vec<(i64, i64)>>,
     /// A nearer copy has it, on this node: nothing was read.
     pub preferred: Option<NodeId>,
+    /// For a replica: it is in the ISR and has everything, and all of that is committed. Until its watch fires, reading again shows only that it is alive.
+    pub caught_up: bool,
     /// The offset behind what was read.
     pub next: Offset,
     /// Whole batches, perhaps a torn one at the end.

@@ -1,12 +1,13 @@
 //! Which sessions outlive their request. The cache has `max.incremental.fetch.session.cache.slots` places; a new session takes
-//! the place of one that was idle for two minutes, or of an older one with fewer partitions than it has itself.
+//! the place of one that was idle for two minutes, or of an older one with fewer partitions than it has itself. A follower's takes that of
+//! any consumer's, and gives way to none while it is used.
 
 use ottla_machine::{Switch, Time};
 
 use super::{Fetch, Interest, Life, Session, Sessions, TopicKey};
 use crate::limits;
 use crate::pending_request::Call;
-use ottla_shard::{Isolation, PartitionId, WatchKey};
+use ottla_shard::{PartitionId, WatchKey};
 use std::collections::{BTreeMap, VecDeque};
 
 impl Session {
@@ -17,6 +18,7 @@ impl Session {
             by_id: fetch.call.version >= 13,
             created: now,
             used: now,
+            swept: now,
             isolation: fetch.isolation,
             interests: Vec::new(),
             free: Vec::new(),
@@ -42,13 +44,16 @@ impl Session {
             }
             self.queue(slot);
         }
-        // A replica promises again with each fetch what it has of every partition, and hears how far they have come (F5).
-        let replicates = matches!(fetch.isolation, Isolation::Replica(_));
-        if self.isolation != fetch.isolation || replicates {
+        if self.isolation != fetch.isolation {
             self.isolation = fetch.isolation;
-            let all: Vec<u32> = self.slots.values().copied().collect();
-            all.into_iter().for_each(|slot| self.queue(slot));
+            self.queue_all();
         }
+    }
+
+    /// Every partition is read again.
+    pub(super) fn queue_all(&mut self) {
+        let all: Vec<u32> = self.slots.values().copied().collect();
+        all.into_iter().for_each(|slot| self.queue(slot));
     }
 
     fn add(&mut self, key: (TopicKey, i32), interest: Interest) -> u32 {
@@ -91,6 +96,10 @@ impl Session {
         }
     }
 
+    fn is_stale(&self, now: Time) -> bool {
+        self.used.after_ms(limits::SESSION_IDLE_MS) < now
+    }
+
     fn watches(&self) -> impl Iterator<Item = (u32, PartitionId)> {
         self.interests
             .iter()
@@ -100,26 +109,28 @@ impl Session {
 }
 
 impl Sessions {
-    /// Whether a session of `size` partitions may be cached, after evicting one for it if need be.
-    pub(super) fn has_room(&mut self, now: Time, size: usize, cut_off: &mut Vec<Call>) -> bool {
+    /// Whether a new session may be cached, after evicting one for it if need be.
+    pub(super) fn has_room(&mut self, now: Time, new: &Session, cut_off: &mut Vec<Call>) -> bool {
+        let size = new.slots.len();
+        if new.follower().is_some() {
+            self.drop_idle_followers(now, cut_off);
+        }
         if size == 0 || size + self.partitions > limits::SESSION_PARTITIONS || self.most == 0 {
             return false;
         }
         if self.ids.len() < self.most {
             return true;
         }
-        let cached = self.ids.values().filter_map(|index| {
-            let session = self.lives[*index as usize].session.as_ref()?;
-            Some((*index, session))
-        });
-        let longest_idle = cached.clone().min_by_key(|(_, session)| session.used);
-        let stale = longest_idle
-            .filter(|(_, session)| session.used.after_ms(limits::SESSION_IDLE_MS) < now);
+        let longest_idle = self.cached().min_by_key(|(_, session)| session.used);
+        let stale = longest_idle.filter(|(_, session)| session.is_stale(now));
         let smallest = || {
-            cached
-                .filter(|(_, session)| session.created.after_ms(limits::SESSION_IDLE_MS) < now)
+            let gives_way = |session: &Session| {
+                let old = session.created.after_ms(limits::SESSION_IDLE_MS) < now;
+                new.follower().is_some() || (old && session.slots.len() < size)
+            };
+            self.cached()
+                .filter(|(_, session)| session.follower().is_none() && gives_way(session))
                 .min_by_key(|(_, session)| session.slots.len())
-                .filter(|(_, session)| session.slots.len() < size)
         };
         let Some((index, _)) = stale.or_else(smallest) else {
             return false;
@@ -127,6 +138,21 @@ impl Sessions {
         self.evicted += 1;
         cut_off.extend(self.remove(index));
         true
+    }
+
+    fn cached(&self) -> impl Iterator<Item = (u32, &Session)> {
+        let session = |index: &u32| Some((*index, self.lives[*index as usize].session.as_ref()?));
+        self.ids.values().filter_map(session)
+    }
+
+    /// Every restart of a follower may leave a session behind, and these are large.
+    fn drop_idle_followers(&mut self, now: Time, cut_off: &mut Vec<Call>) {
+        let left = self
+            .cached()
+            .filter(|(_, it)| it.follower().is_some() && it.is_stale(now));
+        for index in left.map(|(index, _)| index).collect::<Vec<_>>() {
+            cut_off.extend(self.remove(index));
+        }
     }
 
     pub(super) fn new_id(&mut self) -> i32 {

@@ -45,6 +45,8 @@ pub(crate) struct Seen {
     pub last_stable_offset: i64,
     /// The log's start.
     pub log_start_offset: i64,
+    /// The replica that read has nothing more to fetch or to hear.
+    pub caught_up: bool,
 }
 
 impl Seen {
@@ -53,6 +55,7 @@ impl Seen {
         high_watermark: -1,
         last_stable_offset: -1,
         log_start_offset: -1,
+        caught_up: false,
     };
 }
 
@@ -154,6 +157,7 @@ impl Interest {
             high_watermark: answer.high_watermark.0,
             last_stable_offset: answer.last_stable_offset.0,
             log_start_offset: answer.log_start_offset.0,
+            caught_up: answer.caught_up,
         };
         let held_back =
             room.is_some_and(|room| answer.records.len() > room.min(self.wanted.max_bytes));
@@ -173,11 +177,10 @@ impl Interest {
 
     /// Whether the last read found nothing because there is nothing: then only a watch brings news.
     pub fn is_at_end(&self, isolation: Isolation) -> bool {
-        let end = match isolation {
-            Isolation::ReadUncommitted => self.seen.high_watermark,
-            Isolation::ReadCommitted => self.seen.last_stable_offset,
-            // It is given all that there is.
-            Isolation::Replica(_) => i64::MIN,
+        let has_all = match isolation {
+            Isolation::ReadUncommitted => self.wanted.offset.0 >= self.seen.high_watermark,
+            Isolation::ReadCommitted => self.wanted.offset.0 >= self.seen.last_stable_offset,
+            Isolation::Replica(_) => self.seen.caught_up,
         };
         match &self.found {
             Found::Read {
@@ -189,7 +192,7 @@ impl Interest {
                 records.is_empty()
                     && diverging.is_none()
                     && preferred.is_none()
-                    && self.wanted.offset.0 >= end
+                    && has_all
                     && self.watched.is_some()
             }
             _ => false,

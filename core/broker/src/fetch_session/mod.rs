@@ -3,7 +3,7 @@
 //!
 //! Inputs come from `api/fetch` (a request), from the shard (answers to reads, readiness) and from `Front` (time, a closed
 //! connection); reads and given-up watches go out as [`ShardCommand`]s, answers are built by `api/fetch` from [`Sessions::results`].
-//! The files beside this one: `interest` (one partition of one session), `round` (the reads of one fetch), `cache` (which
+//! The files beside this one: `interest` (one partition of one session), `round` (the reads of one fetch), `replicas` (followers' sessions), `cache` (which
 //! sessions outlive their request).
 //!
 //! | state of a session | on | becomes |
@@ -20,11 +20,12 @@
 //! F2: what an answer holds is at most `max_bytes`, but its first batch in any case.
 //! F3: partitions that gave data go to the back of the queue, those that found no room stay at the front: none starves.
 //! F4: an incremental answer names a partition only for data, an error, or a changed high watermark or log start.
-//! F5: a fetch of a replica's session reads all of its partitions: the leader knows from it that the replica still follows. (Ottla's own replicas
-//!     keep no session; Apache Kafka's do.)
+//! F5: a replica's partitions that have caught up are read again [`limits::SWEEPS`] times in `replica.lag.time.max.ms`, so that the leader knows that they
+//!     still follow; the others with every fetch.
 
 mod cache;
 mod interest;
+mod replicas;
 mod round;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -32,10 +33,12 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_machine::{Rng, Switch, Ticket, Time, Timers, planted};
 use ottla_protocol::ErrorCode;
 
+use crate::config::BrokerConfig;
 use crate::limits;
 use crate::pending_request::Call;
 pub(crate) use interest::{Found, Interest, TopicKey, Wanted};
 use ottla_shard::{Answer, Isolation, PartitionId, ShardCommand, WatchKey};
+use replicas::Replicas;
 use round::Round;
 pub(crate) use round::Verdict;
 
@@ -72,6 +75,8 @@ struct Session {
     by_id: bool,
     created: Time,
     used: Time,
+    /// When all of its partitions were last read (F5).
+    swept: Time,
     isolation: Isolation,
     interests: Vec<Option<Interest>>,
     free: Vec<u32>,
@@ -100,6 +105,7 @@ pub(crate) struct Sessions {
     active: VecDeque<u32>,
     given_up: VecDeque<(WatchKey, PartitionId)>,
     evicted: u64,
+    replicas: Replicas,
     switch: Switch,
 }
 
@@ -113,19 +119,20 @@ pub(crate) enum Taken {
 }
 
 impl Sessions {
-    /// None yet; at most `most` are cached.
-    pub fn new(most: usize, rng: Rng, switch: Switch) -> Sessions {
+    /// None yet.
+    pub fn new(config: &BrokerConfig, rng: Rng, switch: Switch) -> Sessions {
         Sessions {
             lives: Vec::new(),
             free: Vec::new(),
             ids: BTreeMap::new(),
-            most,
+            most: config.max_incremental_fetch_session_cache_slots,
             partitions: 0,
             rng,
             deadlines: Timers::default(),
             active: VecDeque::new(),
             given_up: VecDeque::new(),
             evicted: 0,
+            replicas: Replicas::new(config),
             switch,
         }
     }
@@ -146,6 +153,9 @@ impl Sessions {
         };
         let whole = fetch.session_epoch <= 0;
         session.round = Some(Round::new(fetch, whole));
+        if session.follower().is_some() {
+            self.on_replica_fetch(now, index);
+        }
         self.active.push_back(index);
         Taken::Session(index)
     }
@@ -155,7 +165,7 @@ impl Sessions {
             cut_off.extend(self.remove(index));
         }
         let mut session = Session::new(now, fetch, self.switch);
-        if fetch.session_epoch == 0 && self.has_room(now, session.slots.len(), cut_off) {
+        if fetch.session_epoch == 0 && self.has_room(now, &session, cut_off) {
             session.id = self.new_id();
         }
         session.epoch = 1;

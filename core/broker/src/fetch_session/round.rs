@@ -402,8 +402,11 @@ impl Session {
             }
         }
         for slot in round.order.into_iter().skip(round.issued) {
-            if let Some(Some(interest)) = self.interests.get_mut(slot as usize)
-                && !planted!(self.switch, "fetch-session-forgets-a-partition")
+            let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            (interest.found, interest.passed) = (Found::Unread, false);
+            if !planted!(self.switch, "fetch-session-forgets-a-partition")
                 && !std::mem::replace(&mut interest.queued, true)
             {
                 front.push_back(slot);

@@ -17,12 +17,14 @@ impl Broker {
         let context = &self.front_mut().context;
         let node = context.config.node_id;
         let epoch = image.broker(node).map_or(-1, |broker| broker.epoch);
-        match cluster::between_brokers(&context.config, &image, round.leader) {
+        let at = cluster::between_brokers(&context.config, &image, round.leader);
+        let fetch = self.peers_mut().fetch_for(round);
+        match at {
             Some(at) => {
-                let call = PeerCall::Replicate(round, Follower { node, epoch });
+                let call = PeerCall::Replicate(fetch, Follower { node, epoch });
                 self.peers_mut().ask(now, &at, call);
             }
-            None => self.ask_shard(now, ShardCommand::Fetched(round.leader, round.number, None)),
+            None => self.ask_shard(now, ShardCommand::Fetched(fetch.leader, fetch.number, None)),
         }
     }
 

@@ -1,15 +1,17 @@
-//! What replicas on this node fetch from a leader, as Kafka's Fetch and back. Each fetch is whole: there is one leader's worth of partitions in it, and the
-//! leader keeps no session for it.
+//! What replicas on this node fetch from a leader, as Kafka's Fetch and back. What a fetch names is decided in `replica_session`.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use ottla_protocol::messages::fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
+};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
-use ottla_protocol::{EncodeError, ErrorCode, Reader, Records, Uuid, Writer};
-use ottla_shard::{FetchRound, Fetched, Follower, PartitionId, Wanted};
+use ottla_protocol::{EncodeError, ErrorCode, Reader, Records, Writer};
+use ottla_shard::{Fetched, Follower, PartitionId};
+
+use super::replica_session::{ReplicaFetch, ReplicaSession};
 
 /// The versions in which topics have ids and a replica says in which life it asks.
 pub(super) const VERSIONS: RangeInclusive<i16> = 15..=18;
@@ -29,16 +31,16 @@ pub(crate) struct FetchSettings {
 
 /// Writes a fetch.
 pub(super) fn write_request(
-    round: &FetchRound,
+    fetch: &ReplicaFetch,
     by: Follower,
     settings: &FetchSettings,
     w: &mut Writer,
     version: i16,
 ) -> Result<(), EncodeError> {
-    let mut topics: BTreeMap<Uuid, Vec<FetchPartition>> = BTreeMap::new();
-    for wanted in &round.wanted {
-        let partitions = topics.entry(wanted.partition.topic_id).or_default();
-        partitions.push(FetchPartition {
+    let wanted = &fetch.wanted;
+    let topics = wanted.chunk_by(|a, b| a.partition.topic_id == b.partition.topic_id);
+    let topics = topics.map(|wanted| {
+        let partitions = wanted.iter().map(|wanted| FetchPartition {
             partition: wanted.partition.index,
             current_leader_epoch: wanted.leader_epoch.0,
             fetch_offset: wanted.from.0,
@@ -47,11 +49,17 @@ pub(super) fn write_request(
             partition_max_bytes: settings.max_bytes,
             ..FetchPartition::default()
         });
-    }
-    let topics = topics.into_iter().map(|(topic_id, partitions)| FetchTopic {
+        FetchTopic {
+            topic: "".into(),
+            topic_id: wanted[0].partition.topic_id,
+            partitions: partitions.collect(),
+        }
+    });
+    let forgotten = fetch.forgotten.chunk_by(|a, b| a.topic_id == b.topic_id);
+    let forgotten = forgotten.map(|forgotten| ForgottenTopic {
         topic: "".into(),
-        topic_id,
-        partitions: partitions.into(),
+        topic_id: forgotten[0].topic_id,
+        partitions: forgotten.iter().map(|it| it.index).collect(),
     });
     let request = FetchRequest {
         replica_state: ReplicaState {
@@ -61,16 +69,19 @@ pub(super) fn write_request(
         max_wait_ms: settings.wait_max_ms,
         min_bytes: settings.min_bytes,
         max_bytes: settings.response_max_bytes,
-        session_epoch: -1,
+        session_id: fetch.session_id,
+        session_epoch: fetch.session_epoch,
+        forgotten_topics_data: forgotten.collect(),
         topics: topics.collect(),
         ..FetchRequest::default()
     };
     request.encode(w, version)
 }
 
-/// Reads the answer to a fetch. `None`: it cannot be read, or refuses the whole fetch.
+/// Reads the answer to a fetch. `None`: it cannot be read, or refuses a full fetch.
 pub(super) fn read_response(
-    round: &FetchRound,
+    fetch: &ReplicaFetch,
+    session: &mut ReplicaSession,
     version: i16,
     body: &Bytes,
 ) -> Option<Vec<Fetched>> {
@@ -78,10 +89,9 @@ pub(super) fn read_response(
     let response = FetchResponse::decode(&mut r, version).ok()?;
     r.end().ok()?;
     if response.error_code != 0 {
-        return None;
+        // A leader that has dropped the session is there all the same: it is asked again at once.
+        return (!fetch.is_full()).then(Vec::new);
     }
-    let asked = round.wanted.iter().map(|wanted| (wanted.partition, wanted));
-    let asked: BTreeMap<PartitionId, &Wanted> = asked.collect();
     let mut fetched = Vec::new();
     for topic in &response.responses {
         for part in &topic.partitions {
@@ -89,7 +99,7 @@ pub(super) fn read_response(
                 topic_id: topic.topic_id,
                 index: part.partition_index,
             };
-            let Some(wanted) = asked.get(&partition) else {
+            let Some(leader_epoch) = session.leader_epoch(partition) else {
                 continue;
             };
             let error = ErrorCode::from_code(part.error_code);
@@ -97,7 +107,7 @@ pub(super) fn read_response(
             let diverging = &part.diverging_epoch;
             fetched.push(Fetched {
                 partition,
-                leader_epoch: wanted.leader_epoch,
+                leader_epoch,
                 error: (error != ErrorCode::None).then_some(error),
                 diverging: (diverging.end_offset >= 0)
                     .then_some((LeaderEpoch(diverging.epoch), Offset(diverging.end_offset))),
@@ -111,5 +121,6 @@ pub(super) fn read_response(
             });
         }
     }
+    session.on_answered(fetch, response.session_id, &fetched);
     Some(fetched)
 }

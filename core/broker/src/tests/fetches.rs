@@ -227,6 +227,7 @@ fn ranges_of_files_lie_between_bytes() {
         diverging: None,
         aborted: None,
         preferred: None,
+        caught_up: false,
         next: Offset(9),
         records,
     };
@@ -563,27 +564,88 @@ fn a_session_lives_across_fetches_and_reads_only_what_is_ready() {
     assert!(watches <= 2, "one watch per partition of the session");
 }
 
-#[test]
-fn a_replica_asks_for_all_of_its_session_with_each_fetch() {
-    let mut harness = Harness::new();
-    for name in ["a", "b"] {
-        harness.topic(name, 1);
-    }
-    let conn = harness.connect();
-    let by_replica = |epoch: i32, id: i32, of: &[(&'static str, i32, i64)]| Ask {
+fn by_replica(id: i32, epoch: i32, of: &[(&'static str, i32, i64)]) -> Ask {
+    Ask {
         replica: 2,
         ..Ask::session(id, epoch, of)
-    };
-    let opened = by_replica(0, 0, &[("a", 0, 0), ("b", 0, 0)]);
-    let id = ask(&mut harness, conn, &opened).session;
-    for epoch in 1..4 {
-        harness.reads.clear();
-        assert_eq!(
-            ask(&mut harness, conn, &by_replica(epoch, id, &[])).said,
-            []
-        );
-        assert_eq!(harness.reads.len(), 2, "it still follows both");
     }
+}
+
+#[test]
+fn idle_partitions_of_a_replica_are_read_only_to_see_that_it_follows() {
+    let mut harness = Harness::with(&[("replica.lag.time.max.ms", "10000")]);
+    harness.topic("t", 50);
+    let conn = harness.connect();
+    let all: Vec<_> = (0..50).map(|index| ("t", index, 0)).collect();
+    let id = ask(&mut harness, conn, &by_replica(0, 0, &all)).session;
+    produce(&mut harness, "t", 7, 10);
+    harness.reads.clear();
+    assert_eq!(
+        ask(&mut harness, conn, &by_replica(id, 1, &[])).said.len(),
+        1
+    );
+    ask(&mut harness, conn, &by_replica(id, 2, &[("t", 7, 1)]));
+    assert_eq!(harness.reads.len(), 2);
+    harness.reads.clear();
+    harness.pass_ms(10_000 / limits::SWEEPS);
+    assert_eq!(ask(&mut harness, conn, &by_replica(id, 3, &[])).said, []);
+    assert_eq!(harness.reads.len(), all.len());
+}
+
+#[test]
+fn a_large_batch_reaches_a_replica_beside_a_busy_partition() {
+    let mut harness = Harness::new();
+    harness.topic("t", 2);
+    produce(&mut harness, "t", 1, 5_000);
+    let conn = harness.connect();
+    let (mut id, mut large) = (0, false);
+    for epoch in 0..2 {
+        produce(&mut harness, "t", 0, 10);
+        let both = [("t", 0, epoch.into()), ("t", 1, 0)];
+        let fetch = Ask {
+            partition_most: 1_000,
+            ..by_replica(id, epoch, &both[..2 - epoch as usize])
+        };
+        let got = ask(&mut harness, conn, &fetch);
+        id = got.session;
+        large |= got.said.iter().any(|said| said.4.len() > 5_000);
+    }
+    assert!(large);
+}
+
+#[test]
+fn after_an_election_replicas_wait_only_briefly() {
+    let mut harness = Harness::new();
+    harness.topic("t", 1);
+    let conn = harness.connect();
+    let waiting = Ask {
+        wait: 500,
+        least: 1,
+        ..by_replica(0, 0, &[("t", 0, 0)])
+    };
+    let is_answered_soon = |harness: &mut Harness, tells| {
+        harness.send(conn, &waiting.bytes());
+        harness.tell(tells);
+        harness.pass_ms(limits::BRIEF_WAIT_MS);
+        told(harness, conn, waiting.version).is_some()
+    };
+    assert!(is_answered_soon(&mut harness, vec![ShardReply::Elected]));
+    assert!(is_answered_soon(&mut harness, vec![]));
+    harness.pass_ms(limits::AFTER_ELECTION_MS);
+    assert!(!is_answered_soon(&mut harness, vec![]));
+}
+
+#[test]
+fn consumers_give_their_places_to_replicas_and_not_the_other_way() {
+    let mut harness = Harness::with(&[("max.incremental.fetch.session.cache.slots", "1")]);
+    harness.topic("t", 2);
+    let conn = harness.connect();
+    let consumer = Ask::session(0, 0, &[("t", 0, 0), ("t", 1, 0)]);
+    assert_ne!(ask(&mut harness, conn, &consumer).session, 0);
+    let id = ask(&mut harness, conn, &by_replica(0, 0, &[("t", 0, 0)])).session;
+    harness.pass_ms(limits::SESSION_IDLE_MS + 1);
+    assert_eq!(ask(&mut harness, conn, &by_replica(id, 1, &[])).error, 0);
+    assert_eq!(ask(&mut harness, conn, &consumer).session, 0);
 }
 
 #[test]

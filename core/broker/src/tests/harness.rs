@@ -565,6 +565,7 @@ impl Harness {
             diverging: None,
             aborted: None,
             preferred: None,
+            caught_up: read.from.0 == end,
             next: Offset(end),
             records,
         })

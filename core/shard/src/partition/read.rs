@@ -127,6 +127,7 @@ impl Shard {
             diverging: None,
             aborted: None,
             preferred: self.nearer(replica, read),
+            caught_up: is_caught_up(replica, read),
             next: read.from,
             records: Parts::default(),
         };
@@ -428,6 +429,15 @@ fn validate_reader(partition: &Partition, replica: &Replica, read: &Read) -> Res
     } else {
         Err(ErrorCode::UnknownLeaderEpoch)
     }
+}
+
+/// See [`ReadAnswer::caught_up`].
+fn is_caught_up(replica: &Replica, read: &Read) -> bool {
+    let (Isolation::Replica(by), Some(leader)) = (read.isolation, replica.leader()) else {
+        return false;
+    };
+    let member = !leader.proposes() && leader.isr().any(|node| node == by.node);
+    member && read.from >= replica.log().written() && read.from <= leader.high_watermark()
 }
 
 fn names_aborted(answer: &Answer) -> bool {

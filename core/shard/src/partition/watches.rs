@@ -53,6 +53,14 @@ impl Watches {
         told
     }
 
+    /// Takes those of other replicas.
+    pub fn of_replicas(&mut self) -> impl Iterator<Item = WatchKey> {
+        let replicates = |_: &WatchKey, (isolation, _): &mut (Isolation, Offset)| {
+            matches!(isolation, Isolation::Replica(_))
+        };
+        self.armed.extract_if(.., replicates).map(|(key, _)| key)
+    }
+
     /// Takes all: the partition is in another state.
     pub fn all(&mut self) -> Vec<WatchKey> {
         std::mem::take(&mut self.armed).into_keys().collect()

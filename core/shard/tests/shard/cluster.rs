@@ -109,7 +109,6 @@ impl Cluster {
         }));
     }
 
-    /// An active broker in a rack.
     /// This broker is about to stop.
     pub fn stops(&mut self, broker_id: i32) {
         let image = self.image();
@@ -123,6 +122,7 @@ impl Cluster {
         self.apply(MetadataRecord::BrokerRegistrationChange(change));
     }
 
+    /// An active broker in a rack.
     pub fn broker(&mut self, id: i32, rack: &str) {
         self.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: id,

@@ -272,6 +272,7 @@ impl World {
             ShardReply::Call(id, call) => self.calls.push((id, call)),
             ShardReply::Alter(wish) => self.wishes.push(wish),
             ShardReply::Fetch(round) => self.rounds.push(round),
+            ShardReply::Elected => {}
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.moved.extend(placed.into_iter().map(|it| it.0)),
             ShardReply::Offline(dir, why) => {

@@ -1,0 +1,76 @@
+//! What the sessions of followers need beyond those of consumers: their fetches are signs of life for all of their partitions (F5), and after an
+//! election they wait only briefly.
+//!
+//! A follower has one fetch at a time with a leader. While that waits for other partitions, it cannot ask for one that this node has just begun to lead,
+//! and `acks=all` would wait up to `replica.fetch.wait.max.ms` after every failover and for every new topic.
+
+use ottla_machine::Time;
+use ottla_shard::{Follower, Isolation};
+
+use super::{Session, Sessions};
+use crate::config::BrokerConfig;
+use crate::limits;
+
+/// When followers' sessions are read in full, and how long their fetches wait.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Replicas {
+    sweep_ms: i64,
+    /// Until then their fetches wait [`limits::BRIEF_WAIT_MS`] at most.
+    brief_until: Time,
+}
+
+impl Replicas {
+    pub fn new(config: &BrokerConfig) -> Replicas {
+        Replicas {
+            sweep_ms: config.statics.whole("replica.lag.time.max.ms") / limits::SWEEPS,
+            brief_until: Time::ZERO,
+        }
+    }
+}
+
+impl Session {
+    /// Whose it is, if not a consumer's.
+    pub(super) fn follower(&self) -> Option<Follower> {
+        match self.isolation {
+            Isolation::Replica(follower) => Some(follower),
+            Isolation::ReadUncommitted | Isolation::ReadCommitted => None,
+        }
+    }
+
+    fn wait_briefly(&mut self, now: Time) {
+        if let Some(round) = &mut self.round {
+            round.fetch.until = round.fetch.until.min(now.after_ms(limits::BRIEF_WAIT_MS));
+        }
+    }
+}
+
+impl Sessions {
+    /// This session of a follower's has taken a fetch.
+    pub(super) fn on_replica_fetch(&mut self, now: Time, index: u32) {
+        let replicas = self.replicas;
+        let Some(session) = self.session(index) else {
+            return;
+        };
+        if session.swept.after_ms(replicas.sweep_ms) <= now {
+            session.swept = now;
+            session.queue_all();
+        }
+        if now < replicas.brief_until {
+            session.wait_briefly(now);
+        }
+    }
+
+    /// This node has begun to lead a partition that has other replicas.
+    pub fn on_elected(&mut self, now: Time) {
+        let until = now.after_ms(limits::AFTER_ELECTION_MS);
+        if now < std::mem::replace(&mut self.replicas.brief_until, until) {
+            return; // all of them wait briefly already
+        }
+        for (index, life) in (0..).zip(&mut self.lives) {
+            if let Some(session) = life.session.as_mut().filter(|it| it.follower().is_some()) {
+                session.wait_briefly(now);
+                self.deadlines.set(index, session.parked_until());
+            }
+        }
+    }
+}

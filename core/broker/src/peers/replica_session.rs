@@ -1,0 +1,188 @@
+//! A follower's side of its fetch session with one leader (KIP-227). In: what has changed of the partitions that follow that leader, and how a fetch was
+//! answered. Out: the next fetch, which names only what the leader does not know yet: idle partitions cost a busy one nothing.
+//!
+//! | the next fetch is | on | becomes |
+//! |---|---|---|
+//! | full | an answer that names a session | incremental |
+//! | incremental | an answer | incremental, the next epoch |
+//! | any | no answer, a refusal, an answer without a session | full |
+//! | any | a partition of the session follows in another leader epoch, or with a log that was opened again | full |
+//!
+//! A leader tells a high watermark once; that is why a replica that may have missed it asks in full.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_shard::{FetchRound, Fetched, PartitionId, Wanted};
+
+/// The session epoch of a full fetch. It closes the session that it names, and asks for a new one.
+const FULL: i32 = 0;
+
+/// One fetch, as it is sent.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicaFetch {
+    pub leader: NodeId,
+    /// The shard's number for it.
+    pub number: u64,
+    pub session_id: i32,
+    pub session_epoch: i32,
+    /// In the order in which they are to be served.
+    pub wanted: Vec<Wanted>,
+    pub forgotten: Vec<PartitionId>,
+}
+
+impl ReplicaFetch {
+    /// Whether it names all partitions.
+    pub fn is_full(&self) -> bool {
+        self.session_epoch == FULL
+    }
+}
+
+/// See above.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReplicaSession {
+    /// 0: the leader keeps none.
+    id: i32,
+    /// Of the next fetch.
+    epoch: i32,
+    partitions: BTreeMap<PartitionId, Wanted>,
+    /// The first partition that brought records last time. A full fetch begins behind it: the leader fills an answer in the order of the request, and
+    /// gives a batch above `replica.fetch.max.bytes` to the first one only.
+    served: Option<PartitionId>,
+}
+
+impl ReplicaSession {
+    /// The fetch for this round. Unless it is answered, the one after it is full.
+    pub fn next(&mut self, round: FetchRound) -> ReplicaFetch {
+        let (mut wanted, mut forgotten) = (round.wanted, round.forgotten);
+        forgotten.retain(|partition| self.partitions.remove(partition).is_some());
+        let mut epoch = std::mem::replace(&mut self.epoch, FULL);
+        wanted.retain(|new| {
+            let old = self.partitions.insert(new.partition, *new);
+            let elected = old.is_some_and(|old| old.leader_epoch != new.leader_epoch);
+            if elected || forgotten.contains(&new.partition) {
+                epoch = FULL;
+            }
+            old != Some(*new)
+        });
+        if epoch == FULL {
+            forgotten.clear();
+            wanted = self.partitions.values().copied().collect();
+            let served = wanted.partition_point(|it| Some(it.partition) <= self.served);
+            wanted.rotate_left(served);
+        }
+        ReplicaFetch {
+            leader: round.leader,
+            number: round.number,
+            session_id: self.id,
+            session_epoch: epoch,
+            wanted,
+            forgotten: forgotten.into_iter().collect(),
+        }
+    }
+
+    /// In which leader epoch a partition is asked for; `None`: it is not.
+    pub fn leader_epoch(&self, partition: PartitionId) -> Option<LeaderEpoch> {
+        Some(self.partitions.get(&partition)?.leader_epoch)
+    }
+
+    /// The leader has answered this fetch, in the session that it names.
+    pub fn on_answered(&mut self, fetch: &ReplicaFetch, session_id: i32, fetched: &[Fetched]) {
+        self.id = session_id;
+        if session_id != 0 {
+            self.epoch = fetch.session_epoch.checked_add(1).unwrap_or(1);
+        }
+        if let Some(first) = fetched.iter().find(|it| !it.records.is_empty()) {
+            self.served = Some(first.partition);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ottla_machine::Offset;
+    use ottla_protocol::Uuid;
+
+    use super::*;
+
+    fn partition(index: i32) -> PartitionId {
+        let topic_id = Uuid([1; 16]);
+        PartitionId { topic_id, index }
+    }
+
+    /// Partitions with their fetch offsets, and those that are forgotten.
+    fn round(wanted: &[(i32, i64)], forgotten: &[i32]) -> FetchRound {
+        let wanted = wanted.iter().map(|(index, from)| Wanted {
+            partition: partition(*index),
+            leader_epoch: LeaderEpoch(1),
+            from: Offset(*from),
+            last_epoch: LeaderEpoch(1),
+            log_start: Offset(0),
+        });
+        FetchRound {
+            leader: NodeId(2),
+            number: 0,
+            wanted: wanted.collect(),
+            forgotten: forgotten.iter().copied().map(partition).collect(),
+        }
+    }
+
+    fn named(fetch: &ReplicaFetch) -> Vec<(i32, i64)> {
+        let wanted = fetch.wanted.iter();
+        wanted.map(|it| (it.partition.index, it.from.0)).collect()
+    }
+
+    /// Session 7, of three partitions at offset 0.
+    fn opened() -> ReplicaSession {
+        let mut session = ReplicaSession::default();
+        let first = session.next(round(&[(0, 0), (1, 0), (2, 0)], &[]));
+        assert!(first.is_full());
+        session.on_answered(&first, 7, &[]);
+        session
+    }
+
+    #[test]
+    fn only_changes_are_sent_and_all_again_after_a_fetch_without_an_answer() {
+        let mut session = opened();
+        let lost = session.next(round(&[(0, 0), (1, 5)], &[2, 9]));
+        assert_eq!((lost.session_id, lost.session_epoch), (7, 1));
+        assert_eq!(named(&lost), [(1, 5)]);
+        assert_eq!(lost.forgotten, [partition(2)]);
+        let again = session.next(round(&[], &[]));
+        assert_eq!((again.session_id, again.session_epoch), (7, FULL));
+        assert_eq!(named(&again), [(0, 0), (1, 5)]);
+    }
+
+    #[test]
+    fn a_replica_that_may_have_missed_the_high_watermark_asks_in_full() {
+        let reopened = opened().next(round(&[(1, 0)], &[1]));
+        assert!(reopened.is_full() && reopened.forgotten.is_empty());
+        let mut elected = round(&[(1, 0)], &[]);
+        elected.wanted[0].leader_epoch = LeaderEpoch(2);
+        assert!(opened().next(elected).is_full());
+        assert!(!opened().next(round(&[(3, 0)], &[])).is_full());
+    }
+
+    #[test]
+    fn without_a_session_every_partition_comes_first_in_its_turn() {
+        let mut session = ReplicaSession::default();
+        let mut firsts = Vec::new();
+        for _ in 0..4 {
+            let fetch = session.next(round(&[(0, 0), (1, 0), (2, 0)], &[]));
+            let first = Fetched {
+                partition: fetch.wanted[0].partition,
+                leader_epoch: LeaderEpoch(1),
+                error: None,
+                diverging: None,
+                high_watermark: Offset(0),
+                log_start: Offset(0),
+                log_end: Offset(-1),
+                records: Bytes::from_static(b"all that fits"),
+            };
+            firsts.push(first.partition.index);
+            session.on_answered(&fetch, 0, &[first]);
+        }
+        assert_eq!(firsts, [0, 1, 2, 0]);
+    }
+}
