@@ -629,7 +629,10 @@ fn after_an_election_replicas_wait_only_briefly() {
         harness.pass_ms(limits::BRIEF_WAIT_MS);
         told(harness, conn, waiting.version).is_some()
     };
-    assert!(is_answered_soon(&mut harness, vec![ShardReply::Elected]));
+    assert!(is_answered_soon(
+        &mut harness,
+        vec![ottla_shard::ShardReply::Elected]
+    ));
     assert!(is_answered_soon(&mut harness, vec![]));
     harness.pass_ms(limits::AFTER_ELECTION_MS);
     assert!(!is_answered_soon(&mut harness, vec![]));
