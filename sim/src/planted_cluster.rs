@@ -74,4 +74,18 @@ pub const PLANTED_IN_CLUSTERS: &[Planted] = &[
         seen: "a partition without a leader while all its copies are there",
         needs: "all in-sync replicas gone for a while",
     },
+    Planted {
+        id: "undone-epoch-kept",
+        mechanism: "a follower keeps the leader epoch of batches that found no room, and refuses the older ones before them",
+        source: "ours, found in this world; KAFKA-10706 class",
+        seen: "a copy is never in sync again although its disk has room",
+        needs: "a follower's disk that is full while another leader is elected",
+    },
+    Planted {
+        id: "producers-kept-over-a-gap",
+        mechanism: "a follower that begins anew at its leader's log start remembers the producers of what it had before",
+        source: "ours, KAFKA-12153 class",
+        seen: "a transaction that ended long ago holds up readers of committed records when that copy leads",
+        needs: "a follower that is away while records are deleted beyond its end",
+    },
 ];

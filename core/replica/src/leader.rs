@@ -292,6 +292,11 @@ impl Leader {
         self.high_watermark
     }
 
+    /// What was to be written from there on found no room; some of it may have been fetched before this term.
+    pub(crate) fn on_undone(&mut self, from: Offset) {
+        self.start = self.start.min(from);
+    }
+
     /// Whether an earlier leader may have committed more than this one knows to be.
     pub fn lags(&self) -> bool {
         self.high_watermark < self.start

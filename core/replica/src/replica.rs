@@ -172,6 +172,12 @@ impl Replica {
     /// Appends from `from` on never happened.
     pub fn on_undone(&mut self, from: Offset, fx: &mut impl Emit, out: &mut Vec<Released>) {
         self.taken = self.taken.min(from);
+        match &mut self.leader {
+            Some(leader) => leader.on_undone(from),
+            None if planted!(fx, "undone-epoch-kept") => {}
+            // A follower knows epochs by its batches alone: older ones than those that found no room may come again.
+            None => self.log.end_epoch(),
+        }
         if planted!(fx, "offset-assigned-twice") {
             return;
         }

@@ -165,6 +165,14 @@ impl Shard {
         self.stage == crate::Stage::Running && fetchers.any(Fetcher::is_due)
     }
 
+    /// A partition, if it follows, is not asked for during so many milliseconds.
+    pub(crate) fn fetch_later(&mut self, now: Now, slot: u32, pause_ms: i64) {
+        if let Some(fetcher) = self.fetchers.of(slot) {
+            fetcher.rest(slot, now.mono.after_ms(pause_ms));
+            self.fetch_again(now);
+        }
+    }
+
     /// A pause is over.
     pub(crate) fn fetch_again(&mut self, now: Now) {
         let fetchers = self.fetchers.by_leader.values_mut();
@@ -291,11 +299,7 @@ impl Shard {
 
     /// What the leader has sent cannot be what it was given. It may have been damaged on the way: it is asked for again, though not at once.
     fn on_bad_batch(&mut self, now: Now, slot: u32, refusal: &Refusal, fx: &mut Effects<Shard>) {
-        if let Some(fetcher) = self.fetchers.of(slot) {
-            let pause = now.mono.after_ms(limits::FETCH_PAUSE_MS);
-            fetcher.rest(slot, pause);
-            self.fetch_again(now);
-        }
+        self.fetch_later(now, slot, limits::FETCH_PAUSE_MS);
         let partition = &mut self.partitions[slot];
         let leader = partition.metadata.leader;
         let text = format!(

@@ -87,6 +87,9 @@ pub const ROOM_PAUSE_MS: i64 = 2000;
 /// How long a leader that does not answer, or has refused something, is left alone; and the controller with an ISR that it has refused.
 pub const FETCH_PAUSE_MS: i64 = 100;
 
+/// How long a follower rests when what it has fetched found no room: each attempt costs the network the same bytes again.
+pub const NO_ROOM_PAUSE_MS: i64 = 1_000;
+
 /// Bytes of a partition that moves to another log directory, read and written at once.
 pub const COPY_BYTES: u64 = 1 << 20;
 

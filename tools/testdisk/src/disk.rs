@@ -21,6 +21,8 @@ pub struct Disk {
     paths: BTreeMap<File, String>,
     /// A disk that says synced and has not.
     pub lies: bool,
+    /// Full but for a driver's reserve: no room can be set aside, while names and small files are still written.
+    pub full: bool,
     /// How many more operations that change the disk succeed before one fails, and how. A write that fails leaves any of its sectors.
     pub fails: Option<(u64, Fault)>,
     /// The same, but only writes are counted and fail.
@@ -65,6 +67,7 @@ impl Disk {
             paths: BTreeMap::new(),
             broken: None,
             lies: false,
+            full: false,
             fails: None,
             write_fails: None,
             sync_fails: None,
@@ -155,6 +158,7 @@ impl Disk {
             return Err(fault);
         }
         match op {
+            DiskOp::Allocate { .. } if self.full => Err(Fault::Full),
             DiskOp::Allocate { file, to } => done(self.media.allocate(self.node(file), to)),
             DiskOp::Write { file, at, bytes } => {
                 self.writes += 1;
@@ -253,6 +257,7 @@ impl Disk {
             }
             DiskOp::Space(_) => {
                 let (free, total) = self.media.space();
+                let free = if self.full { 0 } else { free };
                 Ok(DiskOutput::Space { free, total })
             }
             of_a_file => unreachable!("{of_a_file:?} concerns a file"),

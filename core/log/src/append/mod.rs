@@ -306,8 +306,13 @@ impl Log {
             LeaderEpoch(header.partition_leader_epoch),
         );
         let roll = self.queue.tail.rolls(&header, &self.config, now).then(|| {
-            let snapshot = base > Offset(0) && self.queue.tail.exists;
-            self.queue.tail = Tail::empty(base.0);
+            // Behind a hole that the leader has compacted, the segment begins where the log ends: left empty by a crash or a full disk, it would
+            // otherwise make the log end where none of its epochs ever did.
+            let end = self.queue.tail.offset.min(base);
+            let reaches = Segment::reaches(end.0, header.last_offset());
+            let first = if reaches { end } else { base };
+            let snapshot = first > Offset(0) && self.queue.tail.exists;
+            self.queue.tail = Tail::empty(first.0);
             Roll {
                 snapshot: snapshot.then(|| Bytes::from(self.producers.to_bytes())),
             }

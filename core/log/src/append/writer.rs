@@ -145,7 +145,7 @@ impl Log {
         }
         self.modified = true;
         let base = match self.queue.batches.front() {
-            Some(front) => front.roll.is_some().then_some(front.header.base_offset),
+            Some(front) => front.roll.is_some().then_some(front.after.base),
             None => Some(self.written.0),
         };
         if let Some(base) = base {

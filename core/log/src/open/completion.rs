@@ -15,6 +15,8 @@ use crate::open::{Opening, Stage};
 use crate::producer_state::Producers;
 use crate::{Phase, Start};
 
+const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
+
 impl Opening {
     /// Everything is read: what does not belong is cut off and removed.
     pub(crate) fn complete(&mut self, scanning: &SegmentScan, fx: &mut impl Emit) {
@@ -23,6 +25,9 @@ impl Opening {
         self.damage = self.missing_end(end, fx);
         if self.damage.is_some() {
             return;
+        }
+        if self.begins_anew(end) && !planted!(fx, "producers-kept-over-a-gap") {
+            self.discard_all(&mut ops);
         }
         if let Some(active) = self.log.active()
             && let Some(file) = active.file()
@@ -36,19 +41,11 @@ impl Opening {
         }
         ops.extend(self.validated_files(fx).map(DiskOp::Sync));
         for base in &scanning.removed {
-            for suffix in ["log", "index", "timeindex", "txnindex"] {
-                ops.push(DiskOp::Remove {
-                    dir: self.log.directory.dir,
-                    name: name(*base, suffix),
-                });
-            }
+            ops.extend(SEGMENT_FILES.map(|suffix| self.removal(*base, suffix)));
         }
         ops.extend(self.wrong_aborted());
         for offset in self.log.snapshots.split_off(&(end.0 + 1)) {
-            ops.push(DiskOp::Remove {
-                dir: self.log.directory.dir,
-                name: name(offset, "snapshot"),
-            });
+            ops.push(self.removal(offset, "snapshot"));
         }
         if self.state_from > end && end > Offset(0) {
             self.log.note(
@@ -68,6 +65,44 @@ impl Opening {
         }
     }
 
+    /// Whether nothing that lies here leads up to the log's start: a follower was further behind than its leader keeps records, or is cut to nothing.
+    /// What its producers did in between is not known, and a transaction that was open then would never end here.
+    fn begins_anew(&self, end: Offset) -> bool {
+        let gap = end.max(self.state_from) < self.log_start();
+        (gap || self.end == Offset(0)) && !self.log.config.end_is_judged
+    }
+
+    /// Segments and snapshots go, so that no later recovery finds these producers again.
+    fn discard_all(&mut self, ops: &mut Vec<DiskOp>) {
+        ops.extend(self.log.take_files().into_iter().map(DiskOp::Close));
+        for base in std::mem::take(&mut self.log.segments).into_keys() {
+            ops.extend(SEGMENT_FILES.map(|suffix| self.removal(base, suffix)));
+        }
+        ops.extend(
+            self.swapped
+                .iter()
+                .map(|base| self.removal(*base, "log.swap")),
+        );
+        for offset in std::mem::take(&mut self.log.snapshots) {
+            ops.push(self.removal(offset, "snapshot"));
+        }
+        self.log.producers = Producers::default();
+        self.log.undo_ends(Offset(0));
+        self.log.epochs.truncate_end(Offset(0));
+    }
+
+    fn removal(&self, base: i64, suffix: &str) -> DiskOp {
+        let (dir, name) = (self.log.directory.dir, name(base, suffix));
+        DiskOp::Remove { dir, name }
+    }
+
+    fn log_start(&self) -> Offset {
+        match self.start {
+            Start::Recover { log_start, .. } | Start::Clean { log_start, .. } => log_start,
+            Start::Absent => Offset(0),
+        }
+    }
+
     /// Indexes of aborted transactions beside validated segments that have none: what they say is of records that are gone.
     fn wrong_aborted(&self) -> impl Iterator<Item = DiskOp> {
         let validated = self.log.segments.range(self.first..);
@@ -81,10 +116,7 @@ impl Opening {
                     .to_bytes(Offset(**base), segment.end)
                     .is_empty()
         });
-        wrong.map(|(base, _)| DiskOp::Remove {
-            dir: self.log.directory.dir,
-            name: name(*base, "txnindex"),
-        })
+        wrong.map(|(base, _)| self.removal(*base, "txnindex"))
     }
 
     /// What says that the log reached further than it does now.
@@ -204,16 +236,16 @@ impl Opening {
 
     /// All is known: the log is open.
     fn open_as(&mut self, fx: &mut impl Emit) {
-        let log_start = match self.start {
-            Start::Recover { log_start, .. } | Start::Clean { log_start, .. } => log_start,
-            Start::Absent => Offset(0),
-        };
         let forgotten = self.recovers() && planted!(fx, "deletion-forgotten-in-recovery");
-        let log_start = if forgotten { Offset(0) } else { log_start };
+        let log_start = if forgotten {
+            Offset(0)
+        } else {
+            self.log_start()
+        };
         let first = self.log.segments.keys().next().copied().unwrap_or(0);
         self.log.start = log_start.max(Offset(first));
         let tail = self.log.active().map(Tail::of);
-        let end = tail.map_or(self.log.start, |tail| tail.offset);
+        let end = tail.map_or(Offset(0), |tail| tail.offset);
         sometimes!(fx, "a log began beyond the end of what it holds", if end < self.log.start);
         // A start beyond the end: everything there was had been deleted, and nothing may take its offsets again.
         self.log.queue.tail = match tail {

@@ -91,8 +91,10 @@ impl Opening {
     fn next_segment(&mut self, mut scanning: SegmentScan, fx: &mut impl Emit) {
         self.cut_at_hole(&mut scanning, fx);
         while let Some(base) = scanning.rest.pop_front() {
-            if base < scanning.expected.0 && !self.swapped.is_empty() && base >= self.first {
-                // Its records are in the compacted segment before it.
+            // Its records are in the compacted segment before it; or it lies behind a cut, and may have no batch that would tell.
+            let replaced =
+                base < scanning.expected.0 && !self.swapped.is_empty() && base >= self.first;
+            if replaced || (scanning.over_once && base > self.end.0) {
                 scanning.removed.push(base);
                 self.log.segments.remove(&base);
                 continue;

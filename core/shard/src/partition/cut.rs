@@ -40,10 +40,15 @@ impl Shard {
     /// From here on the leader's log is another one.
     pub(crate) fn cut_log(&mut self, now: Now, slot: u32, end: Offset, fx: &mut Effects<Shard>) {
         sometimes!(fx, "a follower's log parted from its leader's");
-        self.reopen(now, slot, (end, None), fx);
+        let replica = self.partitions[slot].replica();
+        // After an unclean election the leader may have less than this copy has deleted.
+        match replica.is_some_and(|it| end < it.log().start_offset()) {
+            true => self.begin_at(now, slot, end, fx),
+            false => self.reopen(now, slot, (end, None), fx),
+        }
     }
 
-    /// The leader's log begins behind the end of this one: nothing of it is left there.
+    /// The leader has nothing of what is in this log.
     pub(crate) fn begin_at(&mut self, now: Now, slot: u32, start: Offset, fx: &mut Effects<Shard>) {
         self.reopen(now, slot, (Offset(0), Some(start)), fx);
     }
@@ -60,7 +65,7 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         let text = match anew {
             Some(start) => format!(
-                "{}: it begins anew at offset {start}, where its leader's begins",
+                "{}: it begins anew at offset {start}: its leader has nothing of what was here",
                 partition.dir_name
             ),
             None => format!(

@@ -3,8 +3,8 @@
 use ottla_log::{LogEvent, Phase};
 use ottla_machine::{Effects, Fault, Now, sometimes};
 
-use crate::Shard;
 use crate::partition::Wait;
+use crate::{Shard, limits};
 
 impl Shard {
     /// What a log has told, in the buffer that was lent to it.
@@ -24,6 +24,7 @@ impl Shard {
                 LogEvent::Undone { from } => {
                     self.relocations.on_undone(slot);
                     self.on_no_room(now, slot, fx);
+                    self.fetch_later(now, slot, limits::NO_ROOM_PAUSE_MS);
                     let mut released = std::mem::take(&mut self.released);
                     if let Some(partition) = self.partitions.get_mut(slot) {
                         partition.unflushed.on_undone(from);

@@ -179,6 +179,22 @@ fn following(seed: u64) -> World {
     world
 }
 
+/// The same, with a segment for each batch.
+fn following_in_small_segments(seed: u64) -> World {
+    let mut world = following(seed);
+    world.cluster.config("t", "internal.segment.bytes", "100");
+    world.follow();
+    world.run();
+    world
+}
+
+fn after_a_power_cut(world: World) -> World {
+    let (media, cluster) = world.cut();
+    let mut world = World::over(media, cluster, Setting::seed(5)).up();
+    world.run();
+    world
+}
+
 #[test]
 fn a_follower_asks_for_more_when_it_has_promised_what_it_was_given() {
     let mut world = following(3);
@@ -255,9 +271,7 @@ fn what_another_leader_did_not_have_is_cut_off() {
         it.high_watermark = Offset(3);
     });
     give(&mut world, 3, |it| it.high_watermark = Offset(3));
-    let (media, cluster) = world.cut();
-    let mut world = World::over(media, cluster, Setting::seed(5)).up();
-    world.run();
+    let world = after_a_power_cut(world);
     let round = world.rounds.last().expect("it follows again");
     assert_eq!(round.wanted[0].from, Offset(3));
     assert_eq!(round.wanted[0].last_epoch, LeaderEpoch(2));
@@ -299,10 +313,7 @@ fn what_a_leader_sends_to_a_node_that_stops_is_dropped() {
 fn a_stop_in_the_middle_of_a_cut_is_clean_and_keeps_the_copy() {
     let mut goes_on_from = BTreeSet::new();
     for turns in 0..60 {
-        let mut world = following(20 + turns);
-        (world.cluster).config("t", "internal.segment.bytes", "100");
-        world.follow();
-        world.run();
+        let mut world = following_in_small_segments(20 + turns);
         for from in 0..5 {
             give(&mut world, from, |it| {
                 it.records = led(from, 1, &["kept, or not"])
@@ -378,6 +389,96 @@ fn who_is_too_far_behind_begins_where_the_leader_does() {
     world.follow();
     world.run();
     assert_eq!(world.all(1, 0), [(50, "new".to_owned())]);
+}
+
+/// Its marker lay in what the leader has deleted.
+#[test]
+fn who_begins_anew_forgets_the_transactions_that_were_open() {
+    for turns in (0..90).step_by(3) {
+        let mut world = following_in_small_segments(turns);
+        let open = BuilderSettings {
+            leader_epoch: 1,
+            producer_id: 7,
+            producer_epoch: 0,
+            base_sequence: 0,
+            transactional: true,
+            ..BuilderSettings::default()
+        };
+        give(&mut world, 0, |it| {
+            it.records = batch(&["open"], Compression::None, open, 1000)
+        });
+        give(&mut world, 1, |it| it.records = led(1, 1, &["old"]));
+        let too_late = |it: &mut Fetched| {
+            (it.error, it.log_start) = (Some(ErrorCode::OffsetOutOfRange), Offset(50))
+        };
+        answer(&mut world, 2, too_late);
+        for _ in 0..turns {
+            world.turn();
+        }
+        let mut world = after_a_power_cut(world);
+        if world.rounds[0].wanted[0].from == Offset(2) {
+            give(&mut world, 2, too_late);
+        }
+        give(&mut world, 50, |it| it.records = led(50, 1, &["new"]));
+        let mut world = after_a_power_cut(world);
+        give(&mut world, 51, |it| it.high_watermark = Offset(51));
+        world.cluster.elect(1, 0, 1);
+        world.follow();
+        let read = world.answer_read(read_at(1, 0, 50)).expect("it leads");
+        assert_eq!(read.last_stable_offset, Offset(51), "{turns} turns");
+    }
+}
+
+#[test]
+fn a_follower_without_room_rests_and_then_takes_the_same_epochs() {
+    let mut world = following_in_small_segments(1);
+    give(&mut world, 0, |it| it.records = led(0, 0, &["a"]));
+    // The leader has compacted what lay between.
+    let both = Bytes::from([led(5, 0, &["b"]), led(6, 1, &["c"])].concat());
+    world.disk.full = true;
+    give(&mut world, 1, |it| it.records = both.clone());
+    assert!(world.rounds.is_empty(), "it rests");
+    world.disk.full = false;
+    world.pass(1_000);
+    assert_eq!(world.rounds[0].wanted[0].last_epoch, LeaderEpoch(0));
+    give(&mut world, 1, |it| it.records = both);
+    give(&mut after_a_power_cut(world), 7, |_| {});
+}
+
+#[test]
+fn a_copy_goes_back_below_its_start_for_a_leader_that_was_elected_uncleanly() {
+    let mut world = following_in_small_segments(1);
+    for from in 0..5 {
+        give(&mut world, from, |it| {
+            it.records = led(from, 0, &["lost"]);
+            (it.high_watermark, it.log_start) = (Offset(from), Offset(from));
+        });
+    }
+    give(&mut world, 5, |it| {
+        it.diverging = Some((LeaderEpoch(0), Offset(2)))
+    });
+    give(&mut world, 2, |it| it.records = led(2, 1, &["new"]));
+    give(&mut after_a_power_cut(world), 3, |_| {});
+}
+
+#[test]
+fn a_round_names_only_the_partitions_that_have_moved() {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 20, &[1, 2], &[1, 2]);
+    (0..20).for_each(|index| world.cluster.elect(1, index, 2));
+    let mut world = world.up();
+    let mut named = Vec::new();
+    for _ in 0..3 {
+        world.run();
+        let round = world.rounds.pop().expect("it follows");
+        named.push(round.wanted.len());
+        world.ask(ShardCommand::Fetched(
+            round.leader,
+            round.number,
+            Some(Vec::new()),
+        ));
+    }
+    assert!(named[0] + named[1] >= 20 && named[2] == 0, "{named:?}");
 }
 
 /// Whoever has deleted them waits until every copy in sync says so.
