@@ -9,6 +9,7 @@ import threading
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any, get_origin
 
 OK = "ok"
 # The client was told nothing, or that its time was up: it may have happened, or happen later.
@@ -166,12 +167,27 @@ class Recorder:
 
 
 def load(lines: Iterator[str]) -> History:
-    """The history that a file holds, ours or that of another program."""
+    """The history that a file holds, ours or that of another program. ValueError: a line is no operation."""
     history = History()
-    for line in lines:
-        values = json.loads(line)
-        kind = KINDS[values.pop("op")]
-        if "records" in values:
-            values["records"] = [tuple(record) for record in values["records"]]
-        history.add(kind(**values))
+    for number, line in enumerate(lines, 1):
+        try:
+            if line.strip():
+                history.add(_operation(json.loads(line)))
+        except (ValueError, TypeError) as why:
+            raise ValueError(f"line {number} is no operation ({why}): jepsen/history.py has their form") from None
     return history
+
+
+def _operation(values: Any) -> Operation:
+    kind = KINDS.get(values.pop("op", "")) if isinstance(values, dict) else None
+    if kind is None:
+        raise ValueError(f'"op" has to be one of {", ".join(KINDS)}')
+    if "records" in values:
+        values["records"] = [(str(partition), int(offset), str(value)) for partition, offset, value in values["records"]]
+    for name, wanted in kind.__annotations__.items():
+        allowed: Any = (int, float) if wanted is float else get_origin(wanted) or wanted
+        if name in values and not isinstance(values[name], allowed):
+            raise ValueError(f'"{name}" is no {wanted.__name__}')
+    if "offsets" in values:
+        values["offsets"] = {partition: int(offset) for partition, offset in values["offsets"].items()}
+    return kind(**values)

@@ -19,7 +19,7 @@ STEPS = 300
 # So many of one kind are written out; the history has them all.
 SHOWN = 50
 
-COLOURS = {"kill": "#c0392b", "pause": "#e0a030", "restart": "#7f6bb3", "full": "#8d6e4b", "clock": "#3f9d9d",
+COLOURS = {"kill": "#c0392b", "power": "#7b241c", "pause": "#e0a030", "restart": "#7f6bb3", "full": "#8d6e4b", "clock": "#3f9d9d",
            **dict.fromkeys(NETWORK, "#5b6fd6")}
 
 STYLE = """
@@ -65,7 +65,7 @@ class Picture:
         top, moments = self.lane(name), Counter[int]()
         for at, count in times:
             moments[min(int(at / self.seconds * STEPS), STEPS - 1)] += count
-        most, wide = max(moments.values(), default=1), (WIDTH - LEFT) / STEPS
+        most, wide = max([1, *moments.values()]), (WIDTH - LEFT) / STEPS
         bars = "".join(f"M{LEFT + moment * wide:.1f} {top + LANE}v{-max(1.5, LANE * sqrt(count / most)):.1f}h{wide:.1f}V{top + LANE}z"
                        for moment, count in sorted(moments.items()))
         self.front.append(f'<path class="{kind}" d="{bars}"/>')
@@ -106,7 +106,7 @@ def page(title: str, history: History, found: dict[str, list[Violation]]) -> str
     kinds = dict.fromkeys(fault.kind for fault in history.faults)
     legend = " ".join(f'<span style="color:{COLOURS.get(kind, "#888")}">■</span> {escape(kind)}' for kind in kinds)
     rows = "".join(f"<tr><td>{'✗' if found[name] else '✓'}</td><td>{escape(name)}</td><td>{escape(checker.__doc__ or '')}</td>"
-                   f"<td>{len(found[name]) or ''}</td></tr>" for name, checker in CHECKERS.items())
+                   f"<td>{len(found[name]) or ''}</td></tr>" for name, checker in CHECKERS.items() if name in found)
     told = "".join(
         f"<h2>{escape(name)}: {len(violations)}</h2><ul>" + "".join(
             f"<li>{violation.at:.2f} s, {escape(violation.who)}: {escape(violation.text)}</li>" for violation in violations[:SHOWN]

@@ -18,7 +18,9 @@ from .members import GROUP
 ROOT = Path(__file__).resolve().parent.parent
 JARS = ROOT / ".cache" / "kafka-4.3.1"
 MODULES = ROOT / "tests" / "node" / "node_modules"
-PATIENT = {"retry.backoff.ms": 50, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 500, "request.timeout.ms": 10_000}
+# What Apache Kafka's clients call those settings of librdkafka's that a run may have.
+JAVA_NAMES = {"retry.backoff.ms": "retry.backoff.ms", "reconnect.backoff.ms": "reconnect.backoff.ms",
+              "reconnect.backoff.max.ms": "reconnect.backoff.max.ms", "socket.timeout.ms": "request.timeout.ms"}
 
 
 def missing(kind: str) -> str:
@@ -67,7 +69,8 @@ class Program(Client):
 def java(tool: str, run: Shared, directory: Path, options: dict[str, Any], *arguments: str) -> list[str]:
     """The command line of one of Apache Kafka's tools; `options` are those of its client."""
     config = directory / f"{tool}.properties"
-    config.write_text("".join(f"{key}={value}\n" for key, value in {**PATIENT, **options}.items()))
+    shared = {name: run.options[key] for key, name in JAVA_NAMES.items() if key in run.options}
+    config.write_text("".join(f"{key}={value}\n" for key, value in {**shared, **options}.items()))
     return ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}/*",
             f"-Dlog4j2.configurationFile={ROOT / 'tests' / 'java' / 'log4j2.properties'}", f"org.apache.kafka.tools.{tool}",
             "--bootstrap-server", run.options["bootstrap.servers"], "--topic", LETTERS, "--command-config", str(config), *arguments]

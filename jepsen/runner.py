@@ -6,20 +6,18 @@ Order: start the cluster; clients write and read while faults come and go; heal;
 
 import threading
 import time
-from dataclasses import dataclass
 from pathlib import Path
 
-from . import page
 from .bank import Teller
-from .checkers import Violation, check
 from .clients import BANK, LETTERS, PARTITIONS, PATIENCE_SECONDS, Client, Reader, Shared, Writer, read_all
 from .cluster import Cluster, waited
 from .faults import Planned
-from .history import Fault, History, Recorder, Surprise
+from .history import Fault, Recorder, Surprise
 from .injection import perform
 from .members import GROUP, Member
 from .programs import JavaMember, JavaWriter, KafkaJsWriter
 from .surroundings import Surroundings
+from .verdict import Verdict, judge
 
 # Who takes part, and how many of them
 CLIENTS = {
@@ -34,19 +32,6 @@ CLIENTS = {
 CATCH_UP_SECONDS = 20
 # From here on a machine is too busy to judge how long things take.
 BUSY_SECONDS = 0.5
-
-
-@dataclass(slots=True)
-class Verdict:
-    """What a run was, and what is wrong with it: the violations of each checker."""
-
-    history: History
-    found: dict[str, list[Violation]]
-    page: Path
-
-    @property
-    def holds(self) -> bool:
-        return not any(self.found.values())
 
 
 class Run:
@@ -98,13 +83,9 @@ class Run:
             self.surprise("final", f"not everything could be read within {PATIENCE_SECONDS} seconds")
         self.look()
         self.recorder.close()
-        history = self.recorder.history
-        found = check(history)
-        file = self.directory / "index.html"
-        file.write_text(page.page(title, history, found), encoding="utf-8")
         if self.late > BUSY_SECONDS:
             print(f"\nThis machine was busy: what had to happen at once happened up to {self.late:.1f} s later. What took too long may be its fault.")
-        return Verdict(history, found, file)
+        return judge(title, self.recorder.history, self.directory / "index.html")
 
     def group_is_done(self) -> bool:
         """Whether its members have read up to the last record that was acknowledged."""

@@ -1,6 +1,10 @@
 """Plans, files and pages."""
 
+import subprocess
+import sys
 from pathlib import Path
+
+import pytest
 
 from jepsen.checkers import check
 from jepsen.faults import KINDS, PROCESSES, Planned, links, plan, read, write
@@ -47,6 +51,26 @@ def test_a_history_is_read_as_it_was_written(tmp_path: Path) -> None:
     recorder.close()
     with (tmp_path / "history.jsonl").open(encoding="utf-8") as lines:
         assert load(lines) == recorder.history
+
+
+WRITE = '{"op":"write","who":"w","number":0,"partition":"t-0","value":"a","began":0,"ended":1,"offset":0}'
+
+
+@pytest.mark.parametrize(("text", "code", "said"), [
+    (f'\ufeff{WRITE}\r\n\r\n{{"op":"read","who":"r","ended":2,"records":[["t-0",0,"a"]],"final":true}}', 0, "every promise was kept"),
+    (f'{WRITE}\n{{"op":"read","who":"r","ended":2,"records":[],"final":true}}', 1, "is gone"),
+    (WRITE, 0, "not judged"),
+    (f"{WRITE}\n{WRITE[:30]}", 2, "line 2 is no operation"),
+    (WRITE.replace('"ended":1', '"ended":"1"'), 2, '"ended" is no float'),
+    ("[]", 2, '"op" has to be'),
+    ("", 2, "nothing to judge"),
+])
+def test_a_file_is_judged_or_refused(tmp_path: Path, text: str, code: int, said: str) -> None:
+    file = tmp_path / "history.jsonl"
+    file.write_bytes(text.encode())
+    done = subprocess.run([sys.executable, Path(__file__).parent.parent / "check", file], capture_output=True, text=True)
+    assert done.returncode == code and said in done.stdout + done.stderr, done
+    assert (tmp_path / "history.jsonl.html").exists() == (code < 2)
 
 
 def test_a_page_escapes_what_others_say() -> None:

@@ -148,6 +148,13 @@ enum Command {
         #[arg(long, default_value_t = 2)]
         jobs: usize,
     },
+    /// Print what the clients of one seed of `cluster` did and were told, for jepsen/check; exit code 1 when the seed fails
+    History {
+        seed: u64,
+        /// Switch a planted bug on
+        #[arg(long, value_name = "ID", value_parser = planted)]
+        planted: Option<String>,
+    },
     /// Run every seed in two processes and compare the hashes of what happened; exit code 1 if they differ
     CheckDeterminism {
         /// First and last seed: A..B
@@ -302,6 +309,7 @@ fn main() -> ExitCode {
             planted,
             jobs,
         } => cluster(seeds, jobs, planted.as_deref()),
+        Command::History { seed, planted } => history(seed, planted.as_deref()),
         Command::CheckDeterminism { seeds, how, beside } => {
             check_determinism(seeds, how.profile, beside.as_deref())
         }
@@ -538,6 +546,15 @@ fn cluster(seeds: (u64, u64), jobs: usize, planted: Option<&str>) -> ExitCode {
     }
     println!("{}", line(&summary));
     code(summary.failures.is_empty())
+}
+
+fn history(seed: u64, planted: Option<&str>) -> ExitCode {
+    let (lines, failure) = several::history(seed, planted);
+    lines.iter().for_each(|line| println!("{line}"));
+    if let Some(why) = &failure {
+        eprintln!("seed {seed}: {why}");
+    }
+    code(failure.is_none())
 }
 
 fn check_determinism(seeds: (u64, u64), profile: Hardness, beside: Option<&Path>) -> ExitCode {

@@ -61,11 +61,24 @@ pub fn voters(seed: u64, bug: Option<&str>, limits: Option<u64>) -> Ended {
     }
 }
 
+/// In every other seed the core's own limits are drawn.
+fn world_of_brokers(seed: u64, bug: Option<&str>) -> brokers::World {
+    let mut fx = Effects::new();
+    plant(&mut fx, bug, (seed % 2 == 1).then_some(seed));
+    brokers::World::new(seed, fx)
+}
+
+/// What the clients of a seed among brokers did and were told, as lines for `jepsen/check`; and why the run ended early, if it did.
+pub fn history(seed: u64, bug: Option<&str>) -> (Vec<String>, Option<String>) {
+    let mut world = world_of_brokers(seed, bug);
+    let run = catch_unwind(AssertUnwindSafe(|| world.run()));
+    let failure = run.map_or_else(|said| Some(panics::words(&*said)), Result::err);
+    (world.history(), failure)
+}
+
 /// A seed among three to five brokers.
 pub fn brokers(seed: u64, bug: Option<&str>) -> Ended {
-    let mut fx = Effects::new();
-    plant(&mut fx, bug, None);
-    let mut world = brokers::World::new(seed, fx);
+    let mut world = world_of_brokers(seed, bug);
     let run = catch_unwind(AssertUnwindSafe(|| world.run()));
     let failure = match run {
         Ok(ended) => ended.err().map(|why| (world.oracle, why)),
@@ -96,10 +109,21 @@ fn take_sites<M: ottla_machine::Machine>(_fx: &mut Effects<M>) -> BTreeMap<&'sta
     BTreeMap::new()
 }
 
-/// The rare situations that only brokers meet, and their controller.
+/// Rare situations of any log that replicated ones have to meet, too.
+const OF_LOGS: [&str; 4] = [
+    "a compaction made one segment of several",
+    "a crash had interrupted a compaction",
+    "a full disk undid appends",
+    "retention waited for a producer snapshot",
+];
+
+/// The rare situations that brokers are to meet, and their controller.
 pub fn rare_among_brokers() -> BTreeSet<String> {
-    let decided = brokers::RARE.iter().map(|name| (*name).to_owned());
-    decided.chain(sites::of_clusters()).collect()
+    let named = brokers::RARE
+        .iter()
+        .chain(&OF_LOGS)
+        .map(|name| (*name).to_owned());
+    named.chain(sites::of_clusters()).collect()
 }
 
 /// What many seeds came to.

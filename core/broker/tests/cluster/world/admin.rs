@@ -17,6 +17,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
 use super::client::{Ask, Heard, Moment, Next, Search, Work};
+use super::shape::Shape;
+use super::truth::Keeps;
 
 enum State {
     Absent,
@@ -31,6 +33,7 @@ pub struct Admin {
     topic: usize,
     replicas: i16,
     min_isr: i64,
+    segment_bytes: i64,
     /// A topic is deleted again after so long at most.
     lasts_ms: Option<u64>,
     state: State,
@@ -40,19 +43,15 @@ pub struct Admin {
 }
 
 impl Admin {
-    pub fn new(
-        topic: usize,
-        (replicas, min_isr): (i16, i64),
-        nodes: i32,
-        lasts_ms: Option<u64>,
-    ) -> Admin {
+    pub fn new(topic: usize, shape: &Shape, lasts_ms: Option<u64>) -> Admin {
         Admin {
             topic,
-            replicas,
-            min_isr,
+            replicas: shape.replicas,
+            min_isr: shape.min_isr,
+            segment_bytes: shape.segment_bytes,
             lasts_ms,
             state: State::Absent,
-            controller: Search::new(nodes, topic as i32),
+            controller: Search::new(shape.nodes, topic as i32),
             achieved: 0,
             rests: false,
         }
@@ -61,17 +60,32 @@ impl Admin {
     fn create(&self, at: &Moment<'_>) -> Ask {
         let topic = &at.truth.topics[self.topic];
         let min_isr = self.min_isr.to_string();
-        let configs = [("segment.ms", "3000"), ("min.insync.replicas", &*min_isr)];
-        let configs = configs.map(|(name, value)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
+        let segment_bytes = self.segment_bytes.to_string();
+        let mut configs = vec![("internal.segment.bytes", &*segment_bytes)];
+        configs.extend(match topic.keeps {
+            Keeps::All => vec![("min.insync.replicas", &*min_isr)],
+            Keeps::Newest => vec![
+                ("cleanup.policy", "compact"),
+                ("min.cleanable.dirty.ratio", "0.2"),
+            ],
+            Keeps::Some => vec![
+                ("unclean.leader.election.enable", "true"),
+                ("min.insync.replicas", "1"),
+                ("retention.bytes", "10000"),
+            ],
         });
+        let configs = configs
+            .into_iter()
+            .map(|(name, value)| CreatableTopicConfig {
+                name: name.into(),
+                value: Some(value.into()),
+            });
         let request = CreateTopicsRequest {
             topics: vec![CreatableTopic {
                 name: topic.name.into(),
                 num_partitions: topic.partitions,
                 replication_factor: self.replicas,
-                configs: configs.into(),
+                configs: configs.collect(),
                 ..CreatableTopic::default()
             }],
             timeout_ms: 5_000,

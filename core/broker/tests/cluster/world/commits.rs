@@ -48,8 +48,13 @@ impl Commits {
         self.acknowledged.get(&partition).copied().unwrap_or(-1)
     }
 
+    /// Whether nothing was heard of this commit: it may be stored after later ones.
+    pub fn may_be_late(&self, offset: i64) -> bool {
+        self.lost.contains(&offset)
+    }
+
     pub fn shown(&self, partition: i32, least: i64, offset: i64) -> Result<(), String> {
-        match offset >= least || self.lost.contains(&offset) {
+        match offset >= least || self.may_be_late(offset) {
             true => Ok(()),
             false => Err(format!(
                 "{least} was committed for partition {partition}, and then it was {offset}"

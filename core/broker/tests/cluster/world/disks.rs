@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Rng, Time};
+use ottla_machine::{Emit, Rng, Switch, Time};
 use ottla_media::Media;
 use ottla_record::Batches;
 
@@ -45,7 +45,7 @@ impl World {
         self.shape.settings.push(often);
         let mut before = BTreeMap::new();
         for _ in 0..4 {
-            self.within("every copy is in sync", World::is_whole)?;
+            self.catch_up()?;
             let until = self.now.after_ms(BETWEEN_MS);
             while self.now < until {
                 self.step()?;
@@ -61,6 +61,19 @@ impl World {
             self.tell(&format!("node {id}: {what}"));
         }
         self.peace()
+    }
+
+    /// Every copy comes to be in sync. Under unusual settings or drawn limits a slow disk may take less than clients write, so that no copy on it can: it recovers then.
+    fn catch_up(&mut self) -> Result<(), String> {
+        let what = "every copy is in sync";
+        if self.shape.is_laborious() || self.fx.switch() != Switch::default() {
+            let until = self.now.after_ms(5_000);
+            self.within(what, |world| world.is_whole() || until <= world.now)?;
+            if !self.is_whole() {
+                self.nodes.values_mut().for_each(|node| node.slow_ms = 0);
+            }
+        }
+        self.within(what, World::is_whole)
     }
 }
 

@@ -29,6 +29,7 @@ impl World {
             Kind::Power => self.end(id, back_ms, true),
             Kind::AllPower => (1..=self.shape.nodes).for_each(|id| self.end(id, back_ms, true)),
             Kind::Cut => {
+                self.truth.history.over(self.now, |kind, _| kind == "split");
                 if self.rng.below(3) == 0 {
                     self.links.heal();
                     return self.tell("nobody is cut off");
@@ -36,6 +37,9 @@ impl World {
                 let clients = self.clients.len();
                 let what = self.links.cut(&mut self.rng, self.shape.nodes, clients);
                 self.tell(&what);
+                for id in 1..=self.shape.nodes {
+                    self.truth.history.fault("split", id, self.now..Time::NEVER);
+                }
             }
             Kind::Stop => self.stop(id, back_ms),
             Kind::Roll => {
@@ -48,7 +52,9 @@ impl World {
                 self.tell(&format!("the disk of node {id} stalls for {back_ms} ms"));
                 let until = self.now.after_ms(back_ms);
                 self.node(id).disk_at = until;
+                self.truth.history.fault("stall", id, self.now..until);
             }
+            Kind::Full => self.fill_disk(id, back_ms),
             Kind::Date => {
                 let clock = Clock::drawn(&mut self.rng);
                 self.tell(&format!(
@@ -58,6 +64,13 @@ impl World {
                 self.node(id).clock.ahead_ms = clock.ahead_ms;
             }
         }
+    }
+
+    fn fill_disk(&mut self, id: i32, ms: i64) {
+        self.tell(&format!("the disk of node {id} is full for {ms} ms"));
+        let until = self.now.after_ms(ms);
+        self.truth.history.fault("full", id, self.now..until);
+        self.node(id).full_until = until;
     }
 
     /// A rolling restart goes on when everybody serves.
@@ -73,10 +86,11 @@ impl World {
         self.tell("the faults are over");
         self.links.heal();
         self.rolling.clear();
+        self.truth.history.over(self.now, |_, _| true);
         for node in self.nodes.values_mut() {
             node.up_at = node.up_at.min(self.now);
             node.disk_at = node.disk_at.min(self.now);
-            node.slow_ms = 0;
+            (node.slow_ms, node.full_until) = (0, Time::ZERO);
         }
     }
 
@@ -94,11 +108,12 @@ impl World {
         // A machine without power says nothing to anybody.
         let heard = if power { back } else { self.now.after_ms(1) };
         self.gone(id, disk.media, back, heard);
-        let how = if power {
-            "loses its power"
+        let (kind, how) = if power {
+            ("power", "loses its power")
         } else {
-            "is killed"
+            ("kill", "is killed")
         };
+        self.truth.history.fault(kind, id, self.now..back);
         self.tell(&format!("node {id} {how}, for {back_ms} ms"));
     }
 
@@ -132,6 +147,9 @@ impl World {
         life.stops_in_peace = peace;
         let stop = Event::Command(BrokerCommand::Stop { by });
         life.events.push_back(stop);
+        self.truth
+            .history
+            .fault("restart", id, self.now..Time::NEVER);
         self.tell(&format!("node {id} is stopped, for {back_ms} ms"));
     }
 }

@@ -35,7 +35,11 @@ enum Doing {
     Syncing,
     Beating,
     Committing(Mark),
-    Fetching { partition: i32, least: i64 },
+    Fetching {
+        partition: i32,
+        least: i64,
+        since: Time,
+    },
     Leaving,
 }
 
@@ -166,7 +170,11 @@ impl Member {
             2 => {
                 let partition = at.rng.below(self.partitions as u64) as i32;
                 let least = at.truth.commits.least(partition);
-                Doing::Fetching { partition, least }
+                Doing::Fetching {
+                    partition,
+                    least,
+                    since: at.now,
+                }
             }
             _ => Doing::Beating,
         };
@@ -263,11 +271,23 @@ impl Work for Member {
                 let answer = heard.read(OffsetCommitResponse::decode)?;
                 let code = answer.topics[0].partitions[0].error_code;
                 at.truth.commits.answered(mark, code);
+                if code == 0 {
+                    at.truth.history.committed(at.now, mark);
+                }
                 code
             }
-            Doing::Fetching { partition, least } => {
+            Doing::Fetching {
+                partition,
+                least,
+                since,
+            } => {
                 let (code, offset) = fetched(heard)?;
                 if code == 0 {
+                    if !at.truth.commits.may_be_late(offset) {
+                        at.truth
+                            .history
+                            .shown(since..at.now, Mark { partition, offset });
+                    }
                     at.truth.commits.shown(partition, least, offset)?;
                 }
                 code

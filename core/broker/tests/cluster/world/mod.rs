@@ -16,6 +16,7 @@ mod commits;
 mod coordinator;
 mod disks;
 mod faults;
+mod history;
 mod links;
 mod member;
 mod network;
@@ -34,7 +35,7 @@ mod writer;
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_broker::{Broker, BrokerReply, Cause};
-use ottla_machine::{Conn, Effect, Effects, Endpoint, Event, How, Peer, Rng, Time, Why};
+use ottla_machine::{Conn, Effect, Effects, Endpoint, Event, How, Level, Peer, Rng, Time, Why};
 
 use admin::Admin;
 use client::{Client, Moment, Work, anything};
@@ -51,7 +52,7 @@ use reader::Reader;
 use shape::{Plot, Shape};
 use transactor::Transactor;
 use trimmer::Trimmer;
-use truth::{LETTERS, Topic, Truth};
+use truth::{Keeps, LETTERS, Topic, Truth};
 use writer::Writer;
 
 /// So long the cluster has to come together again.
@@ -119,34 +120,33 @@ impl World {
         world
     }
 
-    /// The clients and their topics: one that stays, and one that comes and goes.
+    /// The clients and their topics: one that stays, one that comes and goes, and perhaps one that does not keep everything.
     fn invite(&mut self) {
         let (nodes, replicas, partitions) =
             (self.shape.nodes, self.shape.replicas, self.shape.partitions);
         let mut works: Vec<Box<dyn Work>> = Vec::new();
-        for (nth, name, partitions, lasts) in
-            [(0, LETTERS, partitions, None), (1, "notes", 1, Some(6_000))]
-        {
+        let topics = [
+            (LETTERS, partitions, Keeps::All, None),
+            ("notes", 1, Keeps::All, Some(6_000)),
+        ];
+        let third = self.shape.third.map(|keeps| ("drafts", 1, keeps, None));
+        for (nth, (name, partitions, keeps, lasts)) in topics.into_iter().chain(third).enumerate() {
             self.truth.topics.push(Topic {
                 name,
                 id: None,
                 partitions,
+                keeps,
             });
-            works.push(Box::new(Admin::new(
-                nth,
-                (replicas, self.shape.min_isr),
-                nodes,
-                lasts,
-            )));
+            works.push(Box::new(Admin::new(nth, &self.shape, lasts)));
             for place in (0..partitions).map(|index| (nth, index)) {
-                let idempotent = self.rng.below(2) == 0;
+                let idempotent = self.rng.below(2) == 0 && keeps != Keeps::Some;
                 works.push(Box::new(Writer::new(works.len(), place, nodes, idempotent)));
                 let committed = self.rng.below(2) == 0;
-                works.push(Box::new(Reader::new(works.len(), place, nodes, committed)));
+                if keeps != Keeps::Some {
+                    works.push(Box::new(Reader::new(works.len(), place, nodes, committed)));
+                }
             }
-            // Who moves records must find them all.
-            let trimmed = lasts.is_none() && self.shape.transactors == 0;
-            if trimmed && self.rng.below(2) == 0 {
+            if name == LETTERS && self.rng.below(2) == 0 {
                 works.push(Box::new(Trimmer::new(works.len(), (nth, 0), nodes)));
             }
         }
@@ -245,6 +245,8 @@ impl World {
         node.life += 1;
         let media = node.media.take().expect("a node that is down has a disk");
         node.up = Some(Life::new(media, start, fx));
+        let down = |kind: &str, node| node == id && ["kill", "power", "restart"].contains(&kind);
+        self.truth.history.over(self.now, down);
         self.tell(&format!("node {id} starts"));
     }
 
@@ -279,6 +281,10 @@ impl World {
         if self.next_look <= self.now {
             self.next_look = self.now.after_ms(20);
             self.note_rare();
+            let id = 1 + self.rng.below(4 * self.shape.nodes as u64) as i32;
+            if let Some(life) = self.nodes.get(&id).and_then(|node| node.up.as_ref()) {
+                life.broker.check();
+            }
         }
         Ok(())
     }
@@ -298,7 +304,11 @@ impl World {
     }
 
     fn perform(&mut self, id: i32, effect: Effect<Broker>) -> Result<(), String> {
-        let arrives = self.arrival();
+        // A note draws nothing: who adds one to understand a seed still has that seed.
+        let arrives = match effect {
+            Effect::Note(_) => self.now,
+            _ => self.arrival(),
+        };
         let node = self.nodes.get_mut(&id).expect("there is such a node");
         let party = Party::Node(id, node.life);
         let Some(life) = node.up.as_mut() else {
@@ -325,6 +335,8 @@ impl World {
             }
             Effect::Disk(op, what) => life.underway.issue(op, what),
             Effect::Work(op, job) => life.jobs.push_back((op, job)),
+            // Small segments come and go by the thousand, and would be all of a story.
+            Effect::Note(note) if note.level == Level::Debug && note.text.contains("segment") => {}
             Effect::Note(note) => self.tell(&format!("node {id}: {}", note.text)),
             Effect::Connect(conn, to) => {
                 self.connect((party, conn), &to, arrives);

@@ -58,6 +58,8 @@ pub struct Node {
     pub disk_at: Time,
     /// So long the disk rests at most after a few operations, milliseconds.
     pub slow_ms: u64,
+    /// The disk is full until then.
+    pub full_until: Time,
 }
 
 impl Node {
@@ -72,6 +74,7 @@ impl Node {
             clock,
             disk_at: Time::ZERO,
             slow_ms,
+            full_until: Time::ZERO,
         }
     }
 
@@ -109,6 +112,7 @@ impl Node {
             let done = Event::Done(op, Ok(Output::Product(job.run())));
             life.broker.step(now, done, &mut life.fx);
         }
+        life.disk.full = at < self.full_until;
         for _ in 0..if disk { 1 + rng.below(6) } else { 0 } {
             if let Some((op, result)) = life.underway.happen(&mut life.disk, Some(rng)) {
                 let done = Event::Done(op, result.map(Output::Disk));

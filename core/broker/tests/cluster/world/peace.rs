@@ -1,15 +1,16 @@
 //! What holds when the faults are over: every partition has a leader and all its copies, everybody gets on, also when one node stays away, the copies come
 //! to be equal, and what clients were told is in them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_machine::{NodeId, Time};
 use ottla_metadata::{Image, Topic};
-use ottla_record::Batches;
+use ottla_record::{Batches, COMMIT, control_kind};
 
 use super::World;
-use super::truth::Place;
+use super::truth::{Keeps, LETTERS, Place};
 
 /// So long a node is away that is waited for by nobody.
 pub(super) const AWAY_MS: i64 = 1_000_000_000;
@@ -40,8 +41,11 @@ impl World {
             let mut clients = world.clients.iter();
             clients.all(|client| client.next_at == Time::NEVER)
         })?;
+        self.within("all is committed in every copy", |world| {
+            world.is_whole() && world.is_settled()
+        })?;
         self.within("the copies are the same", |world| {
-            world.is_whole() && world.agree() && world.is_settled()
+            world.is_whole() && world.is_settled() && world.agree()
         })?;
         self.judge()?;
         if self.rng.below(4) == 0 {
@@ -118,33 +122,53 @@ impl World {
         serve && active && partitions.all(|it| it.has_leader() && it.isr.len() == it.replicas.len())
     }
 
-    /// The copies of each partition are the same bytes.
+    /// The copies of each partition are the same.
     pub(super) fn agree(&self) -> bool {
         let image = self.image().expect("somebody is there");
         let agree = |topic: &Arc<Topic>| {
-            let mut partitions = (0..).zip(&topic.partitions);
-            partitions.all(|(index, partition)| {
-                let dir = format!("{}-{index}", topic.name);
-                let trimmed = self.truth.trimmed.get(&(topic.id, index));
-                let (trimmed, _) = trimmed.copied().unwrap_or_default();
-                let logs = partition.replicas.iter().map(|id| {
-                    let log = self.nodes[&id.0].log(&dir)?;
-                    Some(from(&log, trimmed))
-                });
-                let logs: BTreeSet<_> = logs.collect();
-                logs.len() == 1
-            })
+            (0..topic.partitions.len() as i32).all(|index| self.copies_agree(topic, index))
         };
         image.topics().all(agree)
     }
 
-    /// Everything that a leader has is committed, and no transaction holds it up.
+    /// Each copy deletes and compacts when it likes: they are the same bytes from where all of them begin, or have the same newest record of each key.
+    fn copies_agree(&self, topic: &Topic, index: i32) -> bool {
+        let dir = format!("{}-{index}", topic.name);
+        let replicas = &topic.partitions[index as usize].replicas;
+        let logs = replicas
+            .iter()
+            .map(|id| self.nodes[&id.0].log(&dir).unwrap_or_default());
+        let logs: Vec<Bytes> = logs.collect();
+        let keeps = self.truth.keeps(topic.id);
+        if keeps == Keeps::Newest || topic.name.starts_with("__") {
+            return logs
+                .iter()
+                .map(|log| newest(log))
+                .collect::<BTreeSet<_>>()
+                .len()
+                == 1;
+        }
+        let firsts = logs
+            .iter()
+            .filter_map(|log| Batches::new(log).flatten().next());
+        let start = match keeps {
+            Keeps::Some => firsts.map(|first| first.header().base_offset).max(),
+            _ => self
+                .truth
+                .trimmed
+                .get(&(topic.id, index))
+                .map(|(trimmed, _)| *trimmed),
+        };
+        let logs = logs.iter().map(|log| from(log, start.unwrap_or(0)));
+        logs.collect::<BTreeSet<_>>().len() == 1
+    }
+
+    /// Every copy knows that all it has is committed, and no transaction holds it up.
     pub(super) fn is_settled(&self) -> bool {
         let lives = self.nodes.values().filter_map(|node| node.up.as_ref());
         let mut held = lives.flat_map(|life| life.broker.logs());
         held.all(|it| {
-            let follows = it.leader_epoch.is_none() || it.leaving;
-            follows || (it.last_stable_offset == it.assigned && it.high_watermark == it.assigned)
+            it.leaving || (it.last_stable_offset == it.assigned && it.high_watermark == it.assigned)
         })
     }
 
@@ -173,11 +197,44 @@ impl World {
                 ));
             }
         }
+        for (id, life) in self
+            .nodes
+            .iter()
+            .filter_map(|(id, it)| Some((id, it.up.as_ref()?)))
+        {
+            for it in life
+                .broker
+                .logs()
+                .filter(|it| it.last_stable_offset < it.assigned)
+            {
+                let offsets = [
+                    it.log_start,
+                    it.last_stable_offset,
+                    it.high_watermark,
+                    it.assigned,
+                ]
+                .map(|offset| offset.0);
+                lines.push(format!(
+                    "node {id}, {:?}: start, stable, committed, end {offsets:?}",
+                    it.id
+                ));
+            }
+        }
         lines
     }
 
     /// What clients were told is there.
     pub(super) fn judge(&mut self) -> Result<(), String> {
+        self.oracle = "transactions are whole";
+        let image = Arc::clone(self.image().expect("somebody is there"));
+        for topic in image.topics().filter(|topic| &*topic.name == LETTERS) {
+            for index in 0..topic.partitions.len() as i32 {
+                let log = self.leaders_log(topic, index);
+                self.truth
+                    .history
+                    .read_all(self.now, (topic.id, index), &log)?;
+            }
+        }
         let lasting = self.judge_records()?;
         self.oracle = "transactions are whole";
         self.truth.transactions.judge(&lasting)?;
@@ -195,10 +252,7 @@ impl World {
             let Some(topic) = image.topic(place.0) else {
                 return Err(format!("the topic of {place:?} is gone"));
             };
-            let leader = topic.partitions[place.1 as usize].leader;
-            let log = self.nodes.get(&leader.0);
-            let log = log.and_then(|node| node.log(&format!("{}-{}", topic.name, place.1)));
-            let log = log.unwrap_or_default();
+            let log = self.leaders_log(topic, place.1);
             self.truth.judge(*place, &log)?;
             if self.truth.topics[0].id == Some(place.0) {
                 let (trimmed, _) = self.truth.trimmed.get(place).copied().unwrap_or_default();
@@ -206,6 +260,12 @@ impl World {
             }
         }
         Ok(lasting)
+    }
+
+    fn leaders_log(&self, topic: &Topic, index: i32) -> Bytes {
+        let leader = self.nodes.get(&topic.partitions[index as usize].leader.0);
+        let log = leader.and_then(|node| node.log(&format!("{}-{index}", topic.name)));
+        log.unwrap_or_default()
     }
 
     /// Every partition is led by a node that is up.
@@ -233,6 +293,32 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// Offset and value of the newest record of each key that no transaction has aborted, or still holds.
+fn newest(log: &[u8]) -> BTreeMap<Vec<u8>, (i64, Option<Vec<u8>>)> {
+    let (mut held, mut open) = (Vec::new(), BTreeMap::<i64, Vec<_>>::new());
+    for batch in Batches::new(log).flatten() {
+        let (header, records) = (batch.header(), batch.records(1 << 20).expect("records"));
+        for record in records.iter().flatten() {
+            let value = (header.offset_of(&record), record.value.map(<[u8]>::to_vec));
+            let keyed = (record.key.unwrap_or_default().to_vec(), value);
+            if header.is_control() {
+                let commits = control_kind(record.key).is_ok_and(|kind| kind == COMMIT);
+                held.extend(
+                    open.remove(&header.producer_id)
+                        .filter(|_| commits)
+                        .unwrap_or_default(),
+                );
+            } else if header.is_transactional() {
+                open.entry(header.producer_id).or_default().push(keyed);
+            } else {
+                held.push(keyed);
+            }
+        }
+    }
+    held.sort();
+    held.into_iter().collect()
 }
 
 /// The batches that reach to this offset or beyond it.

@@ -151,6 +151,12 @@ impl Work for Reader {
                         let shown = &mut at.truth.transactions.shown;
                         let shown = shown.entry((self.nth, (topic, self.place.1))).or_default();
                         shown.offsets.insert(offset);
+                        at.truth.history.read(
+                            at.now,
+                            Some(self.nth),
+                            (topic, self.place.1),
+                            (offset, number),
+                        );
                     }
                     at.truth.tell((topic, self.place.1), offset, number)
                 })?;

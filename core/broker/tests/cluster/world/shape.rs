@@ -2,6 +2,8 @@
 
 use ottla_machine::Rng;
 
+use super::truth::Keeps;
+
 /// What a run is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plot {
@@ -45,9 +47,11 @@ pub enum Kind {
     Stall,
     /// A node's date changes.
     Date,
+    /// A disk is full for a while.
+    Full,
 }
 
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 9] = [
     Kind::Kill,
     Kind::Power,
     Kind::AllPower,
@@ -56,6 +60,20 @@ const KINDS: [Kind; 8] = [
     Kind::Roll,
     Kind::Stall,
     Kind::Date,
+    Kind::Full,
+];
+
+/// Settings that make happen in seconds what takes hours, or gigabytes, otherwise. Each is left alone in half of the seeds.
+const UNUSUAL: [(&str, &[i64]); 9] = [
+    ("log.retention.check.interval.ms", &[300, 2_000]),
+    ("log.segment.delete.delay.ms", &[0, 1_000]),
+    ("log.flush.offset.checkpoint.interval.ms", &[300, 2_000]),
+    ("log.roll.ms", &[1_000, 5_000]),
+    ("replica.fetch.max.bytes", &[2_000, 8_000]),
+    ("replica.fetch.response.max.bytes", &[3_000, 20_000]),
+    ("max.incremental.fetch.session.cache.slots", &[0, 1, 5]),
+    ("internal.metadata.log.segment.bytes", &[2_000]),
+    ("metadata.max.retention.bytes", &[5_000]),
 ];
 
 /// What holds for a whole run.
@@ -68,6 +86,10 @@ pub struct Shape {
     pub replicas: i16,
     /// `min.insync.replicas` of the clients' topics.
     pub min_isr: i64,
+    /// Their segments are so large, bytes.
+    pub segment_bytes: i64,
+    /// A third topic, which does not keep everything.
+    pub third: Option<Keeps>,
     /// Members of a consumer group.
     pub members: usize,
     /// Transactional producers.
@@ -88,6 +110,12 @@ pub struct Shape {
 }
 
 impl Shape {
+    /// Whether a record may cost a disk many more operations than usual: small segments, small fetches.
+    pub fn is_laborious(&self) -> bool {
+        let costly = |name: &str| name.starts_with("replica.fetch.") || name == "log.roll.ms";
+        self.segment_bytes < 1 << 20 || self.settings.iter().any(|(name, _)| costly(name))
+    }
+
     pub fn drawn(rng: &mut Rng) -> Shape {
         let plot = PLOTS[rng.below(PLOTS.len() as u64) as usize];
         let mut one_of = |values: &[i64]| values[rng.below(values.len() as u64) as usize];
@@ -110,7 +138,7 @@ impl Shape {
         };
         let session_ms = one_of(&[1_500, 3_000, 9_000]);
         let internal = one_of(&[1, 2]).to_string();
-        let settings = vec![
+        let mut settings = vec![
             ("offsets.topic.num.partitions", internal.clone()),
             ("offsets.topic.replication.factor", replicas.to_string()),
             ("transaction.state.log.num.partitions", internal),
@@ -123,6 +151,8 @@ impl Shape {
                 "transaction.abort.timed.out.transaction.cleanup.interval.ms",
                 "500".to_owned(),
             ),
+            ("log.cleaner.backoff.ms", "500".to_owned()),
+            ("log.cleaner.dedupe.buffer.size", "100000".to_owned()),
             ("group.min.session.timeout.ms", "1000".to_owned()),
             ("group.initial.rebalance.delay.ms", "100".to_owned()),
             ("min.insync.replicas", min_isr.to_string()),
@@ -153,7 +183,22 @@ impl Shape {
         if plot == Plot::Dark {
             faults = vec![Kind::AllPower];
         }
+        let segment_bytes = one_of(&[1_000, 8_000, 1 << 20]);
+        let thirds = [None, Some(Keeps::Newest), Some(Keeps::Some)];
+        let third = thirds[one_of(&[0, 1, 2]) as usize];
+        for (name, values) in UNUSUAL {
+            if one_of(&[0, 1]) == 1 {
+                settings.push((name, one_of(values).to_string()));
+            }
+        }
+        // Without syncs a machine that loses its power may take acknowledged records along.
+        let powered = !faults.contains(&Kind::Power) && !faults.contains(&Kind::AllPower);
+        if plot == Plot::Faults && powered && min_isr > 1 && one_of(&[0, 1]) == 1 {
+            settings.push(("log.flush.on.ack", "false".to_owned()));
+        }
         Shape {
+            segment_bytes,
+            third,
             plot,
             nodes,
             voters,

@@ -25,6 +25,12 @@ pub struct Transaction {
     pub offsets: bool,
 }
 
+impl Transaction {
+    fn outcome(&self) -> Option<bool> {
+        self.ended.or((!self.asked).then_some(false))
+    }
+}
+
 /// What a reader of committed records was shown of a partition, and how far it is.
 #[derive(Default)]
 pub struct Shown {
@@ -61,6 +67,11 @@ impl Transactions {
         self.all.entry(number).or_default()
     }
 
+    /// Whether a transaction was committed, as far as its producer knows; `None`: this number is no transaction's.
+    pub fn outcome(&self, number: u64) -> Option<Option<bool>> {
+        self.all.get(&number).map(Transaction::outcome)
+    }
+
     /// A producer was given an id and an epoch.
     pub fn given(&mut self, id: &str, producer: (i64, i16)) -> Result<(), String> {
         match self.producers.insert(producer) {
@@ -89,14 +100,18 @@ impl Transactions {
             }
         }
         let mut offsets: BTreeMap<&str, i64> = BTreeMap::new();
+        let trimmed = logs.iter().filter(|(_, from, _)| *from > 0);
+        let trimmed: BTreeSet<i32> = trimmed.map(|(place, ..)| place.1).collect();
+        // Whose end nobody heard of, and whose records are deleted.
+        let mut unknown = BTreeSet::new();
         for (number, it) in &self.all {
             let ends = ends.get(number).cloned().unwrap_or_default();
-            let told = it.ended.or((!it.asked).then_some(false));
+            let told = it.outcome();
             let first = ends.values().next().copied();
             let whole = it
                 .written
                 .iter()
-                .all(|partition| ends.contains_key(partition));
+                .all(|partition| ends.contains_key(partition) || trimmed.contains(partition));
             let alike = ends.values().all(|end| Some(*end) == told.or(first));
             if !whole || !alike {
                 return Err(format!(
@@ -104,13 +119,15 @@ impl Transactions {
                     it.id, it.written
                 ));
             }
-            if it.offsets && first == Some(true) {
+            if it.offsets && told.or(first).is_none() && !trimmed.is_empty() {
+                unknown.insert(*number as i64);
+            } else if it.offsets && told.or(first) == Some(true) {
                 offsets.insert(&it.id, *number as i64);
             }
         }
         for (id, offset) in &self.offsets {
             let right = offsets.get(&**id).copied().unwrap_or(-1);
-            if right != *offset {
+            if right != *offset && !(right < *offset && unknown.contains(offset)) {
                 return Err(format!(
                     "the group of {id} is at {offset:x}, and the last transaction said {right:x}"
                 ));
@@ -123,7 +140,7 @@ impl Transactions {
 /// Offsets of records that are committed, or in no transaction; and how each transaction ended here.
 type Read = (BTreeSet<i64>, BTreeMap<u64, bool>);
 
-fn read(place: Place, log: &[u8]) -> Result<Read, String> {
+pub fn read(place: Place, log: &[u8]) -> Result<Read, String> {
     let (mut committed, mut ends) = Read::default();
     let mut open: BTreeMap<i64, (u64, Vec<i64>)> = BTreeMap::new();
     for batch in Batches::new(log) {

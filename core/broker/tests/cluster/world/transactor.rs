@@ -360,8 +360,10 @@ impl Work for Transactor {
                 if said.error_code == 0 {
                     self.sequences[partition as usize] += 1;
                     let topic = at.truth.topics[0].id.expect("it was written to");
-                    at.truth
-                        .tell((topic, partition), said.base_offset, self.number)?;
+                    let (place, history) = ((topic, partition), &mut at.truth.history);
+                    history.sent(at.now, place, self.number);
+                    history.acknowledged(at.now, place, self.number, said.base_offset);
+                    at.truth.tell(place, said.base_offset, self.number)?;
                     at.truth
                         .transactions
                         .of(self.number)

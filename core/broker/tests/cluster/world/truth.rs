@@ -8,10 +8,22 @@ use ottla_protocol::Uuid;
 use ottla_record::{Batches, Header};
 
 use super::commits::Commits;
+use super::history::History;
 use super::transactions::Transactions;
 
 /// The topic that stays.
 pub const LETTERS: &str = "letters";
+
+/// What a topic promises to keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keeps {
+    /// All that was acknowledged and not deleted.
+    All,
+    /// The newest record of each [`key`]: it is compacted.
+    Newest,
+    /// Nothing for certain: `acks=1`, unclean elections, retention by size. Its copies come to be the same all the same.
+    Some,
+}
 
 /// A topic, as the one who makes it knows it.
 pub struct Topic {
@@ -19,6 +31,7 @@ pub struct Topic {
     /// Of the one that is there now.
     pub id: Option<Uuid>,
     pub partitions: i32,
+    pub keeps: Keeps,
 }
 
 /// A partition by its topic's identity.
@@ -34,6 +47,7 @@ pub struct Truth {
     pub trimmed: BTreeMap<Place, (i64, i64)>,
     /// Which record lies where.
     pub told: BTreeMap<Place, BTreeMap<i64, u64>>,
+    pub history: History,
     pub commits: Commits,
     pub transactions: Transactions,
     /// The faults are over: nobody leaves any more.
@@ -43,6 +57,15 @@ pub struct Truth {
 /// A record of a client's: its number, and the topic that it was written to.
 pub fn value(number: u64, topic: Uuid) -> Vec<u8> {
     [&number.to_be_bytes()[..], &topic.0].concat()
+}
+
+/// The key of a record in a compacted topic: most are soon superseded, one in sixteen never.
+pub fn key(number: u64) -> u64 {
+    if number.is_multiple_of(16) {
+        number
+    } else {
+        number % 5
+    }
 }
 
 /// The number of a record of a client's.
@@ -81,8 +104,17 @@ pub fn records(
 }
 
 impl Truth {
+    /// What a topic keeps.
+    pub fn keeps(&self, id: Uuid) -> Keeps {
+        let topic = self.topics.iter().find(|topic| topic.id == Some(id));
+        topic.map_or(Keeps::All, |topic| topic.keeps)
+    }
+
     /// A client was told that this record lies there.
     pub fn tell(&mut self, place: Place, offset: i64, number: u64) -> Result<(), String> {
+        if self.keeps(place.0) == Keeps::Some {
+            return Ok(());
+        }
         let before = self.told.entry(place).or_default().insert(offset, number);
         match before.filter(|before| *before != number) {
             Some(before) => Err(format!(
@@ -107,11 +139,15 @@ impl Truth {
                 None => Ok(()),
             }
         })?;
+        let compacted = self.keeps(place.0) == Keeps::Newest;
+        let keyed = there.iter().filter(|_| compacted);
+        let newest: BTreeMap<u64, i64> = keyed.map(|(at, number)| (key(*number), *at)).collect();
         let told = self.told.get(&place).into_iter();
         let (trimmed, _) = self.trimmed.get(&place).copied().unwrap_or_default();
         for (offset, number) in told.flat_map(|told| told.range(trimmed..)) {
             let found = there.get(offset);
-            if found != Some(number) {
+            let superseded = found.is_none() && newest.get(&key(*number)) > Some(offset);
+            if found != Some(number) && !superseded {
                 return Err(format!(
                     "{number:x} was at {offset} of {place:?}, where {found:x?} is now"
                 ));

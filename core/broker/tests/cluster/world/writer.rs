@@ -12,7 +12,7 @@ use ottla_record::{Builder, BuilderSettings};
 
 use super::client::{Ask, Heard, Moment, Next, Search, Work};
 use super::clock::WALL_MS;
-use super::truth::value;
+use super::truth::{Keeps, key, value};
 
 /// One client.
 pub struct Writer {
@@ -29,6 +29,8 @@ pub struct Writer {
     next: u64,
     /// Records in the batch that is under way.
     count: u64,
+    /// It was sent and is not acknowledged yet.
+    unanswered: bool,
     pause_ms: u64,
     achieved: u64,
     rests: bool,
@@ -50,13 +52,14 @@ impl Writer {
             sequence: 0,
             next: (nth as u64) << 32,
             count: 1,
+            unanswered: false,
             pause_ms: 1 + 20 * (nth as u64 % 3),
             achieved: 0,
             rests: false,
         }
     }
 
-    fn batch(&self, topic: Uuid) -> Vec<u8> {
+    fn batch(&self, topic: Uuid, keeps: Keeps) -> Vec<u8> {
         let mut settings = BuilderSettings::default();
         if let Some(Some((id, epoch))) = self.producer {
             (settings.producer_id, settings.producer_epoch) = (id, epoch);
@@ -64,7 +67,9 @@ impl Writer {
         }
         let mut builder = Builder::new(settings);
         for number in self.next..self.next + self.count {
-            builder.append(WALL_MS, None, Some(&value(number, topic)), &[]);
+            let key = key(number).to_be_bytes();
+            let key = (keeps == Keeps::Newest).then_some(&key[..]);
+            builder.append(WALL_MS, key, Some(&value(number, topic)), &[]);
         }
         builder.finish().to_vec()
     }
@@ -73,9 +78,10 @@ impl Writer {
 impl Work for Writer {
     fn next(&mut self, at: &mut Moment<'_>) -> Next {
         let topic = at.truth.topics[self.topic].id;
-        let Some(topic) = topic.filter(|_| !self.rests && self.leader.again_at <= at.now) else {
+        let rests = self.rests && !self.unanswered;
+        let Some(topic) = topic.filter(|_| !rests && self.leader.again_at <= at.now) else {
             let again = self.leader.again_at.max(at.now.after_ms(20));
-            return Next::Wait(if self.rests {
+            return Next::Wait(if rests {
                 ottla_machine::Time::NEVER
             } else {
                 again
@@ -96,14 +102,21 @@ impl Work for Writer {
         if self.id != Some(topic) {
             (self.id, self.sequence) = (Some(topic), 0);
         }
-        let batch = self.batch(topic);
+        let keeps = at.truth.topics[self.topic].keeps;
+        let batch = self.batch(topic, keeps);
+        self.unanswered = true;
+        for number in (self.next..self.next + self.count).filter(|_| self.producer.is_some()) {
+            at.truth
+                .history
+                .sent(at.now, (topic, self.partition), number);
+        }
         let partition_data = [PartitionProduceData {
             index: self.partition,
             records: Some(Records::Bytes(&batch)),
         }];
         let request = ProduceRequest {
             transactional_id: None,
-            acks: -1,
+            acks: if keeps == Keeps::Some { 1 } else { -1 },
             timeout_ms: 5_000,
             topic_data: vec![TopicProduceData {
                 name: Cow::Borrowed(""),
@@ -139,8 +152,12 @@ impl Work for Writer {
             return Ok(());
         }
         for (number, offset) in (self.next..self.next + self.count).zip(said.base_offset..) {
+            at.truth
+                .history
+                .acknowledged(at.now, (topic, self.partition), number, offset);
             at.truth.tell((topic, self.partition), offset, number)?;
         }
+        self.unanswered = false;
         self.next += self.count;
         self.sequence += self.count as i32;
         self.count = 1 + at.rng.below(3);

@@ -1,0 +1,44 @@
+"""What is made of a history, whoever has written it: what the checkers find, as a page and as text.
+
+In: a history. Out: a page on disk, and lines for people.
+"""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from .checkers import Violation, check
+from .figures import waits
+from .history import History
+from .page import page
+
+# So many violations of one kind are told; the page has more.
+SHOWN = 5
+
+
+@dataclass(slots=True)
+class Verdict:
+    """What a run was, and what is wrong with it: the violations of each checker."""
+
+    history: History
+    found: dict[str, list[Violation]]
+    page: Path
+
+    @property
+    def holds(self) -> bool:
+        return not any(self.found.values())
+
+    def __str__(self) -> str:
+        history = self.history
+        lines = [f"{len(history.writes)} records written, {sum(len(read.records) for read in history.reads)} read, {len(history.faults)} faults",
+                 waits(history)]
+        for name, violations in self.found.items():
+            lines.append(f"  {name:<12} {len(violations) or 'none'}")
+            lines += [f"      {one.at:.2f} s, {one.who}: {one.text}" for one in violations[:SHOWN]]
+        return "\n".join([*lines, "", f"{'every promise was kept' if self.holds else 'BROKEN'}: {self.page}"])
+
+
+def judge(title: str, history: History, file: Path, without: tuple[str, ...] = ()) -> Verdict:
+    """Writes the page to `file`. `without`: checkers that cannot judge this history."""
+    found = {name: violations for name, violations in check(history).items() if name not in without}
+    file.write_text(page(title, history, found), encoding="utf-8")
+    return Verdict(history, found, file)
