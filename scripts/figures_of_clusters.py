@@ -3,27 +3,39 @@
 In: a directory, Kafka's tools in a JVM. Out: lines on standard output. All nodes and their clients share this machine, so what counts is the
 processor time of all three together.
 
-T1: a pause is the longest time without an acknowledgement while a producer with `acks=all` writes every five milliseconds. Both systems have the
-timeouts that they ship with; the next leader is killed when all copies are in sync again.
+T1: a pause is the longest time in which a producer with `acks=all` gets no acknowledgement for the partition whose leader is killed. Producers and
+checkers are those of `jepsen/`. Both systems, librdkafka and the Java client have the timeouts that they ship with; kafkajs tries again as
+`jepsen/kafkajs.js` says. The next leader is killed when all copies are in sync again.
 """
 
 import contextlib
 import itertools
 import subprocess
-import threading
+import sys
 import time
 from pathlib import Path
 from typing import Any
 
-import confluent_kafka
 from brokers import Broker, Ottla, free_port, start_together, wait_until
 from clients import Tools
 from confluent_kafka.admin import AdminClient, NewTopic
 from measuring import PAGE_CACHE, PARTITIONS, RECORD, Shipped, memory, settled, show, side_by_side, writing
+from wire import Connection
+
+from jepsen.checkers import check
+from jepsen.clients import LETTERS, Shared, Writer, read_all
+from jepsen.clients import PARTITIONS as LETTERS_PARTITIONS
+from jepsen.history import OK, History, Recorder
+from jepsen.programs import JavaWriter, KafkaJsWriter
+from jepsen.runner import end
 
 CLUSTER_ID = "b3R0bGEtZmlndXJlcy0tLQ"
 # Processor seconds that three idle nodes take in a second at most: Apache Kafka's a twentieth of a core each, now and then more.
 IDLE = 0.3
+# Each takes it half a minute.
+KAFKAS_KILLS = 10
+# Partitions of a topic of which only one is written to
+WIDE = 3000
 SETTINGS = {"default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.replication.factor": "3"}
 
 
@@ -97,41 +109,62 @@ def copying(cluster: Cluster, tools: Tools, records: int, numbers: "itertools.co
     return cost
 
 
-def pause(cluster: Cluster, topic: str) -> float:
-    """Milliseconds without an acknowledgement when the leader is killed (T1)."""
-    producer = confluent_kafka.Producer(cluster.client(**{"enable.idempotence": True, "linger.ms": 0}))
-    acknowledged, over = [time.monotonic()], threading.Event()
+def single_records(cluster: Cluster, topic: str, count: int = 1000) -> float:
+    """Processor milliseconds of all nodes for a record that is acknowledged before the next one is sent."""
+    with Connection(cluster.nodes[cluster.leader(topic)].address, 60) as raw:
+        before = cluster.processor_seconds()
+        for _ in range(count):
+            assert raw.produce(topic, [b"x"]).error_code == 0
+        return (cluster.processor_seconds() - before) / count * 1000
 
-    def told(error: Any, _: Any) -> None:
-        if not error:
-            acknowledged.append(time.monotonic())
 
-    def write() -> None:
-        while not over.is_set():
-            producer.produce(topic, b"x", on_delivery=told)
-            producer.poll(0.005)
+def pauses(cluster: Cluster, history: History, producers: list[str]) -> list[float]:
+    """Kills a leader and starts it again: the pause of each producer, milliseconds (T1)."""
+    first = len(history.writes)
 
-    def more() -> bool:
-        return len(acknowledged) >= least
+    def acknowledged(who: str) -> list[float]:
+        return [one.ended for one in history.writes[first:] if (one.who, one.partition, one.outcome) == (who, f"{LETTERS}-0", OK)]
 
-    least, writing = 100, threading.Thread(target=write)
-    writing.start()
-    wait_until(more, "a producer to write", seconds=60)
-    killed = cluster.nodes[cluster.leader(topic)]
-    first = len(acknowledged) - 1
-    killed.kill()
-    # So many more come only from another leader.
-    least = first + 300
-    wait_until(more, "another leader", seconds=120)
-    over.set()
-    writing.join()
-    producer.flush(60)
+    def go_on(seconds: float) -> None:
+        until = time.monotonic() + seconds
+        wait_until(lambda: all(max(acknowledged(who), default=0) > until for who in producers), "all producers to write", seconds=120, pause=0.2)
+
+    go_on(1)
+    killed = cluster.nodes[cluster.leader(LETTERS)].kill()
+    # What is acknowledged so much later comes from another leader.
+    go_on(0.5)
+    longest = [max(after - before for before, after in itertools.pairwise(acknowledged(who))) * 1000 for who in producers]
     killed.start()
-    wait_until(lambda: cluster.is_whole(topic), "all copies", seconds=120, pause=0.2)
-    return max(after - before for before, after in itertools.pairwise(acknowledged[first:])) * 1000
+    wait_until(lambda: cluster.is_whole(LETTERS), "all copies", seconds=120, pause=0.2)
+    return longest
 
 
-def measure(directory: Path, tools: Tools, rounds: int, gigabytes: float, beside_kafka: bool) -> None:
+def failing_over(name: str, cluster: Cluster, directory: Path, kills: int) -> None:
+    """Kills so many leaders under three kinds of producers, and reads everything in the end."""
+    cluster.create(LETTERS, LETTERS_PARTITIONS)
+    recorder = Recorder(directory / f"{name}.jsonl")
+    run = Shared(time.monotonic, recorder, cluster.client(), rate=400)
+    producers = {"librdkafka": Writer("writer", run), "the Java client": JavaWriter(run, directory), "kafkajs": KafkaJsWriter(run, directory)}
+    for producer in producers.values():
+        producer.start()
+    measured = []
+    try:
+        for number in range(1, kills + 1):
+            measured.append(pauses(cluster, recorder.history, [producer.name for producer in producers.values()]))
+            if number % 10 == 0:
+                print(f"{name}: {number} of {kills} leaders killed", file=sys.stderr)
+    finally:
+        end(list(producers.values()))
+    for client, waited in zip(producers, zip(*measured)):
+        show(f"{name}: a leader is killed, {client} waits", waited, "ms", "<= 1000" if name == "ottla" else "")
+    assert read_all(run, [LETTERS]), "not everything could be read"
+    recorder.close()
+    found = check(recorder.history)
+    for checker in ("lost", "duplicated", "reordered", "unanswered"):
+        show(f"{name}: of {len(recorder.history.writes):,} records in {kills} kills, {checker}", [len(found[checker])], "", "0")
+
+
+def measure(directory: Path, tools: Tools, rounds: int, gigabytes: float, kills: int, beside_kafka: bool) -> None:
     kinds: dict[str, type[Broker]] = {"ottla": Ottla} | ({"Apache Kafka": Member} if beside_kafka else {})
     numbers, records = itertools.count(), int(gigabytes * 1e9 / RECORD)
     with contextlib.ExitStack() as running:
@@ -146,8 +179,12 @@ def measure(directory: Path, tools: Tools, rounds: int, gigabytes: float, beside
         show("three servers that only write, hand on and answer", floor, "CPU-s/GB")
         for name, cluster in clusters.items():
             show(f"{name}: memory of three nodes then", [cluster.resident() / 1e6], "MB")
-        for cluster in clusters.values():
-            cluster.create("led", 1)
         for name, cluster in clusters.items():
-            show(f"{name}: a leader is killed, its producer waits", [pause(cluster, "led") for _ in range(rounds)], "ms",
-                 "<= 1000" if name == "ottla" else "")
+            failing_over(name, cluster, directory, kills if name == "ottla" else min(kills, KAFKAS_KILLS))
+        for partitions in (1, WIDE):
+            topic = f"wide-{partitions}"
+            for cluster in clusters.values():
+                cluster.create(topic, partitions)
+                single_records(cluster, topic)
+            for name, cluster in clusters.items():
+                show(f"{name}: a single record to one of {partitions:,} partitions", [single_records(cluster, topic) for _ in range(rounds)], "CPU-ms")
