@@ -87,7 +87,7 @@ impl Log {
     pub(crate) fn on_rolled(&mut self, base: i64, file: File, fx: &mut impl Emit) {
         self.seal(fx);
         let snapshot = match self.queue.batches.front_mut() {
-            Some(front) if front.header.base_offset == base => {
+            Some(front) if front.after.base == base => {
                 front.roll.take().and_then(|roll| roll.snapshot)
             }
             _ => {

@@ -97,23 +97,14 @@ impl Shard {
             .expect("it was closed for that");
         let checkpoints = &mut self.dirs[dir].checkpoints;
         let known = checkpoints.known(&key);
-        checkpoints.put(
-            &key,
-            match reopening.anew {
-                Some(start) => Known {
-                    recovery_point: start,
-                    high_watermark: start,
-                    log_start: start,
-                    cleaned: start,
-                },
-                None => Known {
-                    recovery_point: known.recovery_point.min(reopening.end),
-                    high_watermark: known.high_watermark.min(reopening.end),
-                    cleaned: known.cleaned.min(reopening.end),
-                    ..known
-                },
-            },
-        );
+        // Each is a file of its own, and a crash may keep any of them: none but the start may name an offset that the old log has not reached.
+        let lowered = Known {
+            recovery_point: known.recovery_point.min(reopening.end),
+            high_watermark: known.high_watermark.min(reopening.end),
+            cleaned: known.cleaned.min(reopening.end),
+            log_start: reopening.anew.unwrap_or(known.log_start),
+        };
+        checkpoints.put(&key, lowered);
         reopening.save = checkpoints.next_save();
         reopening.closed_at = now.mono;
         self.schedule.checkpointing |= reopening.save.is_some();

@@ -394,7 +394,7 @@ fn who_is_too_far_behind_begins_where_the_leader_does() {
 /// Its marker lay in what the leader has deleted.
 #[test]
 fn who_begins_anew_forgets_the_transactions_that_were_open() {
-    for turns in (0..90).step_by(3) {
+    for turns in 0..90 {
         let mut world = following_in_small_segments(turns);
         let open = BuilderSettings {
             leader_epoch: 1,
@@ -416,6 +416,7 @@ fn who_begins_anew_forgets_the_transactions_that_were_open() {
             world.turn();
         }
         let mut world = after_a_power_cut(world);
+        assert!(!world.rounds.is_empty(), "{turns} turns: {:?}", world.notes);
         if world.rounds[0].wanted[0].from == Offset(2) {
             give(&mut world, 2, too_late);
         }
