@@ -3,7 +3,7 @@
 //! M1: nobody who is fenced, about to stop, in another life than the leader thinks, or whose copy is lost becomes a member: he could lead without having
 //! everything (KIP-841, KIP-903). But a leader that is about to stop may say who can take its place: it leads no longer then.
 
-use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_machine::{LeaderEpoch, NodeId, planted};
 use ottla_metadata::{Image, Partition, RecoveryState};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
@@ -42,7 +42,11 @@ fn alter(
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
     let partition = image.partition(topic.id, wanted.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    judge(&image, partition, broker, wanted)?;
+    match judge(&image, partition, broker, wanted) {
+        Err(ErrorCode::InvalidUpdateVersion)
+            if planted!(at.view.switch, "outdated-isr-accepted") => {}
+        judged => judged?,
+    }
     let isr: Vec<NodeId> = wanted.isr.iter().map(|(node, _)| *node).collect();
     let rules = Rules {
         may_lead: &|node| is_online(&image, partition, node),

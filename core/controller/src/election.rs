@@ -14,7 +14,7 @@
 //! L3: when all were stopped uncleanly, who led last may lead again: it was in sync to the end.
 //! L4: when a replica is one no more, a new leader epoch begins: nobody counts what it promised in the old one.
 
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, Switch, planted};
 use ottla_metadata::{Image, Partition, RecoveryState};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
@@ -36,6 +36,8 @@ pub(crate) struct Rules<'a> {
     pub(crate) stopped_uncleanly: Option<NodeId>,
     /// The brokers and their directories.
     pub(crate) image: &'a Image,
+    /// Which planted mistake is switched on.
+    pub(crate) switch: Switch,
 }
 
 impl Rules<'_> {
@@ -217,7 +219,9 @@ impl Next<'_> {
 
     /// The ELR after the change.
     fn eligible(&self, partition: &Partition, rules: &Rules<'_>) -> Vec<NodeId> {
-        match self.elected_uncleanly || self.isr.len() >= self.enough {
+        let kept = !partition.elr.is_empty()
+            && planted!(rules.switch, "eligible-kept-while-enough-are-in-sync");
+        match self.elected_uncleanly || (self.isr.len() >= self.enough && !kept) {
             true => Vec::new(),
             false => self.still_have_all(partition, rules),
         }

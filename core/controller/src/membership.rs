@@ -174,6 +174,7 @@ pub(crate) fn rules<'a>(image: &'a Image, at: &At<'_>, topic: &Topic) -> Rules<'
         may_lead: &|_| false,
         stopped_uncleanly: None,
         image,
+        switch: at.view.switch,
     }
 }
 

@@ -5,6 +5,7 @@
 //! last known leader. A life that was never unfenced has promised nothing: how it ended tells nobody anything, and the one
 //! before it counts. (Apache Kafka takes a broker that is killed while it comes back for one that may have lost something.)
 
+use ottla_machine::planted;
 use ottla_metadata::Broker;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataRecord;
@@ -112,7 +113,8 @@ fn retire(
         leave(draft, at, old.id, false);
         fence(draft, old.id, old.epoch);
     }
-    if ![old.epoch, old.served_epoch].contains(&new.previous_epoch) {
+    let clean = [old.epoch, old.served_epoch].contains(&new.previous_epoch);
+    if !clean && !planted!(at.view.switch, "unclean-broker-stays-eligible") {
         leave(draft, at, old.id, true);
     }
     Ok(())

@@ -119,7 +119,8 @@ impl Leader {
 
     /// The members of the maximal ISR are these now; what they have promised is kept.
     fn count_members(&mut self) {
-        let proposed = self.proposed.iter().flatten();
+        let counts = !planted!(self.switch, "proposed-members-not-waited-for");
+        let proposed = self.proposed.iter().flatten().filter(|_| counts);
         let members = self.term.isr.iter().chain(proposed);
         let (promised, followers) = (&self.promised, &self.followers);
         let known = |node: &NodeId| {
@@ -203,11 +204,13 @@ impl Leader {
             let members = proposed.iter().map(|node| self.followers.in_life(*node));
             return Some(members.collect());
         }
+        let hasty = planted!(self.switch, "joined-below-the-epochs-start");
         let has_all = |node: NodeId| {
             let promised = self.followers.promised(node);
             self.followers.has_asked_since(node, since)
                 && self.followers.log_start(node) >= start
-                && promised.is_some_and(|to| to >= self.high_watermark && to >= self.start)
+                && promised
+                    .is_some_and(|to| to >= self.high_watermark && (to >= self.start || hasty))
         };
         let in_sync = |node: &NodeId| {
             *node == self.term.node
@@ -240,6 +243,9 @@ impl Leader {
                 }
             }
             IsrAnswer::Refused => self.proposed = None,
+            IsrAnswer::Unknown if planted!(self.switch, "lost-isr-answer-taken-for-a-refusal") => {
+                self.proposed = None;
+            }
             IsrAnswer::Unknown => {}
         }
         self.count_members();

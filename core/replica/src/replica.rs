@@ -6,7 +6,7 @@
 //! | none | [`Replica::lead`] | leader of an epoch |
 //! | leader | [`Replica::lead`] with the same epoch | leader, ISR perhaps another |
 //! | leader | [`Replica::lead`] with another epoch | leader of that epoch; waiters are refused |
-//! | leader | [`Replica::resign`] | none; waiters are refused |
+//! | leader | [`Replica::follow`], [`Replica::resign`] | none; waiters are refused |
 //!
 //! V1: assigned >= written >= flushed, and a leader's high watermark is at most what this node itself has promised.
 //! V2: acks=all is answered with success only when the high watermark has passed the batch, acks=1 (and 0, silently) when it is written.
@@ -60,7 +60,9 @@ pub struct Replica {
     all: Waiters,
     written: Waiters,
     taken: Offset,
-    /// How far the leader that is followed has committed.
+    /// The epoch whose leader is followed.
+    followed: LeaderEpoch,
+    /// How far that leader has committed.
     leaders: Offset,
     /// Another replica's promise has moved the high watermark since the last [`Replica::advance`].
     moved: bool,
@@ -77,6 +79,7 @@ impl Replica {
             all: Waiters::default(),
             written: Waiters::default(),
             taken: Offset(0),
+            followed: LeaderEpoch::NONE,
             leaders: Offset(-1),
             moved: false,
         }
@@ -151,7 +154,15 @@ impl Replica {
         self.leader.as_mut()
     }
 
-    /// The image names another leader, or none.
+    /// The image names another leader in this epoch, or none. Within an epoch its high watermark is kept: a fetch session tells it only once (KIP-227).
+    pub fn follow(&mut self, epoch: LeaderEpoch, fx: &mut impl Emit, out: &mut Vec<Released>) {
+        if epoch != self.followed || planted!(fx, "leaders-high-watermark-forgotten") {
+            self.resign(fx, out);
+            self.followed = epoch;
+        }
+    }
+
+    /// This node neither leads nor follows any more.
     pub fn resign(&mut self, fx: &mut impl Emit, out: &mut Vec<Released>) {
         let waiting = self.all.len() + self.written.len();
         sometimes!(fx, "a leader resigned while producers waited", if waiting > 0);
@@ -160,7 +171,7 @@ impl Replica {
         self.high_watermark = known.max(self.log.start_offset());
         self.log.set_high_watermark(self.high_watermark);
         self.leader = None;
-        self.leaders = Offset(-1);
+        (self.followed, self.leaders) = (LeaderEpoch::NONE, Offset(-1));
         self.refuse(ErrorCode::NotLeaderOrFollower, out);
     }
 

@@ -274,8 +274,12 @@ impl Shard {
             if planted!(fx, "parted-log-not-cut") {
                 return;
             }
-            let log = self.partitions[slot].replica().map(Replica::log);
-            let end = parts_at(log.expect("who follows has a log"), parted);
+            let replica = self.partitions[slot].replica();
+            let replica = replica.expect("who follows has a log");
+            let mut end = parts_at(replica.log(), parted);
+            if planted!(fx, "cut-to-own-high-watermark") {
+                end = end.min(replica.high_watermark());
+            }
             return self.cut_log(now, slot, end, fx);
         }
         self.count_fetched(now, slot, part.records.len());
@@ -340,6 +344,7 @@ fn parts_at(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
     match log.epoch_end(epoch) {
         (LeaderEpoch::NONE, _) => log.start_offset(),
         (known, own) if known == epoch => own.min(end),
+        (_, _) if planted!(log.switch(), "cut-where-the-leaders-epoch-ends") => end,
         (_, own) => own,
     }
 }

@@ -396,7 +396,7 @@ impl Shard {
         if metadata.leader == node {
             replica.lead(now, term, fx, &mut released);
         } else {
-            replica.resign(fx, &mut released);
+            replica.follow(metadata.leader_epoch, fx, &mut released);
         }
         let after = epoch(replica.leader());
         let start = replica.log().start_offset();

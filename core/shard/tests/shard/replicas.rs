@@ -213,6 +213,20 @@ fn a_follower_asks_for_more_when_it_has_promised_what_it_was_given() {
     assert_eq!(all[2], (2, "c".to_owned()));
 }
 
+/// Its fetch session tells it only once.
+#[test]
+fn a_follower_keeps_its_leaders_high_watermark_when_the_isr_changes() {
+    let mut world = following(3);
+    answer(&mut world, 0, |it| {
+        (it.records, it.high_watermark) = (led(0, 1, &["a", "b"]), Offset(2));
+    });
+    world.cluster.isr(1, 0, &[2, 1]);
+    world.follow();
+    world.run();
+    let copy = world.shard.logs().next().expect("it follows");
+    assert_eq!(copy.high_watermark, Offset(2));
+}
+
 #[test]
 fn a_follower_syncs_what_it_was_given_only_where_acknowledged_means_durable() {
     for (flush_on_ack, expected) in [(true, 1), (false, 0)] {

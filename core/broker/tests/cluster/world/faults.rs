@@ -11,10 +11,20 @@ use super::shape::Kind;
 /// So long a node may take to stop.
 const STOP_MS: i64 = 20_000;
 
+/// A [`Kind::Chase`] that is going on.
+#[derive(Clone, Copy)]
+pub struct Chase {
+    /// It is about its first partition.
+    topic: &'static str,
+    kills_left: u64,
+    look_at: Time,
+}
+
 impl World {
     /// The next fault, if its time has come.
     pub(super) fn fault(&mut self) {
         self.roll();
+        self.chase();
         if self.next_fault > self.now {
             return;
         }
@@ -23,10 +33,11 @@ impl World {
             .after_ms(200 + self.rng.below(self.shape.pause_ms) as i64);
         let id = 1 + self.rng.below(self.shape.nodes as u64) as i32;
         let back_ms = self.rng.below(4_000) as i64;
+        let victim = self.shape.fragile.unwrap_or(id);
         let kinds = &self.shape.faults;
         match kinds[self.rng.below(kinds.len() as u64) as usize] {
-            Kind::Kill => self.end(id, back_ms, false),
-            Kind::Power => self.end(id, back_ms, true),
+            Kind::Kill => self.end(victim, back_ms, false),
+            Kind::Power => self.end(victim, back_ms, true),
             Kind::AllPower => (1..=self.shape.nodes).for_each(|id| self.end(id, back_ms, true)),
             Kind::Cut => {
                 self.truth.history.over(self.now, |kind, _| kind == "split");
@@ -55,6 +66,14 @@ impl World {
                 self.truth.history.fault("stall", id, self.now..until);
             }
             Kind::Full => self.fill_disk(id, back_ms),
+            Kind::Chase => {
+                let topic = self.rng.below(self.truth.topics.len() as u64);
+                self.chase = Some(Chase {
+                    topic: self.truth.topics[topic as usize].name,
+                    kills_left: 2 + self.rng.below(4),
+                    look_at: self.now,
+                });
+            }
             Kind::Date => {
                 let clock = Clock::drawn(&mut self.rng);
                 self.tell(&format!(
@@ -71,6 +90,25 @@ impl World {
         let until = self.now.after_ms(ms);
         self.truth.history.fault("full", id, self.now..until);
         self.node(id).full_until = until;
+    }
+
+    /// Kills the leader that is chased, if there is one again.
+    fn chase(&mut self) {
+        let Some(mut chase) = self.chase.filter(|it| it.look_at <= self.now) else {
+            return;
+        };
+        chase.look_at = Time(self.now.0 + self.rng.below(50_000_000));
+        let leader = self.serving().find(|(_, life)| {
+            let mut copies = life.broker.logs();
+            copies
+                .any(|it| (it.topic, it.id.index) == (chase.topic, 0) && it.leader_epoch.is_some())
+        });
+        if let Some((id, _)) = leader {
+            let back_ms = self.rng.below(300) as i64;
+            self.end(id, back_ms, false);
+            chase.kills_left -= 1;
+        }
+        self.chase = (chase.kills_left > 0).then_some(chase);
     }
 
     /// A rolling restart goes on when everybody serves.

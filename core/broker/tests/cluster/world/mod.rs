@@ -3,6 +3,7 @@
 //!
 //! It judges, while it runs and when the faults are over:
 //! - what clients were told, by an acknowledgement to `acks=all` or by what they read, is so for ever (`truth`);
+//! - every replica that may be elected has it (`in_sync`);
 //! - every partition has a leader again and all its copies, which come to be the same bytes (`peace`);
 //! - no commit of a group that was acknowledged goes back, and a partition has one owner in a generation (`commits`);
 //! - transactions are whole, they end, and one of an id comes after the other (`transactions`);
@@ -17,6 +18,7 @@ mod coordinator;
 mod disks;
 mod faults;
 mod history;
+mod in_sync;
 mod links;
 mod member;
 mod network;
@@ -40,6 +42,8 @@ use ottla_machine::{Conn, Effect, Effects, Endpoint, Event, How, Level, Peer, Rn
 use admin::Admin;
 use client::{Client, Moment, Work, anything};
 use clock::Clock;
+use faults::Chase;
+use in_sync::InSync;
 use links::Links;
 use member::Member;
 use network::{End, Network, Party, Told};
@@ -71,10 +75,12 @@ pub struct World {
     links: Links,
     clients: Vec<Client>,
     truth: Truth,
+    in_sync: InSync,
     next_fault: Time,
     next_look: Time,
     /// Nodes that are yet to be restarted, in their order.
     rolling: VecDeque<i32>,
+    chase: Option<Chase>,
     story: Vec<String>,
     /// What the brokers write to: it may have a mistake planted.
     fx: Effects<Broker>,
@@ -105,9 +111,11 @@ impl World {
             links: Links::default(),
             clients: Vec::new(),
             truth: Truth::default(),
+            in_sync: InSync::default(),
             next_fault: Time::ZERO.after_ms(3_000 + rng.below(3_000) as i64),
             next_look: Time::ZERO,
             rolling: VecDeque::new(),
+            chase: None,
             story: Vec::new(),
             fx,
             ended: Vec::new(),
@@ -233,6 +241,11 @@ impl World {
         self.nodes.get_mut(&id).expect("there is such a node")
     }
 
+    fn serving(&self) -> impl Iterator<Item = (i32, &Life)> {
+        let serving = self.nodes.iter().filter(|(_, node)| node.serves);
+        serving.filter_map(|(id, node)| Some((*id, node.up.as_ref()?)))
+    }
+
     fn start(&mut self, id: i32) {
         let seed = self.rng.next_16();
         let start = node::starting(
@@ -281,6 +294,7 @@ impl World {
         if self.next_look <= self.now {
             self.next_look = self.now.after_ms(20);
             self.note_rare();
+            self.judge_in_sync()?;
             let id = 1 + self.rng.below(4 * self.shape.nodes as u64) as i32;
             if let Some(life) = self.nodes.get(&id).and_then(|node| node.up.as_ref()) {
                 life.broker.check();

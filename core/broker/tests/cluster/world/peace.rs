@@ -27,6 +27,7 @@ impl World {
         self.gets_on("everybody gets on")?;
         if !self.shape.moves && self.rng.below(2) == 0 {
             let id = 1 + self.rng.below(self.shape.nodes as u64) as i32;
+            let id = self.shape.fragile.unwrap_or(id);
             let power = self.rng.below(2) == 0;
             self.end(id, AWAY_MS, power);
             self.gets_on("everybody gets on without one node")?;

@@ -49,9 +49,11 @@ pub enum Kind {
     Date,
     /// A disk is full for a while.
     Full,
+    /// Whoever leads one partition is killed, and the next leaders soon after their election.
+    Chase,
 }
 
-const KINDS: [Kind; 9] = [
+const KINDS: [Kind; 10] = [
     Kind::Kill,
     Kind::Power,
     Kind::AllPower,
@@ -61,6 +63,7 @@ const KINDS: [Kind; 9] = [
     Kind::Stall,
     Kind::Date,
     Kind::Full,
+    Kind::Chase,
 ];
 
 /// Settings that make happen in seconds what takes hours, or gigabytes, otherwise. Each is left alone in half of the seeds.
@@ -97,6 +100,8 @@ pub struct Shape {
     /// Somebody moves partitions, and leaves some with fewer copies.
     pub moves: bool,
     pub faults: Vec<Kind>,
+    /// Only this node is killed or loses its power: without syncs, that is what the others make up for (KIP-966).
+    pub fragile: Option<i32>,
     /// So long faults go on.
     pub faults_ms: i64,
     /// One comes so long after the other at most.
@@ -114,6 +119,13 @@ impl Shape {
     pub fn is_laborious(&self) -> bool {
         let costly = |name: &str| name.starts_with("replica.fetch.") || name == "log.roll.ms";
         self.segment_bytes < 1 << 20 || self.settings.iter().any(|(name, _)| costly(name))
+    }
+
+    /// Whether a replica promises only what it has synced.
+    pub fn syncs(&self) -> bool {
+        self.settings
+            .iter()
+            .all(|(name, _)| *name != "log.flush.on.ack")
     }
 
     pub fn drawn(rng: &mut Rng) -> Shape {
@@ -191,10 +203,14 @@ impl Shape {
                 settings.push((name, one_of(values).to_string()));
             }
         }
-        // Without syncs a machine that loses its power may take acknowledged records along.
-        let powered = !faults.contains(&Kind::Power) && !faults.contains(&Kind::AllPower);
-        if plot == Plot::Faults && powered && min_isr > 1 && one_of(&[0, 1]) == 1 {
+        let mut fragile = None;
+        if plot == Plot::Faults && min_isr > 1 && one_of(&[0, 0, 1]) == 1 {
             settings.push(("log.flush.on.ack", "false".to_owned()));
+            if faults.contains(&Kind::Power) || faults.contains(&Kind::AllPower) {
+                fragile = Some(one_of(&[1, 2, 3]) as i32);
+                faults.retain(|kind| ![Kind::AllPower, Kind::Chase].contains(kind));
+                faults.push(Kind::Power);
+            }
         }
         Shape {
             segment_bytes,
@@ -209,6 +225,7 @@ impl Shape {
             transactors,
             moves,
             faults,
+            fragile,
             faults_ms,
             pause_ms,
             delay_us,
