@@ -28,8 +28,8 @@ PAGE_CACHE = {"log.flush.on.ack": "false"}
 class Shipped(Apache):
     """Apache Kafka with the JVM flags that it ships with."""
 
-    FLAGS = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-             "-XX:+ExplicitGCInvokesConcurrent"]
+    flags = ("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+             "-XX:+ExplicitGCInvokesConcurrent")
 
 
 def show(what: str, values: Sequence[float], unit: str, goal: str = "") -> None:

@@ -17,11 +17,9 @@ import uuid
 from pathlib import Path
 
 import compatibility
+import jvm
 
 ROOT = Path(__file__).resolve().parent.parent
-CACHE = ROOT / ".cache"
-JARS = CACHE / "kafka-4.3.1"
-NEWEST_JARS = CACHE / "kafka-4.4.0"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 BINARY = Path(os.environ.get("OTTLA_BIN", TARGET / "release" / "ottla"))
 APACHE = os.environ.get("OTTLA_TEST_BROKER", "ottla") == "apache"
@@ -213,7 +211,8 @@ class Apache(Broker):
     otherwise. With `process.roles` of one role it has that one's listener alone; `cluster_id` is that of the cluster to which it is to belong."""
 
     CLEAN_EXIT = 143
-    jars = JARS
+    jars = jvm.JARS
+    flags: tuple[str, ...] = jvm.QUICK
 
     VOTER_SETTINGS = {
         "process.roles": "broker,controller", "node.id": "1",
@@ -225,16 +224,12 @@ class Apache(Broker):
         "group.initial.rebalance.delay.ms": "0",
     }
 
-    # Quick to start; scripts/figures has the shipped ones.
-    FLAGS = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-
     def __init__(self, directory, cluster_id=None, **options):
         super().__init__(directory, **options)
         self.cluster_id, self.controller_port = cluster_id, 0
 
     def java(self, main, *arguments):
-        return ["java", *self.FLAGS, f"-Dlog4j2.configurationFile={ROOT / 'tests' / 'java' / 'log4j2.properties'}",
-                "-cp", f"{self.jars}/*", main, *arguments]
+        return jvm.java(main, *arguments, flags=self.flags, jars=self.jars)
 
     @property
     def roles(self):

@@ -29,8 +29,8 @@ import pytest
 from kafka.partitioner.default import murmur2
 
 import brokers
+import jvm
 
-JAVA_TOOLS = brokers.ROOT / "tests" / "java"
 NODE_TESTS = brokers.ROOT / "tests" / "node"
 T = "org.apache.kafka.tools."
 
@@ -75,18 +75,10 @@ def _bytes(text):
 class Tools:
     """Apache Kafka's tools, many calls in one JVM (java/Tools.java)."""
 
-    # Quick to start; whoever measures gives the JVM its head.
-    FLAGS = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
-
-    @staticmethod
-    def command(*arguments, flags=FLAGS, jars=brokers.JARS):
-        """The command line of a program of Apache Kafka's, or of one file of tests/java, in a JVM of its own."""
-        return ["java", *flags, f"-Dlog4j2.configurationFile={JAVA_TOOLS / 'log4j2.properties'}", "-cp", f"{jars}/*", *map(str, arguments)]
-
-    def __init__(self, directory, flags=FLAGS, jars=brokers.JARS):
+    def __init__(self, directory, flags=jvm.QUICK, jars=jvm.JARS):
         self.errors = directory / "tools.log"
         self.process = subprocess.Popen(
-            self.command(JAVA_TOOLS / "Tools.java", flags=flags, jars=jars),
+            jvm.java(jvm.SOURCES / "Tools.java", flags=flags, jars=jars),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=open(self.errors, "wb"))
         self.lines = Queue()
         threading.Thread(target=self._read, daemon=True).start()

@@ -15,7 +15,8 @@ import sys
 from pathlib import Path
 
 import brokers
-from clients import JAVA_TOOLS, NODE_TESTS
+import jvm
+from clients import NODE_TESTS
 
 # A member that is killed is missed after this long. One that lives beats ten times as often.
 SESSION_MS = 3000
@@ -148,12 +149,10 @@ class Verifiable(Member):
                      ("reconnect.backoff.max.ms", 200), ("metadata.max.age.ms", 1000)]
         settings += [("metadata.recovery.strategy", self.more["recovery"])] if "recovery" in self.more else []
         config.write_text("".join(f"{name}={value}\n" for name, value in settings))
-        return ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{brokers.JARS}/*",
-                f"-Dlog4j2.configurationFile={JAVA_TOOLS / 'log4j2.properties'}",
-                "org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", self.address, "--topic", self.topic,
-                "--group-id", self.group, "--group-protocol", protocol, "--verbose", "--reset-policy", "earliest",
-                *(["--session-timeout", str(self.session_ms)] if protocol == "classic" else []),
-                "--command-config", str(config), *(["--group-instance-id", instance] if instance else [])]
+        return jvm.java("org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", self.address, "--topic", self.topic,
+                        "--group-id", self.group, "--group-protocol", protocol, "--verbose", "--reset-policy", "earliest",
+                        *(["--session-timeout", self.session_ms] if protocol == "classic" else []),
+                        "--command-config", config, *(["--group-instance-id", instance] if instance else []))
 
     @property
     def owns(self):

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 import brokers
+import jvm
 from clients import Tools
 from wire import Connection
 
@@ -150,7 +151,7 @@ CONSUMERS: dict[str, tuple[list[str], str]] = {
 @pytest.mark.parametrize("protocol", CONSUMERS)
 def test_consumers_of_newer_groups(at: list[str], topic: str, protocol: str) -> None:
     (main, *arguments), sentence = CONSUMERS[protocol]
-    ended = subprocess.run(Tools.command(f"org.apache.kafka.tools.consumer.{main}", *at, "--topic", topic, *arguments),
+    ended = subprocess.run(jvm.java(f"org.apache.kafka.tools.consumer.{main}", *at, "--topic", topic, *arguments),
                            capture_output=True, text=True, timeout=60, check=False)
     text = ended.stdout + ended.stderr
     assert sentence in text and "uthoriz" not in text, text

@@ -21,9 +21,10 @@ import pytest
 import brokers
 import group_clients
 import groups
+import jvm
 import syscalls
 from brokers import wait_until
-from clients import JAVA_TOOLS, KAFKA_PYTHON, KCAT, NODE_TESTS
+from clients import KAFKA_PYTHON, KCAT, NODE_TESTS
 from wire import Connection, batch
 
 KILLS = 6
@@ -170,10 +171,8 @@ class Java(Process):
         config.write_text("delivery.timeout.ms=300000\nmax.block.ms=300000\nretries=2147483647\nretry.backoff.ms=20\n"
                           "reconnect.backoff.ms=20\nreconnect.backoff.max.ms=200\nrequest.timeout.ms=10000\nlinger.ms=2\n"
                           f"enable.idempotence={str(self.idempotent).lower()}\n")
-        return ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{brokers.JARS}/*",
-                f"-Dlog4j2.configurationFile={JAVA_TOOLS / 'log4j2.properties'}",
-                "org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", address, "--topic", self.who,
-                "--throughput", "500", "--acks", "-1", "--command-config", str(config)]
+        return jvm.java("org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", address, "--topic", self.who,
+                        "--throughput", "500", "--acks", "-1", "--command-config", config)
 
     def payload(self, number):
         return b"%d" % number

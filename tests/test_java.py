@@ -18,6 +18,7 @@ from abilities import (CODECS, FEATURES, PARTITIONS, THEN, Table, check_read, ch
                        check_write_partitions, codecs_of, keyed, large, records_of, sample, stored)
 from clients import CONFLUENT, KAFKA_PYTHON, Console, ProducerPerformance, Tools
 from directories import GROUPS
+from jvm import NEWEST_JARS
 from wire import Connection, Record, batch
 
 SETTINGS = {"offsets.topic.num.partitions": "4", "offsets.topic.replication.factor": "1"}
@@ -305,7 +306,7 @@ def test_dump_metadata_log(tools, own, name):
 
 @pytest.fixture(scope="module")
 def newest(tmp_path_factory):
-    jvm = Tools(tmp_path_factory.mktemp("newest-tools"), jars=brokers.NEWEST_JARS)
+    jvm = Tools(tmp_path_factory.mktemp("newest-tools"), jars=NEWEST_JARS)
     yield jvm
     jvm.close()
 

@@ -14,6 +14,7 @@ import pytest
 
 import brokers
 from directories import complains
+from jvm import NEWEST_JARS
 from wire import Connection
 
 VECTORS = brokers.ROOT / "vectors"
@@ -62,7 +63,7 @@ def test_kafka_4_4_takes_a_directory_over_and_gives_it_back(own: Nodes, release:
     else:
         assert ottla.stop() == ottla.CLEAN_EXIT, ottla.log()
     kafka = own(name="kafka", kind=brokers.Apache, settings={**AGELESS, **SOON})
-    kafka.jars, kafka.data = brokers.NEWEST_JARS, ottla.data
+    kafka.jars, kafka.data = NEWEST_JARS, ottla.data
     kafka.start()
     assert holds(kafka) == says
     assert complains(kafka, how) == []

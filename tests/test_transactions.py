@@ -15,10 +15,11 @@ from typing import Any
 import aiokafka
 import brokers
 import confluent_kafka
+import jvm
 import kafka
 import pytest
 from brokers import Broker, wait_until
-from clients import JAVA_TOOLS, Tools, kafkajs
+from clients import kafkajs
 from confluent_kafka import KafkaException, TopicPartition
 from wire import Connection
 
@@ -48,10 +49,10 @@ def committed(broker: Broker, topic: str) -> list[Any]:
     return found
 
 
-def java(tmp_path: Path, *arguments: object) -> subprocess.Popen[bytes]:
+def java(tmp_path: Path, main: str | Path, *arguments: object) -> subprocess.Popen[bytes]:
     """A program of Apache Kafka's, or one file of tests/java, in a JVM that can be killed; what it says goes into a file."""
     with open(tmp_path / "java.log", "ab") as log:
-        return subprocess.Popen(Tools.command(*arguments), stdout=log, stderr=subprocess.STDOUT)
+        return subprocess.Popen(jvm.java(main, *arguments), stdout=log, stderr=subprocess.STDOUT)
 
 
 def test_all_of_a_transaction_or_nothing(broker: Broker, raw: Connection, name: str) -> None:
@@ -239,7 +240,7 @@ def test_kafka_streams_counts_every_word_once(broker: Broker, raw: Connection, n
         consumer.close()
         return newest
     for life in range(2):
-        streams = java(tmp_path, JAVA_TOOLS / "WordCount.java", broker.address, name, lines, counts, tmp_path / f"state-{life}")
+        streams = java(tmp_path, jvm.SOURCES / "WordCount.java", broker.address, name, lines, counts, tmp_path / f"state-{life}")
         try:
             for _ in range(100):
                 raw.produce(lines, [word.encode() for word in words], partition=sent % 2)
