@@ -84,8 +84,9 @@ class JavaWriter(Program):
 
     def __init__(self, run: Shared, directory: Path) -> None:
         options = {"enable.idempotence": "true", "retries": 2**31 - 1, "delivery.timeout.ms": 600_000, "max.block.ms": 600_000, "linger.ms": 2}
+        # Without keys it would stay with one partition for seconds (KIP-794), and notice nothing of the others' leaders.
         super().__init__("java-writer", run, java("VerifiableProducer", run, directory, options, "--acks", "-1", "--throughput", str(run.rate),
-                                                  "--value-prefix", "7"), directory)
+                                                  "--value-prefix", "7", "--repeating-keys", "32"), directory)
 
     def hear(self, said: dict[str, Any]) -> None:
         ok = said["name"] == "producer_send_success"
