@@ -71,6 +71,7 @@ fn world_of_brokers(seed: u64, bug: Option<&str>) -> brokers::World {
 /// What the clients of a seed among brokers did and were told, as lines for `jepsen/check`; and why the run ended early, if it did.
 pub fn history(seed: u64, bug: Option<&str>) -> (Vec<String>, Option<String>) {
     let mut world = world_of_brokers(seed, bug);
+    world.in_sync.is_off = true;
     let run = catch_unwind(AssertUnwindSafe(|| world.run()));
     let failure = run.map_or_else(|said| Some(panics::words(&*said)), Result::err);
     (world.history(), failure)

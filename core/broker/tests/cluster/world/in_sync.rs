@@ -26,12 +26,14 @@ pub struct InSync {
     binding: Told,
     /// It binds once an image has caught up with it.
     next: Option<Told>,
+    /// The run goes on until clients feel what a copy lacks.
+    pub is_off: bool,
 }
 
 impl World {
     /// Looks at the newest metadata, and at the copies of the nodes that serve.
     pub(super) fn judge_in_sync(&mut self) -> Result<(), String> {
-        let Some(image) = self.image().cloned() else {
+        let Some(image) = self.image().filter(|_| !self.in_sync.is_off).cloned() else {
             return Ok(());
         };
         let binds = |told: &Told| told.metadata_end <= image.offset.plus(1);

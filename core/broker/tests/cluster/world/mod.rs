@@ -75,7 +75,8 @@ pub struct World {
     links: Links,
     clients: Vec<Client>,
     truth: Truth,
-    in_sync: InSync,
+    /// An oracle that looks into the nodes.
+    pub in_sync: InSync,
     next_fault: Time,
     next_look: Time,
     /// Nodes that are yet to be restarted, in their order.
