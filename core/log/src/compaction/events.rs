@@ -128,7 +128,6 @@ impl Log {
             return Vec::new();
         };
         self.compaction.ended = true;
-        let adopted = |file: &File| self.segments.values().any(|s| s.file() == Some(*file));
-        compaction.files().filter(|file| !adopted(file)).collect()
+        compaction.files().collect()
     }
 }

@@ -175,10 +175,13 @@ impl Compaction {
         )
     }
 
+    /// The files that it has to close. The new segment's is the log's once that counts, and may be closed already.
     fn files(&self) -> impl Iterator<Item = File> {
+        use Step::{Cleared, Clearing, Named, Naming};
+        let adopted = matches!(self.step, Clearing | Cleared | Naming | Named);
         let opened = |file: File, step: Step| (self.step != step).then_some(file);
         let source = self.source.and_then(|s| opened(s.file, Step::Opening));
-        let made = self.group.as_ref();
+        let made = self.group.as_ref().filter(|_| !adopted);
         let made = made.and_then(|group| opened(group.file, Step::Making));
         source.into_iter().chain(made)
     }
