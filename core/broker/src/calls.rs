@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{NodeId, Time, Timers};
+use ottla_machine::{NodeId, ProducerId, Time, Timers};
 use ottla_shard::{Call, CallId};
 
 use crate::connection::Reply;
 use crate::pending_request;
+
+/// All that a partition can tell a marker by: producer id and epoch, whether it commits, the coordinator's epoch.
+pub(crate) type Decision = ((ProducerId, i16), bool, i32);
 
 /// The calls that are not done.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +25,8 @@ pub(crate) struct Calls {
     pub answered: VecDeque<(CallId, Reply)>,
     /// How many answers each call waits for.
     pub asked: BTreeMap<CallId, usize>,
+    /// Markers that are being written: the calls that want them, of which the first writes them.
+    pub marking: BTreeMap<Decision, Vec<CallId>>,
 }
 
 impl Calls {

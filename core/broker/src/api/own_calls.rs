@@ -9,6 +9,8 @@
 //! | waiting | its time | asked, of what is left to be done |
 //!
 //! U1: markers are written until every partition of the transaction that is still there has its own: without one its readers would wait for ever.
+//! U2: the markers of a decision are written by one call, however often its coordinator is loaded again meanwhile. Those of a second one could arrive
+//! after the first has ended, and end the next transaction of a client that keeps its epoch (`transaction.version` 1).
 
 use std::collections::BTreeMap;
 
@@ -29,6 +31,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
 use ottla_shard::{AddPartition, Call, CallId, ShardCommand};
 
 use super::transact;
+use crate::calls::Decision;
 use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
@@ -40,8 +43,19 @@ const MARKERS_VERSION: i16 = 2;
 
 /// A partition wants something done.
 pub(crate) fn on_call(context: &mut RequestContext, now: Now, id: CallId, call: Call) {
+    if let Call::WriteMarkers(markers) = &call {
+        let wanting = context.calls.marking.entry(decision(markers)).or_default();
+        wanting.push(id);
+        if wanting.len() > 1 {
+            return; // U2
+        }
+    }
     context.calls.open.insert(id, call);
     make(context, now, id);
+}
+
+fn decision(markers: &Markers) -> Decision {
+    (markers.producer, markers.commit, markers.coordinator_epoch)
 }
 
 /// Makes calls again whose time has come.
@@ -126,9 +140,14 @@ fn by_leader(image: &Image, markers: &Markers) -> BTreeMap<Option<NodeId>, Marke
 }
 
 fn called(context: &mut RequestContext, id: CallId, result: Result<(), ErrorCode>) {
-    context.calls.open.remove(&id);
+    let marking = match context.calls.open.remove(&id) {
+        Some(Call::WriteMarkers(markers)) => context.calls.marking.remove(&decision(&markers)),
+        _ => None,
+    };
     context.calls.asked.remove(&id);
-    context.asks.push_back(ShardCommand::Called(id, result));
+    for id in marking.unwrap_or_else(|| vec![id]) {
+        context.asks.push_back(ShardCommand::Called(id, result));
+    }
 }
 
 /// Takes the answers to what this node has asked itself.

@@ -240,6 +240,10 @@ impl Transactor {
                 Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
                     self.steps = VecDeque::from([Step::End(false)])
                 }
+                // A copy that began behind its deleted batches knows only its markers, as Apache Kafka's: clients take another epoch (KIP-360).
+                Some(ErrorCode::OutOfOrderSequenceNumber) if self.older && is_trimmed(at, step) => {
+                    self.anew(at)
+                }
                 _ => return self.fenced(at, step, code),
             },
             _ if self.coordinator.again(at, code) => {}
@@ -272,6 +276,15 @@ impl Transactor {
             _ => &mut self.coordinator.any,
         }
     }
+}
+
+/// Whether this step writes to a partition of which records may have been deleted.
+fn is_trimmed(at: &Moment<'_>, step: Step) -> bool {
+    let (Step::Write(partition), Some(topic)) = (step, at.truth.topics[0].id) else {
+        return false;
+    };
+    let trimmed = at.truth.trimmed.get(&(topic, partition));
+    trimmed.is_some_and(|(to, _)| *to > 0)
 }
 
 impl Work for Transactor {
