@@ -14,6 +14,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "auto.create.topics.enable" Boolean "true" any High readonly served;
     "auto.leader.rebalance.enable" Boolean "true" any High readonly served;
     "background.threads" Int "10" [1..] High cluster;
+    "broker.fast.failover.enable" Boolean "true" any Medium readonly served;
     "broker.heartbeat.interval.ms" Int "2000" any Medium readonly served;
     "broker.id" Int "-1" any High readonly;
     "broker.rack" String null any Medium readonly served;

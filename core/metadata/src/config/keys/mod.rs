@@ -1,4 +1,5 @@
-//! The catalogue: the keys of Apache Kafka 4.4.0 and two of ours (`log.flush.on.ack`, `produce.batch.validation`).
+//! The catalogue: the keys of Apache Kafka 4.4.0 and three of ours (`broker.fast.failover.enable`,
+//! `log.flush.on.ack`, `produce.batch.validation`).
 //!
 //! A row: name, type, default, range, importance, mode, and flags: `internal` as in Kafka, `served` when Ottla does what
 //! it says, `security` when it asks for protection.
