@@ -107,7 +107,7 @@ pub(crate) fn command_of(process: u32) -> String {
 
 /// Takes the lock of an open file description on a file: others' record locks exclude it, too. False: somebody has it.
 pub(crate) fn take_lock(file: &File) -> io::Result<bool> {
-    match ofd(file, libc::F_OFD_SETLK) {
+    match ofd(file, libc::F_OFD_SETLK, libc::F_WRLCK) {
         Ok(_) => Ok(true),
         Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {
             Ok(false)
@@ -116,27 +116,32 @@ pub(crate) fn take_lock(file: &File) -> io::Result<bool> {
     }
 }
 
+/// Releases a file's lock, also for the descriptors that a forked child inherited.
+pub(crate) fn release_lock(file: &File) -> io::Result<()> {
+    ofd(file, libc::F_OFD_SETLK, libc::F_UNLCK).map(drop)
+}
+
 /// Whether somebody has a file's lock.
 pub(crate) fn is_locked(file: &File) -> io::Result<bool> {
-    let found = ofd(file, libc::F_OFD_GETLK)?;
+    let found = ofd(file, libc::F_OFD_GETLK, libc::F_WRLCK)?;
     Ok(libc::c_int::from(found.l_type) != libc::F_UNLCK as libc::c_int)
 }
 
 /// The process that has a file's lock, if the kernel knows it.
 pub(crate) fn lock_holder(file: &File) -> Option<u32> {
-    let held = ofd(file, libc::F_OFD_GETLK).ok()?;
+    let held = ofd(file, libc::F_OFD_GETLK, libc::F_WRLCK).ok()?;
     u32::try_from(held.l_pid).ok().filter(|pid| *pid > 0)
 }
 
-/// Asks for (or about) a write lock on the whole file.
+/// Sets or queries a lock of the given kind on the whole file.
 #[allow(
     unsafe_code,
     reason = "no safe crate offers open-file-description locks"
 )]
-fn ofd(file: &File, command: libc::c_int) -> io::Result<libc::flock> {
+fn ofd(file: &File, command: libc::c_int, kind: libc::c_int) -> io::Result<libc::flock> {
     // SAFETY: `flock` is plain numbers, for which zero is a value.
     let mut what: libc::flock = unsafe { std::mem::zeroed() };
-    what.l_type = libc::F_WRLCK as libc::c_short;
+    what.l_type = kind as libc::c_short;
     what.l_whence = libc::SEEK_SET as libc::c_short;
     // SAFETY: the descriptor is open as long as `file`, and the kernel reads and writes `what` only during the call.
     let result = unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut what) };

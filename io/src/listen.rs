@@ -42,6 +42,18 @@ impl Listener {
 pub struct Port {
     socket: TcpSocket,
     address: SocketAddr,
+    /// The process that reserved the port. A forked child shares the socket and its options.
+    owner: u32,
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        if self.owner == std::process::id() {
+            // A forked child may keep the socket bound. Sharing the port lets others bind it, and
+            // if that fails, the port is free once the child exits.
+            let _ = system::share_port(&self.socket, true);
+        }
+    }
 }
 
 /// Takes the port of `host:port`, or `[v6]:port`, without listening; port 0 takes a free one.
@@ -68,7 +80,11 @@ impl Port {
         socket.bind(address)?;
         socket.set_reuseaddr(false)?;
         let address = socket.local_addr()?;
-        Ok(Port { socket, address })
+        Ok(Port {
+            socket,
+            address,
+            owner: std::process::id(),
+        })
     }
 
     /// The address, with the true port.
@@ -91,6 +107,15 @@ mod tests {
     use std::net::TcpStream;
 
     use super::*;
+
+    #[test]
+    fn dropped_port_can_be_bound_while_an_inherited_descriptor_stays_open() {
+        let port = reserve("127.0.0.1:0").expect("a free port");
+        let address = port.address().to_string();
+        let _inherited = rustix::io::dup(&port.socket).unwrap();
+        drop(port);
+        bind(&address).expect("the port is free");
+    }
 
     #[test]
     fn a_port_stays_ours_while_nobody_listens() {

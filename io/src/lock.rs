@@ -18,6 +18,8 @@ pub struct Lock {
     path: PathBuf,
     /// The file was not there before.
     made: bool,
+    /// The process that took the lock. A forked child shares the lock and must not release it.
+    owner: u32,
 }
 
 /// Who has the lock.
@@ -97,7 +99,12 @@ pub fn lock(dir: &Path) -> Result<Lock, LockError> {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
             signed => signed?,
         }
-        return Ok(Lock { file, path, made });
+        return Ok(Lock {
+            file,
+            path,
+            made,
+            owner: std::process::id(),
+        });
     }
 }
 
@@ -123,8 +130,12 @@ pub fn held(dir: &Path) -> io::Result<Option<HeldBy>> {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Nobody has it from now on, so nobody is named in it; closing unlocks, whatever comes of this.
+        if self.owner != std::process::id() {
+            return;
+        }
+        // If either call fails, closing the last descriptor still releases the lock.
         let _ = self.file.set_len(0);
+        let _ = system::release_lock(&self.file);
     }
 }
 
@@ -153,5 +164,33 @@ fn holder(file: &mut File) -> HeldBy {
     HeldBy {
         pid,
         command: pid.map_or_else(String::new, system::command_of),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_is_released_while_an_inherited_descriptor_stays_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = lock(dir.path()).unwrap();
+        let _inherited = first.file.try_clone().unwrap();
+        drop(first);
+        lock(dir.path()).expect("the lock was released");
+    }
+
+    #[test]
+    fn forked_child_does_not_release_the_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let parent = lock(dir.path()).unwrap();
+        drop(Lock {
+            file: parent.file.try_clone().unwrap(),
+            path: parent.path.clone(),
+            made: parent.made,
+            owner: parent.owner + 1,
+        });
+        let holder = held(dir.path()).unwrap().expect("the lock is still held");
+        assert_eq!(holder.pid, Some(parent.owner));
     }
 }

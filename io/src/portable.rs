@@ -165,6 +165,11 @@ pub(crate) fn take_lock(file: &File) -> io::Result<bool> {
     flock(file, FlockOperation::NonBlockingLockExclusive)
 }
 
+/// Releases a file's lock, also for the descriptors that a forked child inherited.
+pub(crate) fn release_lock(file: &File) -> io::Result<()> {
+    Ok(fs::flock(file, FlockOperation::Unlock)?)
+}
+
 /// Whether somebody has a file's lock. Who asks shares it for that moment.
 pub(crate) fn is_locked(file: &File) -> io::Result<bool> {
     let free = flock(file, FlockOperation::NonBlockingLockShared)?;

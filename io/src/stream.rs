@@ -2,12 +2,13 @@
 //! as it is.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 
 use bytes::{Buf, Bytes};
 use ottla_driver::limits::SLICES;
 use ottla_driver::{Errno, Fd, SendfileErrno, SentFile};
 use rustix::io::Errno as Os;
-use rustix::net::SendAncillaryBuffer;
+use rustix::net::{SendAncillaryBuffer, Shutdown};
 use tokio::io::Interest;
 pub(crate) use tokio::net::{TcpListener, TcpStream};
 
@@ -15,6 +16,25 @@ use crate::files::{Files, Range};
 use crate::perform::{errno, of_io};
 use crate::system;
 pub(crate) use crate::system::quiet;
+
+/// Ends a connection that is about to be closed, even if a forked child has a copy of its
+/// descriptor. The peer sees what the last close(2) would cause: a reset if received data is still
+/// unread, and otherwise the unsent data followed by the end of the stream.
+pub(crate) fn disconnect(stream: &impl AsFd) {
+    let has_unread_data = rustix::io::ioctl_fionread(stream).is_ok_and(|count| count > 0);
+    if has_unread_data && rustix::net::connect_unspec(stream).is_ok() {
+        return;
+    }
+    // This fails only if the connection has already ended.
+    let _ = rustix::net::shutdown(stream, Shutdown::Both);
+}
+
+/// Makes a listener that is about to be closed refuse connections, even if a forked child has a
+/// copy of its descriptor.
+pub(crate) fn stop_listening(listener: &impl AsFd) {
+    // Only Linux supports this. Elsewhere the socket listens until its last descriptor is closed.
+    let _ = rustix::net::shutdown(listener, Shutdown::Read);
+}
 
 /// `None`: nothing can be taken.
 pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], more: bool) -> Option<Result<usize, Errno>> {
@@ -100,4 +120,53 @@ fn is_cold(file: std::os::fd::BorrowedFd<'_>, at: u64, len: u32) -> bool {
     let last = at + u64::from(len.saturating_sub(1));
     let probe = |at: u64| system::read_cached(file, at, &mut [0]) == Err(Os::AGAIN);
     probe(at) || (last - at >= 4096 && probe(last))
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::{ErrorKind, Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    use std::time::Duration;
+
+    use super::{disconnect, stop_listening};
+
+    /// The client's and the server's end of a connection.
+    fn connection() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let timeout = Some(Duration::from_secs(30));
+        client.set_read_timeout(timeout).unwrap();
+        (client, listener.accept().unwrap().0)
+    }
+
+    #[test]
+    fn disconnect_delivers_unsent_data_while_the_descriptor_stays_open() {
+        let (mut client, mut server) = connection();
+        server.set_nonblocking(true).unwrap();
+        let mut sent = 0;
+        while let Ok(count) = server.write(&[0; 1 << 16]) {
+            sent += count;
+        }
+        disconnect(&server);
+        assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), sent);
+    }
+
+    #[test]
+    fn disconnect_resets_a_connection_with_unread_data_as_close_does() {
+        let (mut client, server) = connection();
+        client.write_all(b"unread").unwrap();
+        server.peek(&mut [0]).unwrap();
+        disconnect(&server);
+        let error = client.read(&mut [0]).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    }
+
+    #[test]
+    fn stopped_listener_refuses_connections_while_the_descriptor_stays_open() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        stop_listening(&listener);
+        let error = TcpStream::connect(address).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+    }
 }

@@ -5,6 +5,8 @@
 //! never for another reason, because then no wake-up would come.
 //! T2: a listener that cannot accept for want of descriptors, or would take those kept for files, pauses; it never spins. When that was
 //! in vain for a while, it refuses whoever waits: closed at once, a client tries again, or elsewhere.
+//! T3: sockets are shut down before they are closed, because a forked child may share them. Only
+//! the machine's thread drops them, and a child does not inherit that thread.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
@@ -29,7 +31,9 @@ use crate::files::{Files, Finished};
 use crate::listen::Listener;
 use crate::perform::of_io;
 use crate::sockets::{Accepted, OpenSockets, Sockets};
-use crate::stream::{TcpListener, TcpStream, forget, quiet, send, send_range};
+use crate::stream::{
+    TcpListener, TcpStream, disconnect, forget, quiet, send, send_range, stop_listening,
+};
 
 /// How long a listener pauses when there are no descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -94,11 +98,23 @@ struct Socket {
     sending: Option<Sending>,
 }
 
+impl Drop for Socket {
+    fn drop(&mut self) {
+        disconnect(&self.stream);
+    }
+}
+
 #[derive(Debug)]
 struct Listening {
     listener: TcpListener,
     waker: Waker,
     pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl Drop for Listening {
+    fn drop(&mut self) {
+        stop_listening(&self.listener);
+    }
 }
 
 type Establishing = Pin<Box<dyn Future<Output = io::Result<TcpStream>>>>;
@@ -126,6 +142,12 @@ struct TcpSockets {
     tokens: u64,
     crowd: Crowd,
     lacks_descriptors: bool,
+}
+
+impl Drop for TcpSockets {
+    fn drop(&mut self) {
+        self.unnamed.values().for_each(disconnect);
+    }
 }
 
 impl TcpSockets {

@@ -185,3 +185,8 @@ pub(crate) fn send_range(
         Ok(Range::Descriptor(_)) => unreachable!("the files are in memory"),
     }
 }
+
+/// Simulated sockets have no copies in other processes, so dropping one is enough.
+pub(crate) fn disconnect(_: &TcpStream) {}
+
+pub(crate) fn stop_listening(_: &TcpListener) {}
