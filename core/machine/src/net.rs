@@ -111,6 +111,24 @@ impl Parts {
             self.0.push(part);
         }
     }
+
+    /// Joins the in-memory parts that precede the first file range. A part boundary can fall
+    /// inside a record batch, so a caller that parses the bytes must not parse part by part.
+    pub fn leading_bytes(&self) -> Bytes {
+        let in_memory = self.0.iter().map_while(|part| match part {
+            Part::Bytes(bytes) => Some(bytes),
+            Part::File { .. } => None,
+        });
+        match &in_memory.collect::<Vec<_>>()[..] {
+            [only] => (*only).clone(),
+            all => all
+                .iter()
+                .map(|it| &it[..])
+                .collect::<Vec<_>>()
+                .concat()
+                .into(),
+        }
+    }
 }
 
 impl From<Bytes> for Parts {

@@ -33,8 +33,8 @@ use crate::{Answer, PartitionId, Shard, ShardReply, Timer, limits};
 pub(crate) struct Coordinators {
     /// Whose log is to be read on.
     pub loading: VecDeque<u32>,
-    /// Reads of their logs that are out, with slot and generation.
-    pub reads: BTreeMap<u64, (u32, u32)>,
+    /// The slot of each disk read in flight, by the read's number.
+    pub reads: BTreeMap<u64, u32>,
     /// Whose deadline has come.
     pub due: VecDeque<u32>,
     /// A topic was deleted.

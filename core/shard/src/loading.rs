@@ -1,21 +1,24 @@
-//! A coordinator reads its log from the start to its end, a slice at a time, while everybody else is served. The log is read as any reader
-//! reads it: below the high watermark, which reaches the end, for nobody appends meanwhile.
+//! Loads a coordinator's state by replaying its log, one slice per turn so that other requests are
+//! still served. The loader reads like a consumer, below the high watermark. Nothing is appended
+//! while it loads, so the high watermark eventually reaches the log end.
 //!
-//! | step | on | becomes |
+//! | state | on | becomes |
 //! |---|---|---|
 //! | Asking | its turn | Waiting |
-//! | Waiting | bytes from memory, or from the disk | Held |
-//! | Waiting | there is nothing below the high watermark | Starved; over when that is the log's end |
-//! | Starved | the high watermark has moved | Asking |
-//! | Held | its turn, until all is loaded | Asking |
+//! | Waiting | bytes from memory or from disk | Held |
+//! | Waiting | no records below the high watermark | Starved, or done at the log end |
+//! | Starved | the high watermark moves | Asking |
+//! | Held | its turns, until the bytes are replayed | Asking |
 //!
-//! L1: offsets only grow, and compaction may have left holes anywhere, also at the end.
-//! L2: a record that cannot be understood costs its own key, a batch that is damaged its own records: what was known of them before holds.
-//! Where that would be a lie ([`Hosted::bears_damage`]) nothing is served.
+//! Invariants
+//! - No batch is skipped: the bytes of a read start at the first batch that was not replayed yet,
+//!   and a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known
+//!   to be the work of compaction.
+//! - A corrupt batch or an unreadable record is always logged. Earlier values of its keys stay in
+//!   force, unless that could change a transaction's outcome ([`Hosted::bears_damage`]): then the
+//!   coordinator does not serve.
 
-use std::collections::VecDeque;
-
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use ottla_machine::{
     DiskOp, DiskOutput, Effects, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, ProducerId,
     Spend, planted, sometimes,
@@ -68,15 +71,16 @@ impl Shard {
                 self.activate(now, slot, fx);
             }
             Loading::Asking => {
-                *loading = Loading::Waiting;
                 let from = coordinator.hosted.end_offset();
                 self.ask_for(now, slot, from, fx);
             }
-            Loading::Waiting | Loading::Starved => {}
+            Loading::Waiting(_) | Loading::Starved => {}
         }
     }
 
     fn ask_for(&mut self, now: Now, slot: u32, from: Offset, fx: &mut Effects<Shard>) {
+        let number = self.number();
+        self.set_loading(slot, Loading::Waiting(number));
         let Some(partition) = self.partitions.get(slot) else {
             return;
         };
@@ -93,7 +97,7 @@ impl Shard {
             watch: None,
         };
         let asked = Asked {
-            asker: Asker::Loader(slot, self.partitions.generation(slot)),
+            asker: Asker::Loader(slot, number),
             what: What::Read(read),
             faults: 0,
             warmed: None,
@@ -103,22 +107,30 @@ impl Shard {
         self.ask(now, asked, fx);
     }
 
-    /// The log has answered.
+    fn set_loading(&mut self, slot: u32, loading: Loading) {
+        if let Some(coordinator) = self.coordinator_mut(slot) {
+            coordinator.stage = Stage::Loading(loading);
+        }
+    }
+
+    /// Whether the coordinator in `slot` still waits for this read. It does not if it was unloaded
+    /// meanwhile, even if its successor now waits for another read.
+    fn awaits_read(&mut self, slot: u32, number: u64) -> bool {
+        let stage = self.coordinator_mut(slot).map(|it| &it.stage);
+        matches!(stage, Some(Stage::Loading(Loading::Waiting(awaited))) if *awaited == number)
+    }
+
+    /// Handles the log's response to a read.
     pub(crate) fn on_loader_read(
         &mut self,
         slot: u32,
-        generation: u32,
+        number: u64,
         answer: Answer,
         fx: &mut Effects<Shard>,
     ) {
-        if !self.partitions.lives(slot, generation) {
+        if !self.awaits_read(slot, number) {
             return;
         }
-        let assigned = self
-            .partitions
-            .get(slot)
-            .and_then(|partition| partition.replica());
-        let assigned = assigned.map(|replica| replica.log().assigned());
         let read = match answer {
             Answer::Read(read) => read,
             Answer::Refused(refused) => {
@@ -126,48 +138,44 @@ impl Shard {
                 let why = why.unwrap_or_else(|| refused.error.name().to_owned());
                 return self.fail(slot, &why, fx);
             }
-            _ => return,
+            other => unreachable!("a read gets records or an error, not {other:?}"),
         };
-        let Some(coordinator) = self.coordinator_mut(slot) else {
-            return;
-        };
-        let Stage::Loading(loading @ Loading::Waiting) = &mut coordinator.stage else {
-            return; // of an earlier leader term
-        };
-        let mut bytes = VecDeque::new();
-        for part in &read.records.0 {
-            match part {
-                Part::Bytes(part) => bytes.push_back(part.clone()),
-                Part::File {
-                    file,
-                    position,
-                    length,
-                } => {
-                    let what = DiskOp::Read {
-                        file: *file,
-                        at: *position,
-                        len: *length,
-                    };
-                    let number = self.number();
-                    self.coordinators.reads.insert(number, (slot, generation));
-                    return self.disk(OpKind::GroupRead, number, what, fx);
-                }
+        let log_end = self.partitions[slot]
+            .replica()
+            .map(|it| it.log().assigned());
+        // Only the leading run of bytes, or the leading file range, is used. The next read starts
+        // where that ends.
+        let next = match read.records.0.first() {
+            Some(Part::Bytes(_)) => Loading::Held(read.records.leading_bytes()),
+            Some(&Part::File {
+                file,
+                position: at,
+                length: len,
+            }) => {
+                let number = self.number();
+                self.set_loading(slot, Loading::Waiting(number));
+                self.coordinators.reads.insert(number, slot);
+                return self.disk(
+                    OpKind::GroupRead,
+                    number,
+                    DiskOp::Read { file, at, len },
+                    fx,
+                );
             }
-        }
-        if !bytes.is_empty() {
-            *loading = Loading::Held(bytes);
-        } else if Some(read.high_watermark) == assigned {
-            // L1: nothing is left of what the log ends with.
-            *loading = Loading::Asking;
-            coordinator.hosted.skip(read.high_watermark);
-        } else {
-            *loading = Loading::Starved;
-            return;
-        }
+            None if Some(read.high_watermark) == log_end => {
+                // Compaction removed the last batches of the log.
+                if let Some(coordinator) = self.coordinator_mut(slot) {
+                    coordinator.hosted.skip(read.high_watermark);
+                }
+                Loading::Asking
+            }
+            None => return self.set_loading(slot, Loading::Starved),
+        };
+        self.set_loading(slot, next);
         self.coordinators.loading.push_back(slot);
     }
 
-    /// The disk has answered.
+    /// Handles the result of reading a file range.
     pub(crate) fn on_loader_bytes(
         &mut self,
         now: Now,
@@ -175,41 +183,30 @@ impl Shard {
         result: Result<DiskOutput, Fault>,
         fx: &mut Effects<Shard>,
     ) {
-        let Some((slot, generation)) = self.coordinators.reads.remove(&number) else {
+        let slot = self.coordinators.reads.remove(&number);
+        let Some(slot) = slot.filter(|slot| self.awaits_read(*slot, number)) else {
             return;
         };
-        if !self.partitions.lives(slot, generation) {
-            return;
-        }
-        let Some(coordinator) = self.coordinator_mut(slot) else {
-            return;
-        };
-        let Stage::Loading(loading @ Loading::Waiting) = &mut coordinator.stage else {
-            return;
-        };
-        match result {
-            Ok(DiskOutput::Read(bytes)) => *loading = Loading::Held(VecDeque::from([bytes])),
-            // Compaction has put another file in its place.
-            Ok(_) | Err(Fault::Gone) => *loading = Loading::Asking,
+        let next = match result {
+            Ok(DiskOutput::Read(bytes)) => Loading::Held(bytes),
+            // Compaction replaced the file.
+            Ok(_) | Err(Fault::Gone) => Loading::Asking,
             Err(Fault::Busy | Fault::Full) => {
                 sometimes!(fx, "a coordinator could not read its log for now");
-                *loading = Loading::Asking;
                 let at = now.mono.after_ms(limits::BUSY_PAUSE_MS);
                 self.schedule.timers.set(Timer::Coordinator(slot), Some(at));
-                return;
+                return self.set_loading(slot, Loading::Asking);
             }
             Err(Fault::Broken) => {
-                let dir = self
-                    .partitions
-                    .get(slot)
-                    .map_or(0, |partition| partition.dir);
+                let dir = self.partitions[slot].dir;
                 return self.offline(dir, "a segment cannot be read".to_owned(), fx);
             }
-        }
+        };
+        self.set_loading(slot, next);
         self.coordinators.loading.push_back(slot);
     }
 
-    /// The pause of one who could not read is over; whether it was that.
+    /// Resumes loading after a backoff. Returns whether the coordinator was backing off.
     pub(crate) fn resume_loading(&mut self, slot: u32) -> bool {
         let coordinator = self.coordinator_mut(slot);
         let asks =
@@ -236,21 +233,20 @@ impl Shard {
 }
 
 impl Hosted {
-    /// Loads batches of a log that ends at `log_end` from the front, a bounded number of records but at least one batch.
+    /// Replays batches from the front of `bytes` and removes them: at least one batch, and a
+    /// bounded number of records. The log ends at `log_end`.
     fn load_batches(
         &mut self,
-        bytes: &mut VecDeque<Bytes>,
+        bytes: &mut Bytes,
         log_end: Offset,
         name: &str,
         fx: &mut Effects<Shard>,
     ) -> Result<(), String> {
         let mut left = limits::LOAD_RECORDS.of(fx.switch());
         let before = self.end_offset();
-        while let Some(front) = bytes.front_mut() {
-            let Ok(batch) = Batch::parse(front) else {
-                bytes.pop_front();
-                continue;
-            };
+        while left > 0 {
+            let batch = Batch::parse(bytes);
+            let batch = batch.map_err(|why| format!("the batch at offset {before}: {why}"))?;
             let header = *batch.header();
             if header.next_offset() > log_end.0 {
                 // No checksum covers where a batch says that it lies.
@@ -267,12 +263,11 @@ impl Hosted {
                 left = left.saturating_sub(looked_at);
                 self.skip(Offset(header.next_offset()));
             }
-            let _ = front.split_to(header.size());
-            // Nothing is left, or what is torn: it is read again from its beginning.
-            if Batch::parse(front).is_err() {
-                bytes.pop_front();
-            }
-            if left == 0 {
+            bytes.advance(header.size());
+            // A read may end inside a batch. The next read starts with that batch, and reports it
+            // above if it still does not parse.
+            if Batch::parse(bytes).is_err() {
+                bytes.clear();
                 break;
             }
         }
@@ -320,7 +315,11 @@ impl Hosted {
                 let commit = match control_kind(record.key) {
                     Ok(COMMIT) => true,
                     Ok(ABORT) => false,
-                    _ => continue,
+                    Ok(_) => continue,
+                    Err(why) => {
+                        self.pass_over(name, header, &why.to_string(), fx)?;
+                        continue;
+                    }
                 };
                 let commit = commit || planted!(fx, "aborted-offsets-loaded");
                 self.load_marker(offset, producer, commit);
@@ -329,7 +328,7 @@ impl Hosted {
             if record.value.is_none() && planted!(fx, "loader-forgets-tombstones") {
                 continue;
             }
-            let Some(key) = record.key else { continue };
+            let key = record.key.unwrap_or_default();
             let producer = header.is_transactional().then_some(producer);
             if let Err(why) = self.load(offset, producer, key, record.value) {
                 let text = format!(
@@ -341,7 +340,7 @@ impl Hosted {
         Ok(looked_at)
     }
 
-    /// L2.
+    /// Logs a corrupt batch, or fails if this coordinator cannot do without it.
     fn pass_over(
         &self,
         name: &str,
@@ -363,8 +362,6 @@ impl Hosted {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::VecDeque;
-
     use bytes::Bytes;
     use ottla_machine::{Effect, Effects, Offset};
     use ottla_record::{
@@ -413,7 +410,7 @@ mod tests {
     fn load_of(log_end: i64, batches: Vec<Bytes>) -> (Option<i64>, Offset, usize) {
         let mut coordinator = hosted();
         let mut fx: Effects<Shard> = Effects::new();
-        let mut bytes = VecDeque::from(batches);
+        let mut bytes = Bytes::from(batches.concat());
         while !bytes.is_empty() {
             let loaded =
                 coordinator.load_batches(&mut bytes, Offset(log_end), "offsets-0", &mut fx);
@@ -455,7 +452,7 @@ mod tests {
         let mut lies = batch(0, -1, &[(&key(1), &commit(5))]).to_vec();
         // The first byte of the number of records, the header's last field.
         lies[HEADER_LEN - 4] ^= 0x10;
-        let mut bytes = VecDeque::from([Bytes::from(lies)]);
+        let mut bytes = Bytes::from(lies);
         let mut fx: Effects<Shard> = Effects::new();
         let mut coordinator = hosted();
         coordinator
@@ -487,7 +484,7 @@ mod tests {
         assert_eq!(load(vec![whole, torn]), (Some(5), Offset(1), 0));
         let mut coordinator = hosted();
         let mut fx: Effects<Shard> = Effects::new();
-        let mut junk = VecDeque::from([Bytes::from_static(&[7; 100])]);
+        let mut junk = Bytes::from_static(&[7; 100]);
         assert!(
             coordinator
                 .load_batches(&mut junk, Offset(100), "offsets-0", &mut fx)

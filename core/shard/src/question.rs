@@ -14,8 +14,8 @@ pub(crate) enum Asker {
     Now(Ticket),
     /// Somebody who waits.
     Waits(Claim),
-    /// The coordinator in this slot, which reads its own log; the slot's generation.
-    Loader(u32, u32),
+    /// A coordinator that is loading its log: its slot and the number of the read.
+    Loader(u32, u64),
 }
 
 /// What is asked.

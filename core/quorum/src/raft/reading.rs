@@ -1,7 +1,7 @@
 //! The records of an answer to a fetch: from memory where the log still holds them, else from its files. Nobody is sent a range of a file: what is
 //! not committed may be cut off and written over.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_log::{Absent, BlockKey, Blocks, Slice};
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Offset, Part, sometimes};
 use ottla_protocol::ErrorCode;
@@ -32,7 +32,7 @@ impl Quorum {
                     );
                     self.read_for(fetch, None, DiskOp::Read { file, at, len }, fx);
                 }
-                None => self.answer_records(&fetch, in_memory(slice), fx, out),
+                None => self.answer_records(&fetch, slice.parts.leading_bytes(), fx, out),
             },
             Err(Absent::Block(key)) => {
                 let (file, at, len) = Blocks::want(key);
@@ -128,20 +128,4 @@ fn file_range(slice: &Slice) -> Option<(ottla_machine::File, u64, u32)> {
         } => Some((*file, *position, *length)),
         Part::Bytes(_) => None,
     }
-}
-
-/// What a slice has in memory, up to the first range of a file.
-fn in_memory(slice: Slice) -> Bytes {
-    let mut pieces = slice.parts.0.into_iter().map_while(|part| match part {
-        Part::Bytes(bytes) => Some(bytes),
-        Part::File { .. } => None,
-    });
-    let first = pieces.next().unwrap_or_default();
-    let Some(second) = pieces.next() else {
-        return first;
-    };
-    let mut all = BytesMut::from(&first[..]);
-    all.extend_from_slice(&second);
-    pieces.for_each(|piece| all.extend_from_slice(&piece));
-    all.freeze()
 }

@@ -7,8 +7,6 @@ mod hosted;
 mod log;
 mod tenant;
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use ottla_machine::Offset;
 
@@ -70,12 +68,12 @@ pub(crate) enum Loading {
     /// The next bytes are to be asked for.
     #[default]
     Asking,
-    /// They are on their way.
-    Waiting,
+    /// The read with this number is in flight. The result of any other read is stale.
+    Waiting(u64),
     /// There are none below the high watermark.
     Starved,
     /// They are here.
-    Held(VecDeque<Bytes>),
+    Held(Bytes),
 }
 
 impl Loading {

@@ -406,8 +406,8 @@ impl Shard {
         let ticket = match asker {
             Asker::Now(ticket) => Some(ticket),
             Asker::Waits(claim) => self.tickets.take_claimed(claim),
-            Asker::Loader(slot, generation) => {
-                return self.on_loader_read(slot, generation, answer, fx);
+            Asker::Loader(slot, number) => {
+                return self.on_loader_read(slot, number, answer, fx);
             }
         };
         sometimes!(fx, "a reader was told of aborted transactions", if names_aborted(&answer));

@@ -37,6 +37,18 @@ impl World {
     }
 
     fn commit(&mut self, group: &str, at: i32, offset: i64) -> Ticket {
+        self.commit_with(group, &[at], offset, "")
+    }
+
+    fn commit_with(&mut self, group: &str, at: &[i32], offset: i64, metadata: &str) -> Ticket {
+        let commit = |partition: &i32| NewCommit {
+            topic: "t".into(),
+            topic_id: topic_id(1),
+            partition: *partition,
+            offset,
+            leader_epoch: -1,
+            metadata: metadata.into(),
+        };
         self.coordinate(Request::Commit(Box::new(CommitOffsets {
             identity: Identity {
                 group: group.into(),
@@ -46,14 +58,7 @@ impl World {
             },
             knows_group_not_found: true,
             retention_ms: -1,
-            commits: vec![NewCommit {
-                topic: "t".into(),
-                topic_id: topic_id(1),
-                partition: at,
-                offset,
-                leader_epoch: -1,
-                metadata: "".into(),
-            }],
+            commits: at.iter().map(commit).collect(),
             transaction: None,
         })))
     }
@@ -154,6 +159,61 @@ fn a_log_is_loaded_in_slices_and_says_so_meanwhile() {
     assert!(matches!(answer, Response::Described(Ok(_))));
     let found = again.committed("g3").expect("it is loaded");
     assert!(found.iter().all(|it| *it > 2_900), "{found:?}");
+}
+
+/// Commits offset 7 for one group per entry of `kilobytes`, each in a batch of about that size.
+fn commit_batches_of(world: &mut World, kilobytes: &[usize]) {
+    for (nth, size) in kilobytes.iter().enumerate() {
+        let metadata = "m".repeat(if *size == 0 { 0 } else { 1_000 });
+        let partitions = vec![0; (*size).max(1)];
+        let ticket = world.commit_with(&format!("g{nth}"), &partitions, 7, &metadata);
+        world.run();
+        assert!(world.is_committed(ticket));
+    }
+}
+
+fn assert_all_loaded(world: &mut World, groups: usize, context: &str) {
+    for nth in 0..groups {
+        let found = world.committed(&format!("g{nth}"));
+        assert_eq!(found, Ok(vec![7, -1, -1, -1]), "g{nth}, {context}");
+    }
+}
+
+/// The tail cache holds small, medium and large batches in three different ways.
+#[test]
+fn new_coordinator_loads_batches_of_every_size_in_every_order() {
+    const SIZES: [usize; 4] = [0, 6, 20, 200];
+    for order in 0..SIZES.len().pow(3) {
+        let kilobytes = [order % 4, order / 4 % 4, order / 16].map(|at| SIZES[at]);
+        let mut world = world(1);
+        commit_batches_of(&mut world, &kilobytes);
+        for leader in [2, 1] {
+            world.cluster.elect(OFFSETS, 0, leader);
+            world.follow();
+            world.run();
+        }
+        assert_all_loaded(&mut world, 3, &format!("batches of {kilobytes:?} kB"));
+    }
+}
+
+#[test]
+fn read_of_an_earlier_leader_epoch_is_not_taken_for_the_start_of_the_log() {
+    let mut world = world(1);
+    commit_batches_of(&mut world, &[300; 6]);
+    for steps in 0..40 {
+        world.cluster.elect(OFFSETS, 0, 1);
+        world.follow();
+        for _ in 0..steps {
+            world.happen();
+            world.settle();
+        }
+        // The next coordinator starts loading while the disk still works for the previous one.
+        world.cluster.elect(OFFSETS, 0, 1);
+        world.follow();
+        (0..3).for_each(|_| world.settle());
+        world.run();
+        assert_all_loaded(&mut world, 6, &format!("election after {steps} steps"));
+    }
 }
 
 #[test]
