@@ -133,7 +133,8 @@ impl Opening {
             Some(bytes) => {
                 let next = self.log.segments.range(base + 1..).next();
                 let upto = next.map_or(Offset(i64::MAX), |(next, _)| Offset(*next));
-                if !self.log.aborted.take_file(&bytes, Offset(base), upto) {
+                // Only non-empty indexes are loaded, so no bytes means it could not be read.
+                if bytes.is_empty() || !self.log.aborted.take_file(&bytes, Offset(base), upto) {
                     let text = format!(
                         "the index of aborted transactions of segment {base} is torn: it is made anew from the records"
                     );

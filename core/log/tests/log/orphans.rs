@@ -273,6 +273,22 @@ fn an_index_of_aborted_transactions_that_was_still_to_be_named_is_believed() {
     }
 }
 
+#[test]
+fn transaction_index_too_large_to_load_is_rebuilt_not_ignored() {
+    let from_batches = World::opened(with_an_abort(), LogConfig::default(), RECOVER_ALL, 1);
+    let mut disk = from_batches.disk.killed();
+    let index = "t-0/00000000000000000000.txnindex";
+    let entry = disk.bytes(index).expect("written").to_vec();
+    drop_file(&mut disk, index);
+    put(
+        &mut disk,
+        index,
+        &entry.repeat((64 << 20) / entry.len() + 1),
+    );
+    let world = World::opened(disk, LogConfig::default(), CLEAN, 1);
+    assert_eq!(world.log.aborted(Offset(0), Offset(5)), [(2, 0)]);
+}
+
 /// The recovery point was saved before the roll, and is where the new segment begins.
 #[test]
 fn a_crash_after_a_roll_forgets_no_aborted_transaction() {
