@@ -71,8 +71,9 @@ pub struct Leader {
     /// Where the log ended when the term began.
     start: Offset,
     followers: Followers,
-    /// The ISR that the controller was asked for.
-    proposed: Option<Vec<NodeId>>,
+    /// The ISR sent to the controller, with the broker epochs in which its members qualified. A
+    /// retry must repeat those: a broker that restarted since may have lost records (KIP-903).
+    proposed: Option<Vec<Follower>>,
     /// Its answer is not here yet.
     asked: bool,
     /// Which mistake is planted.
@@ -121,7 +122,7 @@ impl Leader {
     fn count_members(&mut self) {
         let counts = !planted!(self.switch, "proposed-members-not-waited-for");
         let proposed = self.proposed.iter().flatten().filter(|_| counts);
-        let members = self.term.isr.iter().chain(proposed);
+        let members = self.term.isr.iter().chain(proposed.map(|it| &it.node));
         let (promised, followers) = (&self.promised, &self.followers);
         let known = |node: &NodeId| {
             let promised = promised.get(node).copied();
@@ -138,6 +139,14 @@ impl Leader {
     pub fn on_fetch(&mut self, now: Time, by: Follower, from: Offset, end: Offset) -> bool {
         if by.node == self.term.node || !self.term.replicas.contains(&by.node) {
             return false;
+        }
+        let known = self.followers.in_life(by.node).epoch;
+        if (0..known).contains(&by.epoch) {
+            return false; // a delayed fetch of an earlier incarnation
+        }
+        if by.epoch != known {
+            // The earlier incarnation's promise is void: the restart may have lost those records.
+            self.promised.entry(by.node).and_modify(|to| *to = from);
         }
         let keeps_up = self.followers.on_fetch(now, by, from, end);
         self.joining.remove(&by.node);
@@ -201,8 +210,7 @@ impl Leader {
         }
         if let Some(proposed) = &self.proposed {
             self.asked = true;
-            let members = proposed.iter().map(|node| self.followers.in_life(*node));
-            return Some(members.collect());
+            return Some(proposed.clone());
         }
         let hasty = planted!(self.switch, "joined-below-the-epochs-start");
         let has_all = |node: NodeId| {
@@ -226,10 +234,9 @@ impl Leader {
             return None;
         }
         let members = wanted.iter().map(|node| self.followers.in_life(*node));
-        let members = members.collect();
-        (self.proposed, self.asked) = (Some(wanted), true);
+        (self.proposed, self.asked) = (Some(members.collect()), true);
         self.count_members();
-        Some(members)
+        self.proposed.clone()
     }
 
     /// The controller has said what became of the ISR that it was asked for, or nobody knows.
@@ -481,6 +488,34 @@ mod tests {
         });
         assert!(leader.on_promise(NodeId(1), Offset(30)));
         leader.check();
+    }
+
+    fn follower(node: i32, epoch: i64) -> Follower {
+        let node = NodeId(node);
+        Follower { node, epoch }
+    }
+
+    #[test]
+    fn retried_proposal_keeps_the_broker_epochs_that_qualified() {
+        let mut leader = Leader::begin(Time::ZERO, term(&[1], 1), Offset(10), Offset(10));
+        leader.on_fetch(Time(5), follower(3, 7), Offset(10), Offset(10));
+        let first = leader.propose(Time::ZERO, Offset(-1));
+        assert_eq!(first, Some(vec![follower(1, -1), follower(3, 7)]));
+        leader.on_altered(IsrAnswer::Unknown);
+        // The follower restarts with three of the ten committed records.
+        leader.on_fetch(Time(9), follower(3, 8), Offset(3), Offset(10));
+        assert_eq!(leader.propose(Time::ZERO, Offset(-1)), first);
+    }
+
+    #[test]
+    fn fetches_of_an_earlier_broker_epoch_do_not_advance_the_high_watermark() {
+        let mut leader = Leader::begin(Time::ZERO, term(&[1, 2], 2), Offset(4), Offset(4));
+        leader.on_fetch(Time(1), follower(2, 7), Offset(10), Offset(10));
+        leader.on_fetch(Time(2), follower(2, 8), Offset(6), Offset(10));
+        leader.on_promise(NodeId(1), Offset(10));
+        assert_eq!(leader.high_watermark(), Offset(6));
+        assert!(!leader.on_fetch(Time(3), follower(2, 7), Offset(10), Offset(10)));
+        assert!(leader.on_fetch(Time(4), follower(2, 8), Offset(10), Offset(10)));
     }
 
     #[test]
