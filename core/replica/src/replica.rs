@@ -13,9 +13,10 @@
 //! V3: nobody waits at a replica without a role.
 
 use bytes::Bytes;
-use ottla_log::{Appended, EndTransaction, Log, Origin, Ready, Refusal};
+use ottla_log::{Appended, EndTransaction, Log, Origin, Ready, Refusal, RefusalKind};
 use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Ticket, planted, sometimes};
 use ottla_protocol::ErrorCode;
+use ottla_record::{Header, Malformed};
 
 use crate::waiters::Waiters;
 use crate::{Follower, Leader, LeaderTerm};
@@ -328,17 +329,19 @@ impl Replica {
         moved
     }
 
-    /// Takes batches over from the leader that is followed, as they lie there; a torn one at the end is left out. Its high watermark counts here as far as
-    /// this node has promised the records (V1).
+    /// Appends the batches of a fetch response unchanged, except an incomplete one at the end.
+    /// `epoch` is the leader epoch in which they were fetched. The leader's high watermark applies
+    /// here as far as this node has promised the records (V1).
     pub fn take(
         &mut self,
         now: Now,
         mut batches: Bytes,
+        epoch: LeaderEpoch,
         high_watermark: Offset,
     ) -> Result<(), Refusal> {
-        assert!(self.leader.is_none(), "who leads follows nobody");
+        assert!(self.leader.is_none(), "a leader does not follow");
         self.leaders = self.leaders.max(high_watermark);
-        while let Some(size) = batch_size(&batches).filter(|size| *size <= batches.len()) {
+        while let Some(size) = next_batch_size(&batches, epoch)? {
             self.log.follow(now, batches.split_to(size))?;
         }
         Ok(())
@@ -428,10 +431,21 @@ impl Replica {
     }
 }
 
-/// How long the batch is that begins here; `None` when not even that can be read.
-fn batch_size(bytes: &[u8]) -> Option<usize> {
-    let length = bytes.get(8..12)?.first_chunk()?;
-    usize::try_from(i32::from_be_bytes(*length))
-        .ok()
-        .map(|length| 12 + length)
+/// The size of the first batch in `bytes`, which were fetched in `epoch`. `None` if it is incomplete.
+fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, Refusal> {
+    let header = match Header::parse(bytes) {
+        Ok(header) => header,
+        Err(Malformed::Short) => return Ok(None),
+        Err(why) => return Err(Refusal::new(RefusalKind::Corrupt, why.to_string())),
+    };
+    // A Kafka leader that is deposed while it sends from a file may truncate and rewrite that file,
+    // so the response can end with its successor's batches (KAFKA-18723).
+    if header.partition_leader_epoch > epoch.0 {
+        let why = format!(
+            "the batch at offset {} has leader epoch {}, but was fetched in epoch {epoch}",
+            header.base_offset, header.partition_leader_epoch
+        );
+        return Err(Refusal::new(RefusalKind::InvalidRecord, why));
+    }
+    Ok(Some(header.size()).filter(|size| *size <= bytes.len()))
 }

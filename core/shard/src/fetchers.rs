@@ -286,7 +286,7 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         let replica = partition.replica_mut().expect("who follows has a log");
         let durable = replica.promise() == Promise::Flushed;
-        let taken = replica.take(now, part.records, part.high_watermark);
+        let taken = replica.take(now, part.records, part.leader_epoch, part.high_watermark);
         let end = replica.log().assigned();
         match taken {
             Ok(()) => partition.told.clear(),

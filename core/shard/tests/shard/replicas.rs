@@ -274,7 +274,11 @@ fn a_new_leader_does_not_say_where_the_end_is_before_it_knows() {
 
 #[test]
 fn what_another_leader_did_not_have_is_cut_off() {
-    let mut world = following(4);
+    let mut world = World::new(Setting::clean(4));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    (0..2).for_each(|_| world.cluster.elect(1, 0, 2));
+    let mut world = world.up();
+    world.run();
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
     give(&mut world, 2, |it| it.records = led(2, 1, &["lost"]));
     give(&mut world, 3, |it| {
@@ -289,6 +293,25 @@ fn what_another_leader_did_not_have_is_cut_off() {
     let round = world.rounds.last().expect("it follows again");
     assert_eq!(round.wanted[0].from, Offset(3));
     assert_eq!(round.wanted[0].last_epoch, LeaderEpoch(2));
+}
+
+#[test]
+fn follower_rejects_batches_of_a_later_epoch_than_it_fetched_in() {
+    let mut world = following(14);
+    let batches = [led(0, 1, &["a"]), led(1, 2, &["of the next leader"])];
+    give(&mut world, 0, |it| it.records = batches.concat().into());
+    world.pass(100);
+    give(&mut world, 1, |_| {});
+}
+
+#[test]
+fn follower_reports_a_batch_with_a_negative_length() {
+    let mut world = following(15);
+    let mut corrupt = led(0, 1, &["a"]).to_vec();
+    corrupt[8] = 0xff;
+    give(&mut world, 0, |it| it.records = corrupt.into());
+    let warned = world.notes.iter().any(|(level, _)| *level == Level::Warn);
+    assert!(warned, "{:?}", world.notes);
 }
 
 #[test]
