@@ -6,6 +6,7 @@ use ottla_machine::{NodeId, ProducerId, Time, Timers};
 use ottla_shard::{Call, CallId};
 
 use crate::connection::Reply;
+use crate::peers::transactions::TransactionRequest;
 use crate::pending_request;
 
 /// All that a partition can tell a marker by: producer id and epoch, whether it commits, the coordinator's epoch.
@@ -20,7 +21,7 @@ pub(crate) struct Calls {
     /// Requests to this node, to be served in this step.
     pub own: VecDeque<pending_request::Call>,
     /// Requests to other nodes, to be sent in this step.
-    pub others: VecDeque<(NodeId, pending_request::Call)>,
+    pub others: VecDeque<(NodeId, CallId, TransactionRequest)>,
     /// Answers of this node.
     pub answered: VecDeque<(CallId, Reply)>,
     /// How many answers each call waits for.

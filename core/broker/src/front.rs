@@ -242,8 +242,9 @@ impl Front {
     }
 
     /// Another node has done what a partition of this one wants, or cannot be reached.
-    pub fn on_called(&mut self, now: Now, id: CallId, body: Option<Bytes>) {
-        api::own_calls::on_body(&mut self.context, now, id, body.as_deref());
+    pub fn on_called(&mut self, now: Now, id: CallId, response: Option<(i16, Bytes)>) {
+        let response = response.as_ref().map(|(version, body)| (*version, &**body));
+        api::own_calls::on_body(&mut self.context, now, id, response);
     }
 
     /// Whether another node asks: it takes this one for the controller, and is told when it is none.

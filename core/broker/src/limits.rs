@@ -155,7 +155,11 @@ pub const CONTROLLER_PATIENCE_MS: i64 = 5_000;
 /// How long it may take to answer a client by way of another node (`request.timeout.ms`).
 pub const FORWARDED_PATIENCE_MS: i64 = 30_000;
 
-/// When such a request goes again, if nobody was the controller.
+/// How long a leader may take to replicate transaction markers (`request.timeout.ms`). It exceeds
+/// the time in which an unresponsive follower is fenced, so that markers are rarely sent twice.
+pub const MARKERS_TIMEOUT_MS: i64 = 30_000;
+
+/// The backoff before a request is forwarded again when no node was the controller.
 pub const FORWARD_AGAIN_MS: i64 = 50;
 
 /// When a partition's call is made again that could not be done: its partition has no leader, or a log is being loaded.

@@ -2,14 +2,17 @@
 //! that only the controller can serve, and the records that this node's replicas lack. In: a [`PeerCall`] and where it goes; the driver's events of
 //! the connections that were asked for here. Out: those connections, and for each call how it ended.
 //!
-//! Y1: fetches of metadata and of records have connections of their own: they wait for news, and what stood behind them would wait as well.
+//! Y1: a slow request never delays a vote, a heartbeat or an ISR change: see [`lane`].
+//! Y2: every request uses the newest version that both nodes support.
 
 pub(crate) mod bounds;
 pub(crate) mod clusters;
 pub(crate) mod controller;
+mod lane;
 pub(crate) mod raft;
 mod replica_session;
 pub(crate) mod replicas;
+pub(crate) mod transactions;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -26,8 +29,10 @@ use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_shard::{CallId, FetchRound, Fetched, Follower};
 
 use self::bounds::Bounds;
+use self::lane::Lane;
 use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
+use self::transactions::TransactionRequest;
 use crate::Broker;
 use crate::boot::founding::Belongs;
 use crate::limits;
@@ -43,7 +48,7 @@ pub(crate) enum PeerCall {
     /// A client's request, as it came.
     Forwarded(pending_request::Call),
     /// What a partition of this node wants done there.
-    Called(CallId, pending_request::Call),
+    Called(CallId, TransactionRequest),
     /// To which cluster does whoever listens there belong?
     Cluster(Endpoint),
     /// Is this broker there? The question is only whether somebody listens.
@@ -67,8 +72,8 @@ pub(crate) enum PeerAnswered {
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
     /// Some of a fetch was out of range: the next question about that, or what came of it.
     Bounds(Result<Box<Bounds>, (NodeId, u64, Vec<Fetched>)>),
-    /// The body of the answer.
-    Called(CallId, Option<Bytes>),
+    /// The version and the body of the response.
+    Called(CallId, Option<(i16, Bytes)>),
     /// What it says of its cluster, if it says anything.
     Cluster(Endpoint, Option<Belongs>),
     /// Nobody listens where this broker did: its process is gone.
@@ -90,7 +95,8 @@ impl Call for Said {
         match &self.what {
             PeerCall::Raft(_, request) => raft::key(request),
             PeerCall::Controller(_, request) => controller::key(request),
-            PeerCall::Forwarded(call) | PeerCall::Called(_, call) => call.key,
+            PeerCall::Forwarded(call) => call.key,
+            PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
             PeerCall::Cluster(_) => ApiKey::DescribeCluster,
             PeerCall::Bounds(_) => ApiKey::ListOffsets,
@@ -102,7 +108,8 @@ impl Call for Said {
         match &self.what {
             PeerCall::Raft(_, request) => raft::versions(request),
             PeerCall::Controller(_, request) => controller::versions(request),
-            PeerCall::Forwarded(call) | PeerCall::Called(_, call) => call.version..=call.version,
+            PeerCall::Forwarded(call) => call.version..=call.version,
+            PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
             PeerCall::Cluster(_) => clusters::VERSIONS,
             PeerCall::Bounds(_) => bounds::VERSIONS,
@@ -118,7 +125,8 @@ impl Call for Said {
             PeerCall::Controller(_, request) => {
                 controller::write_request(request, &self.cluster_id, w, version)
             }
-            PeerCall::Forwarded(call) | PeerCall::Called(_, call) => {
+            PeerCall::Called(_, request) => request.encode(w, version),
+            PeerCall::Forwarded(call) => {
                 w.raw(&call.body);
                 Ok(())
             }
@@ -136,25 +144,21 @@ impl Call for Said {
             PeerCall::Raft(_, PeerRequest::Fetch { max_wait_ms, .. }) => {
                 limits::RAFT_PATIENCE_MS + i64::from(*max_wait_ms)
             }
+            PeerCall::Raft(_, PeerRequest::AddVoter { .. } | PeerRequest::RemoveVoter { .. }) => {
+                limits::RAFT_PATIENCE_MS + i64::from(voters::TIMEOUT_MS)
+            }
             PeerCall::Raft(..) | PeerCall::Cluster(_) | PeerCall::Probe(_) => {
                 limits::RAFT_PATIENCE_MS
             }
             PeerCall::Controller(..) => limits::CONTROLLER_PATIENCE_MS,
             PeerCall::Forwarded(_) => limits::FORWARDED_PATIENCE_MS,
+            PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
             PeerCall::Called(..) | PeerCall::Bounds(_) => limits::CONTROLLER_PATIENCE_MS,
             PeerCall::Replicate(..) => {
                 limits::FORWARDED_PATIENCE_MS + i64::from(self.fetches.wait_max_ms)
             }
         }
     }
-}
-
-/// Which of a node's connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
-    Fetches,
-    Replicas,
-    Others,
 }
 
 type Key = (Endpoint, Lane);
@@ -205,15 +209,12 @@ impl Peers {
 
     /// Asks the node that listens there; it is sent when the turn ends.
     pub fn ask(&mut self, now: Now, to: &Endpoint, what: PeerCall) {
-        let lane = match &what {
-            PeerCall::Raft(_, PeerRequest::Fetch { .. }) => Lane::Fetches,
-            PeerCall::Replicate(..) => Lane::Replicas,
-            _ => Lane::Others,
-        };
+        let lane = Lane::of(&what);
         let settings = || Settings {
             to: to.clone(),
             client_id: Arc::clone(&self.client_id),
             software_version: env!("CARGO_PKG_VERSION").into(),
+            pipelined: lane.is_pipelined(),
         };
         let label = self.channels.len() as u64;
         let channel = self
@@ -296,9 +297,7 @@ impl Peers {
             (PeerCall::Forwarded(call), result) => {
                 PeerAnswered::Forwarded(call, result.ok().map(|(_, body)| body))
             }
-            (PeerCall::Called(id, _), result) => {
-                PeerAnswered::Called(id, result.ok().map(|(_, body)| body))
-            }
+            (PeerCall::Called(id, _), result) => PeerAnswered::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
                 let session = self.sessions.entry(fetch.leader).or_default();
                 let read = result.ok();
@@ -341,11 +340,10 @@ impl Peers {
 
     /// Why the node there did not answer when it was asked last; `None`: it did, or was not asked.
     pub fn trouble(&self, at: &Endpoint) -> Option<Failure> {
-        let lanes = [Lane::Others, Lane::Fetches];
-        let channels = lanes.map(|lane| self.channels.get(&(at.clone(), lane)));
-        let mut troubles = channels.into_iter().flatten().map(Channel::trouble);
-        let first = troubles.next()??;
-        troubles.all(|other| other.is_some()).then_some(first)
+        let channels = Lane::TO_CONTROLLER.map(|lane| self.channels.get(&(at.clone(), lane)));
+        let outcomes = channels.into_iter().flatten().filter_map(Channel::outcome);
+        let (_, latest) = outcomes.max_by_key(|(at, result)| (*at, result.is_ok()))?;
+        latest.err()
     }
 
     /// When `settle` is due next.

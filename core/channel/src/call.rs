@@ -13,7 +13,8 @@ pub trait Call {
     fn versions(&self) -> RangeInclusive<i16>;
     /// Writes its body.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
-    /// How long its answer is waited for, from when it is asked.
+    /// The timeout, counted from the call. On a channel that is not pipelined, it starts again when
+    /// the request is sent.
     fn patience_ms(&self) -> i64;
 }
 
@@ -35,8 +36,11 @@ pub enum Failure {
     Lost,
     /// It took too long: the request may have been served.
     Late,
-    /// The node does not have this API in any version that is known here, or the request cannot be said in those.
-    Unsupported,
+    /// No version that the node supports can carry the request. It was not sent.
+    Unsupported {
+        /// The node's lowest and highest version of the API, if it has the API.
+        offered: Option<(i16, i16)>,
+    },
     /// The node answers what was not asked, or nothing that can be read.
     Garbled,
     /// Too much waits already.

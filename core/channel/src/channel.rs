@@ -25,6 +25,8 @@ pub struct Settings {
     pub client_id: Arc<str>,
     /// The client's version.
     pub software_version: Arc<str>,
+    /// Whether a request may be sent before the previous one has its response.
+    pub pipelined: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -58,8 +60,8 @@ pub struct Channel<C> {
     rng: Rng,
     /// Failures since the last answer.
     failures: u32,
-    /// Why there was no answer to what was asked last.
-    trouble: Option<Failure>,
+    /// When the last call ended, and how.
+    outcome: Option<(Time, Result<(), Failure>)>,
     waiting: VecDeque<Waiting<C>>,
     sent: VecDeque<Sent<C>>,
     correlation_id: i32,
@@ -76,7 +78,7 @@ impl<C: Call> Channel<C> {
             state: State::Resting(Time::ZERO),
             rng,
             failures: 0,
-            trouble: None,
+            outcome: None,
             waiting: VecDeque::new(),
             sent: VecDeque::new(),
             correlation_id: 0,
@@ -100,9 +102,27 @@ impl<C: Call> Channel<C> {
         }
     }
 
-    /// Why there was no answer to what was asked last, if there was none.
-    pub fn trouble(&self) -> Option<Failure> {
-        self.trouble
+    /// When the last call ended, and how.
+    pub fn outcome(&self) -> Option<(Time, Result<(), Failure>)> {
+        self.outcome
+    }
+
+    /// The API versions that the node supports, while the connection is open.
+    pub fn versions(&self) -> Option<&Versions> {
+        match &self.state {
+            State::Open(_, versions) => Some(versions),
+            _ => None,
+        }
+    }
+
+    /// Whether the channel has no connection, no calls and no backoff left, so that a new channel
+    /// would behave the same.
+    pub fn is_unused(&self, now: Now) -> bool {
+        self.is_empty() && self.has_forgotten_failures(now)
+    }
+
+    fn has_forgotten_failures(&self, now: Now) -> bool {
+        matches!(self.state, State::Resting(until) if until.after_ms(limits::MOST_PAUSE_MS) <= now.mono)
     }
 
     /// Calls that are not over.
@@ -121,10 +141,8 @@ impl<C: Call> Channel<C> {
             let result = Err(Failure::Full);
             return ended.push(Ended { call, result });
         }
-        if let State::Resting(until) = self.state
-            && until.after_ms(limits::MOST_PAUSE_MS) <= now.mono
-        {
-            self.failures = 0; // that long ago they say nothing of today
+        if self.has_forgotten_failures(now) {
+            self.failures = 0;
         }
         let until = now.mono.after_ms(call.patience_ms());
         self.waiting.push_back(Waiting { call, until });
@@ -157,7 +175,7 @@ impl<C: Call> Channel<C> {
         while let Some(frame) = self.next_frame() {
             let read = match &self.state {
                 State::Greeting(_, _, version) => self.on_greeted(conn, *version, &frame, fx),
-                _ => self.on_answer(frame, ended),
+                _ => self.on_answer(now, frame, ended),
             };
             if read.is_none() {
                 return self.fail(now, Failure::Garbled, fx, ended);
@@ -198,7 +216,7 @@ impl<C: Call> Channel<C> {
             State::Greeting(conn, _, version) if self.correlation_id == 0 => {
                 self.greet(conn, version, fx);
             }
-            State::Open(conn, _) => self.send(conn, fx, ended),
+            State::Open(conn, _) => self.send(now, conn, fx, ended),
             _ => {}
         }
         self.receive(fx);
@@ -266,11 +284,19 @@ impl<C: Call> Channel<C> {
         Some(())
     }
 
-    fn send<M: Machine>(&mut self, conn: Conn, fx: &mut Effects<M>, ended: &mut Vec<Ended<C>>) {
+    fn send<M: Machine>(
+        &mut self,
+        now: Now,
+        conn: Conn,
+        fx: &mut Effects<M>,
+        ended: &mut Vec<Ended<C>>,
+    ) {
         let State::Open(_, versions) = &self.state else {
             return;
         };
-        while let Some(waiting) = self.waiting.pop_front() {
+        while (self.settings.pipelined || self.sent.is_empty())
+            && let Some(mut waiting) = self.waiting.pop_front()
+        {
             let call = &waiting.call;
             let correlation_id = self.correlation_id.wrapping_add(1);
             let framed = versions
@@ -283,11 +309,17 @@ impl<C: Call> Channel<C> {
                     Some((version, frame.ok()?))
                 });
             let Some((version, frame)) = framed else {
-                self.trouble = Some(Failure::Unsupported);
-                let (call, result) = (waiting.call, Err(Failure::Unsupported));
+                let offered = versions.offered(call.key());
+                let failure = Failure::Unsupported { offered };
+                self.outcome = Some((now.mono, Err(failure)));
+                let (call, result) = (waiting.call, Err(failure));
                 ended.push(Ended { call, result });
                 continue;
             };
+            if !self.settings.pipelined {
+                // The time in the queue must not shorten the time that the node has to respond.
+                waiting.until = now.mono.after_ms(call.patience_ms());
+            }
             self.correlation_id = correlation_id;
             fx.send(conn, frame.bytes.into());
             self.sent.push_back(Sent {
@@ -299,7 +331,7 @@ impl<C: Call> Channel<C> {
     }
 
     /// H2; `None`: it is no answer.
-    fn on_answer(&mut self, frame: Bytes, ended: &mut Vec<Ended<C>>) -> Option<()> {
+    fn on_answer(&mut self, now: Now, frame: Bytes, ended: &mut Vec<Ended<C>>) -> Option<()> {
         let sent = self.sent.front()?;
         let key = sent.waiting.call.key();
         let mut reader = Reader::new(&frame);
@@ -310,7 +342,7 @@ impl<C: Call> Channel<C> {
         }
         let body = frame.slice(reader.position()..);
         let sent = self.sent.pop_front()?;
-        (self.failures, self.trouble) = (0, None);
+        (self.failures, self.outcome) = (0, Some((now.mono, Ok(()))));
         ended.push(Ended {
             call: sent.waiting.call,
             result: Ok((sent.version, body)),
@@ -382,6 +414,9 @@ impl<C: Call> Channel<C> {
 
     /// H1: nothing of the old connection is waited for.
     fn rest(&mut self, now: Now, failure: Failure, ended: &mut Vec<Ended<C>>) {
+        if !self.is_empty() {
+            self.outcome = Some((now.mono, Err(failure)));
+        }
         let sent = self.sent.drain(..).map(|sent| sent.waiting);
         for Waiting { call, .. } in sent.chain(self.waiting.drain(..)) {
             let result = Err(failure);
@@ -398,7 +433,6 @@ impl<C: Call> Channel<C> {
         let drawn = self.rng.below(pause as u64 / 2 + 1) as i64;
         self.state = State::Resting(now.mono.after_ms(pause / 2 + drawn));
         self.failures += 1;
-        self.trouble = Some(failure);
         self.input = Bytes::new();
         self.asked = false;
         self.correlation_id = 0;

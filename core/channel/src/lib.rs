@@ -15,6 +15,7 @@
 //! H2: answers come in the order of the requests; another one ends the connection.
 //! H3: a call that is late ends the connection with all that is in flight: what stands behind it would be late as well.
 //! H4: a length is judged before room for the answer is asked for.
+//! H5: a channel that is not pipelined has at most one request in flight.
 #![forbid(unsafe_code)]
 
 mod call;

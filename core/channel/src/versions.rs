@@ -23,10 +23,15 @@ impl Versions {
         }
     }
 
+    /// The node's lowest and highest version of an API, if it has the API.
+    pub fn offered(&self, key: ApiKey) -> Option<(i16, i16)> {
+        self.ranges.get(&key.code()).copied()
+    }
+
     /// The newest version that it has in common with `ours`.
     pub fn newest(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Option<i16> {
-        let (first, last) = self.ranges.get(&key.code())?;
-        let newest = (*last).min(*ours.end());
-        (newest >= *first && newest >= *ours.start()).then_some(newest)
+        let (first, last) = self.offered(key)?;
+        let newest = last.min(*ours.end());
+        (newest >= first && newest >= *ours.start()).then_some(newest)
     }
 }

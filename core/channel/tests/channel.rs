@@ -77,6 +77,10 @@ struct World {
 
 impl World {
     fn new() -> World {
+        World::with_pipelining(true)
+    }
+
+    fn with_pipelining(pipelined: bool) -> World {
         let settings = Settings {
             to: Endpoint {
                 host: "there".into(),
@@ -84,6 +88,7 @@ impl World {
             },
             client_id: "here".into(),
             software_version: "1".into(),
+            pipelined,
         };
         World {
             channel: Channel::new(settings, Rng::new([7; 32])),
@@ -276,7 +281,43 @@ fn many_things_are_asked_at_a_time_in_the_newest_version_that_both_have() {
     assert_eq!(world.results(), [(0, Ok(3)), (1, Ok(3)), (2, Ok(3))]);
     world.call(Beat(4, 4..=4));
     world.run(usize::MAX);
-    assert_eq!(world.results(), [(4, Err(Failure::Unsupported))]);
+    let offered = Some((0, 3));
+    assert_eq!(
+        world.results(),
+        [(4, Err(Failure::Unsupported { offered }))]
+    );
+}
+
+#[test]
+fn channel_without_pipelining_sends_one_request_at_a_time() {
+    let mut world = World::with_pipelining(false);
+    world.answers = false;
+    for generation in 0..3 {
+        world.call(beat(generation));
+    }
+    for generation in 0..3 {
+        world.run(usize::MAX);
+        assert_eq!(world.asked.len(), 1);
+        world.answer();
+        world.run(usize::MAX);
+        assert_eq!(world.results(), [(generation, Ok(3))]);
+    }
+}
+
+#[test]
+fn queued_request_gets_its_full_timeout_once_it_is_sent() {
+    let mut world = World::with_pipelining(false);
+    world.answers = false;
+    world.call(beat(1));
+    world.call(beat(2));
+    world.run(usize::MAX);
+    for generation in 1..=2 {
+        world.pass(900);
+        world.run(usize::MAX);
+        world.answer();
+        world.run(usize::MAX);
+        assert_eq!(world.results(), [(generation, Ok(3))]);
+    }
 }
 
 #[test]

@@ -18,28 +18,20 @@ use bytes::Bytes;
 use ottla_coordinator::transaction::Markers;
 use ottla_machine::{NodeId, Now, Part, Parts, planted};
 use ottla_metadata::Image;
-use ottla_protocol::messages::add_partitions_to_txn_request::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
-};
-use ottla_protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
 use ottla_protocol::messages::{
     AddPartitionsToTxnResponse, ResponseHeader, WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
-use ottla_shard::{AddPartition, Call, CallId, ShardCommand};
+use ottla_shard::{Call, CallId, ShardCommand};
 
 use super::transact;
 use crate::calls::Decision;
 use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
+use crate::peers::transactions::TransactionRequest;
 use crate::pending_request::{self, Home};
 use crate::request_context::RequestContext;
-
-const ADD_PARTITIONS_VERSION: i16 = 5;
-const MARKERS_VERSION: i16 = 2;
 
 /// A partition wants something done.
 pub(crate) fn on_call(context: &mut RequestContext, now: Now, id: CallId, call: Call) {
@@ -71,7 +63,7 @@ fn make(context: &mut RequestContext, now: Now, id: CallId) {
     let Some(call) = context.calls.open.get_mut(&id) else {
         return;
     };
-    let requests: Vec<(Option<NodeId>, ApiKey, i16, Bytes)> = match call {
+    let requests: Vec<(Option<NodeId>, TransactionRequest)> = match call {
         Call::WriteMarkers(markers) => {
             // A topic that is gone takes its part of the transaction along.
             forget_deleted(&image, markers);
@@ -79,43 +71,47 @@ fn make(context: &mut RequestContext, now: Now, id: CallId) {
                 return called(context, id, Ok(()));
             }
             let parts = by_leader(&image, markers).into_iter();
-            let asked = parts.map(|(leader, part)| {
-                let body = write_markers(&part);
-                (leader, ApiKey::WriteTxnMarkers, MARKERS_VERSION, body)
-            });
+            let asked =
+                parts.map(|(leader, part)| (leader, TransactionRequest::WriteMarkers(vec![part])));
             asked.collect()
         }
         Call::AddPartition(add) => {
             let coordinator = transact::coordinator(&image, &add.transactional_id);
-            let body = add_partition(add);
-            vec![(
-                coordinator,
-                ApiKey::AddPartitionsToTxn,
-                ADD_PARTITIONS_VERSION,
-                body,
-            )]
+            vec![(coordinator, TransactionRequest::AddPartition(add.clone()))]
         }
     };
     context.calls.asked.insert(id, requests.len());
-    for (node, key, version, body) in requests {
-        let call = pending_request::Call {
-            home: Home::Called(id),
-            key,
-            version,
-            since: now.mono,
-            correlation_id: 0,
-            listener: 0,
-            head: Bytes::new(),
-            pins: body.len(),
-            body,
-        };
+    for (node, request) in requests {
         match node {
             Some(node) if node != context.config.node_id => {
-                context.calls.others.push_back((node, call));
+                context.calls.others.push_back((node, id, request));
             }
             // What nobody leads now is asked of this node, which says so.
-            _ => context.calls.own.push_back(call),
+            _ => context.calls.own.push_back(local(now, id, &request)),
         }
+    }
+}
+
+/// The version in which this node serves its own requests.
+fn local_version(key: ApiKey) -> i16 {
+    *ottla_protocol::versions(key).end()
+}
+
+/// A request to this node, as if it had arrived on a connection.
+fn local(now: Now, id: CallId, request: &TransactionRequest) -> pending_request::Call {
+    let (key, version) = (request.key(), local_version(request.key()));
+    let body = data(|w| request.encode(w, version));
+    let body = body.expect("values from a request or a record fit a request");
+    pending_request::Call {
+        home: Home::Called(id),
+        key,
+        version,
+        since: now.mono,
+        correlation_id: 0,
+        listener: 0,
+        head: Bytes::new(),
+        pins: body.len(),
+        body,
     }
 }
 
@@ -164,17 +160,23 @@ pub(crate) fn take_answered(context: &mut RequestContext, now: Now) {
 }
 
 fn on_answered(context: &mut RequestContext, now: Now, id: CallId, frame: &[u8]) {
-    let (key, version) = match context.calls.open.get(&id) {
-        Some(Call::WriteMarkers(_)) => (ApiKey::WriteTxnMarkers, MARKERS_VERSION),
-        Some(Call::AddPartition(_)) => (ApiKey::AddPartitionsToTxn, ADD_PARTITIONS_VERSION),
+    let key = match context.calls.open.get(&id) {
+        Some(Call::WriteMarkers(_)) => ApiKey::WriteTxnMarkers,
+        Some(Call::AddPartition(_)) => ApiKey::AddPartitionsToTxn,
         None => return,
     };
+    let version = local_version(key);
     let rest = body(frame, key, version).rest();
-    on_body(context, now, id, Some(rest));
+    on_body(context, now, id, Some((version, rest)));
 }
 
 /// A node has answered, or cannot be reached: what is left to be done is asked for again when all have.
-pub(crate) fn on_body(context: &mut RequestContext, now: Now, id: CallId, body: Option<&[u8]>) {
+pub(crate) fn on_body(
+    context: &mut RequestContext,
+    now: Now,
+    id: CallId,
+    response: Option<(i16, &[u8])>,
+) {
     let waits = context.calls.asked.get_mut(&id);
     let waits = waits.map_or(0, |count| {
         *count -= 1;
@@ -183,8 +185,8 @@ pub(crate) fn on_body(context: &mut RequestContext, now: Now, id: CallId, body: 
     let again = now.mono.after_ms(limits::CALL_AGAIN_MS);
     match context.calls.open.get_mut(&id) {
         Some(Call::WriteMarkers(markers)) => {
-            let read = body.map(|body| {
-                WriteTxnMarkersResponse::decode(&mut Reader::new(body), MARKERS_VERSION)
+            let read = response.map(|(version, body)| {
+                WriteTxnMarkersResponse::decode(&mut Reader::new(body), version)
             });
             if let Some(Ok(response)) = read {
                 forget_marked(markers, &response);
@@ -200,8 +202,8 @@ pub(crate) fn on_body(context: &mut RequestContext, now: Now, id: CallId, body: 
             context.calls.again.set(id, Some(again));
         }
         Some(Call::AddPartition(_)) => {
-            let read = body.map(|body| {
-                AddPartitionsToTxnResponse::decode(&mut Reader::new(body), ADD_PARTITIONS_VERSION)
+            let read = response.map(|(version, body)| {
+                AddPartitionsToTxnResponse::decode(&mut Reader::new(body), version)
             });
             let result = match &read {
                 Some(Ok(response)) => added(response),
@@ -229,45 +231,6 @@ fn forget_deleted(image: &Image, markers: &mut Markers) {
         indexes.retain(|index| cluster::find_by_name(image, topic, *index).is_ok());
         !indexes.is_empty()
     });
-}
-
-fn write_markers(markers: &Markers) -> Bytes {
-    let (producer_id, producer_epoch) = markers.producer;
-    let topics = markers.partitions.iter();
-    let topics = topics.map(|(topic, indexes)| WritableTxnMarkerTopic {
-        name: (&**topic).into(),
-        partition_indexes: indexes.iter().copied().collect(),
-    });
-    let request = WriteTxnMarkersRequest {
-        markers: vec![WritableTxnMarker {
-            producer_id: producer_id.0,
-            producer_epoch,
-            transaction_result: markers.commit,
-            topics: topics.collect(),
-            coordinator_epoch: markers.coordinator_epoch,
-            transaction_version: i8::try_from(markers.version).unwrap_or_default(),
-        }],
-    };
-    let body = data(|w| request.encode(w, MARKERS_VERSION));
-    body.expect("what was read from a record fits a request")
-}
-
-fn add_partition(add: &AddPartition) -> Bytes {
-    let request = AddPartitionsToTxnRequest {
-        transactions: vec![AddPartitionsToTxnTransaction {
-            transactional_id: (&*add.transactional_id).into(),
-            producer_id: add.producer_id.0,
-            producer_epoch: add.producer_epoch,
-            verify_only: add.verify_only,
-            topics: vec![AddPartitionsToTxnTopic {
-                name: (&*add.topic).into(),
-                partitions: vec![add.partition],
-            }],
-        }],
-        ..AddPartitionsToTxnRequest::default()
-    };
-    let body = data(|w| request.encode(w, ADD_PARTITIONS_VERSION));
-    body.expect("what came in a request fits a request")
 }
 
 /// What has its marker, or must not get it any more, is done.

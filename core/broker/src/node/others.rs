@@ -10,7 +10,6 @@ use ottla_shard::ShardCommand;
 use crate::Broker;
 use crate::cluster;
 use crate::peers::{PeerAnswered, PeerCall, Peers};
-use crate::pending_request::Home;
 
 impl Broker {
     /// Of a connection that this node has asked for.
@@ -61,14 +60,13 @@ impl Broker {
                 None => self.front_mut().on_forwarded(now, call, None),
             }
         }
-        while let Some((node, call)) = self.front_mut().context.calls.others.pop_front() {
+        while let Some((node, id, request)) = self.front_mut().context.calls.others.pop_front() {
             let image = Arc::clone(&self.image);
             let at = cluster::between_brokers(&self.front_mut().context.config, &image, node);
-            let Home::Called(id) = call.home else {
-                unreachable!("only partitions ask other brokers");
-            };
             match at {
-                Some(at) => self.peers_mut().ask(now, &at, PeerCall::Called(id, call)),
+                Some(at) => self
+                    .peers_mut()
+                    .ask(now, &at, PeerCall::Called(id, request)),
                 None => self.front_mut().on_called(now, id, None),
             }
             moved = true;

@@ -16,7 +16,7 @@ use ottla_quorum::{
 use super::raft::{Asked, asked_of, endpoint};
 
 /// How long the leader may take, as its own nodes ask it; it answers sooner.
-const TIMEOUT_MS: i32 = 5_000;
+pub(super) const TIMEOUT_MS: i32 = 5_000;
 
 /// Writes a request.
 pub(super) fn write_request(

@@ -1,0 +1,78 @@
+//! The connections that a node keeps to one peer, and which request uses which.
+//!
+//! A Kafka server processes the requests of a connection one at a time, and a timeout fails every
+//! request on the connection. A request that can wait for long therefore never shares a connection
+//! with one that keeps the cluster alive. A lane connects when it is first used.
+
+use ottla_controller::Request;
+use ottla_quorum::PeerRequest;
+
+use super::PeerCall;
+use super::transactions::TransactionRequest;
+
+/// One of the connections to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// Fetches of the metadata log, which wait for new records, and of its snapshots.
+    Metadata,
+    /// Votes, epoch announcements and cluster discovery.
+    Elections,
+    /// Changes of the voter set, which can wait for a commit of the new quorum.
+    Voters,
+    /// Registrations and heartbeats.
+    Heartbeats,
+    /// AlterPartition.
+    Isr,
+    /// This node's other requests to the controller.
+    Controller,
+    /// Clients' admin requests.
+    Forwarded,
+    /// Replica fetches, which wait for new records, and the offset lookups between them.
+    Replicas,
+    /// WriteTxnMarkers, which waits for the followers of every partition it names.
+    Markers,
+    /// AddPartitionsToTxn.
+    Verifications,
+    /// Checks whether a broker is listening.
+    Probes,
+}
+
+impl Lane {
+    /// The lanes whose failures show that a controller is unreachable.
+    pub const TO_CONTROLLER: [Lane; 3] = [Lane::Metadata, Lane::Elections, Lane::Heartbeats];
+
+    pub fn of(call: &PeerCall) -> Lane {
+        match call {
+            PeerCall::Raft(_, request) => match request {
+                PeerRequest::Fetch { .. } | PeerRequest::FetchSnapshot { .. } => Lane::Metadata,
+                PeerRequest::AddVoter { .. }
+                | PeerRequest::RemoveVoter { .. }
+                | PeerRequest::UpdateVoter { .. } => Lane::Voters,
+                _ => Lane::Elections,
+            },
+            PeerCall::Cluster(_) => Lane::Elections,
+            PeerCall::Controller(_, request) => match request {
+                Request::RegisterController(_)
+                | Request::RegisterBroker(_)
+                | Request::BrokerHeartbeat(_)
+                | Request::FailDirectories { .. } => Lane::Heartbeats,
+                Request::AlterPartition { .. } => Lane::Isr,
+                _ => Lane::Controller,
+            },
+            PeerCall::Forwarded(_) => Lane::Forwarded,
+            PeerCall::Replicate(..) | PeerCall::Bounds(_) => Lane::Replicas,
+            PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => Lane::Markers,
+            PeerCall::Called(_, TransactionRequest::AddPartition(_)) => Lane::Verifications,
+            PeerCall::Probe(_) => Lane::Probes,
+        }
+    }
+
+    /// Whether a request may be sent before the previous one has its response.
+    ///
+    /// A marker must not wait in a socket behind another request. If that request timed out, the
+    /// marker would be sent again, and the leader could apply the first copy later, to the
+    /// producer's next transaction.
+    pub fn is_pipelined(self) -> bool {
+        self != Lane::Markers
+    }
+}
