@@ -28,11 +28,14 @@ CLIENTS = {
     "kafkajs": r"kafkajs-(\S+)",
 }
 
-ABOVE = """# Which clients speak what
+ABOVE = """# Client compatibility
 
-Generated from the server's own counters (`ottla_client_answers_total` on the metrics page) while unmodified clients of other
-projects ran against it: the versions of each API that were answered without an error. `./test foreign java groups compatibility`
-fails when one of them is no longer; after such a run `python3 tests/compatibility.py --write` writes this page.
+The table lists the API versions that each unmodified client used successfully in Ottla's tests. An empty cell means that
+the tests did not see that client use that API, not that it is unsupported. See also
+[Differences from Apache Kafka](differences.md).
+
+This page is generated from the broker's `ottla_client_answers_total` metric. `./test foreign java groups compatibility`
+fails if a listed version no longer succeeds. After that run, `python3 tests/compatibility.py --write` updates the page.
 
 """
 
