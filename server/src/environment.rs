@@ -5,6 +5,7 @@
 //! | `OTTLA_LISTEN`, `OTTLA_DATA_DIR` .. | what the flag of that name does |
 //! | `OTTLA_NUM_PARTITIONS` | `num.partitions` |
 //! | `KAFKA_NUM_PARTITIONS`, `KAFKA_CFG_NUM_PARTITIONS` | the same, as in the images of Kafka and of Bitnami |
+//! | `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` | `cluster.id`, as in those images |
 //!
 //! V1: whatever else begins with `KAFKA_` is left alone. Images and applications have many of these: `KAFKA_HEAP_OPTS`, `KAFKA_BROKERS`.
 
@@ -12,13 +13,19 @@ use ottla::security;
 use ottla::settings::OWN;
 use ottla_metadata::config::{Scope, lookup, nearest, removed};
 
+/// The names under which the images of Kafka and of Bitnami take the cluster id.
+const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+
 /// Whether a variable may be a setting of ours.
 pub fn is_ours(name: &str) -> bool {
-    name.starts_with("OTTLA_") || name.starts_with("KAFKA_")
+    name.starts_with("OTTLA_") || name.starts_with("KAFKA_") || CLUSTER_ID.contains(&name)
 }
 
 /// The key that a variable sets.
 pub fn key(name: &str) -> Option<String> {
+    if CLUSTER_ID.contains(&name) {
+        return Some("cluster.id".to_owned());
+    }
     let ours = name.strip_prefix("OTTLA_");
     let rest = ours.or_else(|| name.strip_prefix("KAFKA_"))?;
     let rest = rest.to_ascii_lowercase();
@@ -77,6 +84,9 @@ mod tests {
             ("KAFKA_NUM_PARTITION", "num.partition"),
             ("KAFKA_ZOOKEEPER_CONNECT", "zookeeper.connect"),
             ("KAFKA_SUPER_USERS", "super.users"),
+            ("CLUSTER_ID", "cluster.id"),
+            ("KAFKA_CLUSTER_ID", "cluster.id"),
+            ("KAFKA_KRAFT_CLUSTER_ID", "cluster.id"),
         ] {
             assert_eq!(key(variable).as_deref(), Some(sets), "{variable}");
         }
@@ -85,7 +95,7 @@ mod tests {
     #[test]
     fn what_images_and_applications_call_kafka_is_left_alone() {
         let images = "VERSION HEAP_OPTS HOME OPTS LOG4J_OPTS JMX_OPTS JMX_PORT JMX_HOSTNAME JVM_PERFORMANCE_OPTS GC_LOG_OPTS \
-            LOG4J_ROOT_LOGLEVEL LOG4J_LOGGERS TOOLS_LOG4J_LOGLEVEL LOG4J_CMD_OPTS DEBUG CLUSTER_ID KRAFT_CLUSTER_ID ENABLE_KRAFT \
+            LOG4J_ROOT_LOGLEVEL LOG4J_LOGGERS TOOLS_LOG4J_LOGLEVEL LOG4J_CMD_OPTS DEBUG ENABLE_KRAFT \
             CREATE_TOPICS BASE_DIR VOLUME_DIR CONF_FILE MOUNTED_CONF_DIR DAEMON_USER LOG_DIR_NAME USER MODE";
         let applications = "BROKERS BROKER BROKER_URL URL HOST BOOTSTRAP_SERVERS TOPIC TOPICS GROUP_ID CLIENT_ID USERNAME PASSWORD \
             CLUSTERS_0_NAME BROKERCONNECT REST_URL SCHEMA_REGISTRY_URL CONSUMER_GROUP AUTO_OFFSET_RESET LISTEN METRICS LOG";
@@ -97,7 +107,7 @@ mod tests {
         {
             assert_eq!(key(&format!("KAFKA_{name}")), None, "KAFKA_{name}");
         }
-        for name in ["CLUSTER_ID", "HOME", "OTTLA_CONFIG", "OTTLA_PORT_9092_TCP"] {
+        for name in ["HOME", "OTTLA_CONFIG", "OTTLA_PORT_9092_TCP"] {
             assert_eq!(key(name), None, "{name}");
         }
     }

@@ -197,6 +197,7 @@ fn variables_of_kafkas_images_are_settings() {
     ];
     let found = gather("x.toml", "num.partitions = 2", &variables, Serve::default()).unwrap();
     assert_eq!(found.statics.whole("num.partitions"), 6);
+    assert_eq!(found.statics.configured("cluster.id"), Some("x"));
     assert!(!found.statics.is("auto.create.topics.enable"));
     assert_eq!(found.statics.whole("min.insync.replicas"), 1);
     assert_eq!(

@@ -20,6 +20,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "broker.rack" String null any Medium readonly served;
     "broker.session.timeout.ms" Int "9000" any Medium readonly served;
     "client.quota.callback.class" Class null any Low readonly;
+    "cluster.id" String null any High readonly served;
     "compression.gzip.level" Int "-1" [1..9 or -1] Medium cluster served;
     "compression.lz4.level" Int "9" [1..17] Medium cluster served;
     "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] High cluster served;
