@@ -27,7 +27,7 @@ pub fn targets(said: Option<&Setting>) -> Result<Targets, Misuse> {
         return Ok(Targets::new().with_default(LevelFilter::WARN));
     };
     let allowed =
-        "allowed is off, error, warn, info, debug or trace, or a list of TARGET=LEVEL with commas";
+        "expected off, error, warn, info, debug, trace, or a comma-separated list of TARGET=LEVEL";
     let is_level = |text: &str| {
         text.parse::<LevelFilter>().is_ok() && !text.bytes().all(|b| b.is_ascii_digit())
     };

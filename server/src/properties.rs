@@ -106,7 +106,7 @@ fn unicode_escape(rest: &mut Peekable<Chars>) -> Result<u16, String> {
     u16::from_str_radix(&digits, 16)
         .ok()
         .filter(|_| hex)
-        .ok_or_else(|| format!("\\u{digits} is not \\u and four hexadecimal digits"))
+        .ok_or_else(|| format!("invalid escape \\u{digits}: expected four hexadecimal digits, or \\\\ for a backslash"))
 }
 
 #[cfg(test)]

@@ -81,9 +81,11 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
         }
         _ => None,
     };
-    let read = |(name, by): (String, &str)| match std::fs::read(&name) {
-        Ok(bytes) => Ok(ConfigFile { name, bytes }),
-        Err(error) => Err(Misuse(format!("{name} ({by}) cannot be read: {error}"))),
+    let read = |(name, by): (String, &str)| {
+        let failed = |why: String| Misuse(format!("cannot read {name} ({by}): {why}"));
+        let path = ottla::paths::expand(name.as_ref()).map_err(failed)?;
+        let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+        Ok::<_, Misuse>(ConfigFile { name, bytes })
     };
     let file = named.map(read).transpose()?;
     let settings = gather(flags, &variables, file.as_ref())?;

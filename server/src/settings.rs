@@ -1,5 +1,5 @@
-//! What was said about a node: flags, environment variables, the text of a configuration file. Out: [`Settings`], in which flags win over
-//! the environment, the environment over the file, the file over the defaults.
+//! Collects [`Settings`] from the defaults, a file, the environment and flags, in ascending order
+//! of precedence.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub struct ConfigFile {
     pub bytes: Vec<u8>,
 }
 
-/// All layers, one over the other.
+/// Merges all sources.
 pub fn gather(
     flags: &Serve,
     variables: &[(String, String)],
@@ -34,11 +34,19 @@ pub fn gather(
     Ok(settings)
 }
 
+/// TOML cannot have both a value `log` and a table `log`, so the level is also called `log.level`.
+fn canonical(key: &str) -> &str {
+    match key {
+        "log.level" | "log-level" => "log",
+        other => other,
+    }
+}
+
 fn add_file(settings: &mut Settings, file: &ConfigFile) -> Result<(), Misuse> {
     let parsed = if is_toml(&file.name) {
         toml_file::parse(&file.bytes)
     } else {
-        // Who comes with a file of Kafka's gets what Kafka makes of it.
+        // A Kafka properties file gets Kafka's default.
         settings.unset(REBALANCE_DELAY);
         properties::parse(&file.bytes)
     };
@@ -46,19 +54,20 @@ fn add_file(settings: &mut Settings, file: &ConfigFile) -> Result<(), Misuse> {
         parsed.map_err(|(line, why)| Misuse(format!("{} line {line}: {why}", file.name)))?;
     let name: Arc<str> = file.name.as_str().into();
     for pair in pairs {
-        settings.set(&pair.key, pair.value, Source::File(name.clone(), pair.line));
+        let source = Source::File(name.clone(), pair.line);
+        settings.set(canonical(&pair.key), pair.value, source);
     }
     Ok(())
 }
 
 fn add_environment(settings: &mut Settings, variables: &[(String, String)]) {
-    // Sorted, KAFKA_* comes before OTTLA_*, and what is said later wins.
+    // Sorted, KAFKA_* comes before OTTLA_*, and later values win.
     let mut variables: Vec<&(String, String)> = variables.iter().collect();
     variables.sort();
     for (name, value) in variables {
         if let Some(key) = environment::key(name) {
             settings.set(
-                &key,
+                canonical(&key),
                 value.trim().to_owned(),
                 Source::Environment(name.clone()),
             );
@@ -91,7 +100,11 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
                 "--override {pair}: expected KEY=VALUE, for example --override num.partitions=3"
             )));
         };
-        settings.set(key.trim(), value.trim().to_owned(), Source::Override);
+        settings.set(
+            canonical(key.trim()),
+            value.trim().to_owned(),
+            Source::Override,
+        );
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The text of a TOML configuration file. In: the file's bytes. Out: its pairs, nested tables joined with dots to Kafka's keys, each with the
-//! line on which its value begins. A list is what Kafka writes with commas.
+//! Parses a TOML configuration file into key-value pairs. Nested tables are joined with dots to form
+//! Kafka's keys, and arrays become comma-separated lists.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -11,15 +11,39 @@ use crate::properties::Pair;
 pub fn parse(bytes: &[u8]) -> Result<Vec<Pair>, (usize, String)> {
     let text = &match decode(bytes) {
         Text::Unicode(text) => text,
-        Text::Other(line) => return Err((line, "not UTF-8: save the file as UTF-8".to_owned())),
+        Text::Other(line) => {
+            return Err((line, "invalid UTF-8: save the file as UTF-8".to_owned()));
+        }
     };
     let table = DeTable::parse(text).map_err(|error| {
-        let at = error.span().map_or(0, |span| span.start);
-        (line_of(text, at), error.message().replace('\n', " "))
+        let span = error.span().unwrap_or_default();
+        let message = error.message().replace('\n', " ");
+        let line = line_of(text, span.start);
+        match advice(&message, text.get(span).unwrap_or_default()) {
+            Some(advice) => (line, format!("{message}: {advice}")),
+            None => (line, message),
+        }
     })?;
     let mut pairs = Vec::new();
     add(text, "", table.get_ref(), &mut pairs)?;
     Ok(pairs)
+}
+
+/// How to fix the syntax errors that Kafka's settings provoke. `token` is the offending text.
+fn advice(message: &str, token: &str) -> Option<&'static str> {
+    if !message.starts_with("cannot extend value") && !message.starts_with("duplicate key") {
+        return None;
+    }
+    Some(match token {
+        "log" => {
+            "TOML does not allow log = \"LEVEL\" beside log.* settings, or a second [log] table; \
+             write log.level = \"LEVEL\""
+        }
+        _ => {
+            "set each key once; if one setting's name is a prefix of another's, quote both names, \
+             as in \"max.connections\" and \"max.connections.per.ip\""
+        }
+    })
 }
 
 fn add(
@@ -35,12 +59,16 @@ fn add(
             continue;
         }
         let line = line_of(text, value.span().start);
+        if let Some(other) = pairs.iter().find(|pair| pair.key == key) {
+            let (first, second) = (line.min(other.line), line.max(other.line));
+            return Err((second, format!("{key} is already set on line {first}")));
+        }
         match scalar_or_list(value) {
             Some(value) => pairs.push(Pair { key, value, line }),
             None => {
                 return Err((
                     line,
-                    format!("{key}: expected a text, a number, true or false, or a list of these"),
+                    format!("{key}: expected a string, a number, a boolean or an array of these"),
                 ));
             }
         }

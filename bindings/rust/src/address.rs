@@ -74,7 +74,7 @@ impl Named {
                 address: Address::parse(text)?,
             }),
             Some((name, _)) if !is_listener_name(name) => Err(format!(
-                "{name:?} is no listener name: expected letters, digits, - and _"
+                "{name:?} is not a valid listener name: expected letters, digits, - and _"
             )),
             Some((name, address)) => Ok(Named {
                 name: Some(name.to_ascii_uppercase()),
@@ -153,7 +153,7 @@ mod tests {
         assert!(
             Named::parse_list("a b://c:1")
                 .unwrap_err()
-                .contains("\"a b\" is no listener name")
+                .contains("\"a b\" is not a valid listener name")
         );
         assert!(Named::parse_list("://c:1").is_err());
     }

@@ -1,71 +1,73 @@
-//! From what was said to what is done. In: [`Settings`]. Out: a [`Configuration`] that can be served, or [`Misuse`].
+//! Validates raw [`Settings`] and builds the node's [`Configuration`].
 //!
-//! F1: every value that is kept passed the catalogue's check.
-//! F2: a key that does nothing yet is named in one warning; none is dropped silently.
+//! F1: every stored value has passed the catalog's check.
+//! F2: no setting is dropped silently: one that has no effect is named in a warning.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use ottla_metadata::config::{REBALANCE_DELAY, Scope, StaticConfig, lookup, nearest, removed};
+use ottla_metadata::config::{
+    INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, Scope, StaticConfig, lookup, nearest, removed,
+};
 
 use crate::address::Address;
 use crate::listeners::{self, Listeners};
+use crate::paths;
 use crate::quorum::{self, Quorum};
 use crate::security;
 use crate::settings::{Asker, Misuse, OWN, Setting, Settings, Source};
 
-/// The directory of the metadata's log, in that which keeps it.
+/// The metadata log's directory within a data directory.
 const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Where the data is.
+/// Where a node stores its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// In these directories; the first keeps the metadata.
+    /// In these directories; the first holds the metadata log.
     Directories(Vec<PathBuf>),
-    /// Nowhere but in memory.
+    /// In memory only.
     Memory,
 }
 
-/// What a data directory is called, for people and clients.
+/// The name of a data directory in logs and responses.
 pub(crate) fn directory_name(dir: &Path) -> String {
     let whole = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     whole.display().to_string()
 }
 
-/// What is to be served.
+/// A node's validated configuration.
 #[derive(Clone, Debug)]
 pub struct Configuration {
     /// This node's id.
     pub node: i32,
-    /// The nodes that keep the cluster's metadata.
+    /// The metadata quorum.
     pub quorum: Quorum,
     /// Where its data is.
     pub data: Data,
-    /// Who asks for it.
+    /// Whether the command line or an embedding program starts the node.
     pub asker: Asker,
     /// Where it listens.
     pub listeners: Listeners,
-    /// Where metrics are served, and what said so.
+    /// The metrics address, and the setting that it came from.
     pub metrics: Option<(Address, String)>,
-    /// What is to be logged, as it was said.
+    /// The log level, not yet parsed.
     pub log: Option<Setting>,
     /// Kafka's settings.
     pub statics: StaticConfig,
-    /// Whether an empty `authorizer.class.name` gave protection up.
+    /// Whether an empty `authorizer.class.name` disabled security.
     pub unprotected: bool,
-    /// What the operator should know.
+    /// Warnings to log at startup.
     pub warnings: Vec<String>,
 }
 
-/// Keys that do nothing in the catalogue's sense, but are understood here.
-const UNDERSTOOD: [&str; 1] = ["broker.id"];
-
 impl Configuration {
-    /// Judges what was said.
+    /// Validates the settings.
     pub fn of(settings: &Settings) -> Result<Configuration, Misuse> {
         let mut warnings = Vec::new();
         let all = settings;
-        let settings = &all.without_overruled();
+        let mut settings = all.without_overruled();
+        paths::expand_settings(&mut settings, &mut warnings)?;
+        let settings = &settings;
         let statics = check_keys(all, settings, &mut warnings)?;
         let mut listeners = listeners::read(settings)?;
         let unprotected = check_security(settings, &listeners, &mut warnings)?;
@@ -80,9 +82,10 @@ impl Configuration {
         }
         check_retention(settings)?;
         if !quorum.names_others() {
-            warn_of_copies(settings, &mut warnings);
+            warn_of_replication_factors(settings, &mut warnings);
         }
         let data = data(settings)?;
+        warnings.extend(warn_of_unused_metadata_dir(settings));
         let mut configuration = Configuration {
             node,
             quorum,
@@ -96,11 +99,11 @@ impl Configuration {
             warnings,
         };
         configuration.complete();
-        configuration.copy_internal_topics(settings);
+        configuration.require_replicated_internal_topics();
         Ok(configuration)
     }
 
-    /// What Kafka demands in a file and we know ourselves.
+    /// Fills in the settings that Kafka requires and Ottla can derive.
     fn complete(&mut self) {
         let controller = self.listeners.controller_name.clone();
         self.keep("node.id", &self.node.to_string());
@@ -120,32 +123,32 @@ impl Configuration {
         }
     }
 
-    /// What the cluster itself writes has as many copies as Apache Kafka gives it, where there are so many nodes; a lone one is shipped with one.
-    fn copy_internal_topics(&mut self, settings: &Settings) {
-        let copies = self.quorum.copies();
-        if copies < 2 {
+    /// Three or more controllers indicate a production cluster. Its internal topics wait for three
+    /// brokers, as in Kafka, so no commit is ever acknowledged by a single early broker. In any
+    /// other cluster, they start with the brokers that exist and the controller adds replicas.
+    fn require_replicated_internal_topics(&mut self) {
+        if self.quorum.copies() < INTERNAL_TOPIC_REPLICAS {
             return;
         }
-        for (key, count) in [
-            ("offsets.topic.replication.factor", copies),
-            ("transaction.state.log.replication.factor", copies),
-            ("transaction.state.log.min.isr", copies - 1),
+        for key in [
+            "offsets.topic.replication.factor",
+            "transaction.state.log.replication.factor",
         ] {
-            let said = settings.find(key);
-            if said.is_none_or(|it| matches!(it.source, Source::Default)) {
-                self.keep(key, &count.to_string());
+            if self.statics.explicit(key).is_none() {
+                let set = self.statics.set(key, &INTERNAL_TOPIC_REPLICAS.to_string());
+                assert!(set.is_ok(), "F1: {key} is valid: {set:?}");
             }
         }
     }
 
-    /// Shows a value that holds as if it had been configured.
+    /// Records a value that Ottla derived, so that DescribeConfigs reports it.
     pub fn keep(&mut self, key: &str, value: &str) {
-        let kept = self.statics.set(key, value);
+        let kept = self.statics.set_default(key, value);
         assert!(kept.is_ok(), "F1: {key}={value} passes the check: {kept:?}");
     }
 }
 
-/// F1, F2. What was overruled is checked as well: a wrong value does not wait for the day on which it holds.
+/// F1, F2. Overridden values are checked too, so that a bad one is found before it ever applies.
 fn check_keys(
     all: &Settings,
     settings: &Settings,
@@ -156,79 +159,81 @@ fn check_keys(
         statics.unset(REBALANCE_DELAY);
     }
     let mut wrong = Vec::new();
-    let mut strangers = Strangers::default();
-    let mut idle = Vec::new();
+    let mut unknown_keys = UnknownKeys::default();
+    let mut ignored = Vec::new();
     for (key, setting) in all.iter().filter(|(key, _)| !OWN.contains(key)) {
         let name = security::listener_key(key).unwrap_or(key);
         let Some(definition) = lookup(Scope::Broker, name) else {
             if !security::asks(key, &setting.value) {
-                wrong.extend(strangers.add(key, setting));
+                wrong.extend(unknown_keys.add(key, setting));
             }
             continue;
         };
         if let Err(bad) = definition.check(&setting.value) {
             wrong.push(format!(
-                "{key}={} ({}): allowed is {}",
+                "{key}={} ({}): expected {}",
                 bad.value, setting.source, bad.allowed
             ));
-        } else if settings.find(key).is_none() {
-            // Overruled.
-        } else if name != key {
-            idle.push(key);
+            continue;
+        }
+        // Absent if a source of higher precedence has replaced it under another name.
+        let Some(setting) = settings.find(key) else {
+            continue;
+        };
+        if name != key {
+            ignored.push(key);
         } else if key == security::AUTHORIZER && !security::is_given_up(settings) {
-            // Kept only where it gives protection up: that is how the broker hears of it.
+            // The broker reads the presence of this key as "security is disabled".
         } else {
-            let kept = statics.set(key, &setting.value);
+            let kept = match setting.source {
+                Source::Default => statics.set_default(key, &setting.value),
+                _ => statics.set(key, &setting.value),
+            };
             assert!(kept.is_ok(), "F1: {key} was checked: {kept:?}");
         }
     }
     if !wrong.is_empty() {
         return Err(Misuse(wrong.join("\n")));
     }
-    idle.extend(
-        statics
-            .unserved()
-            .into_iter()
-            .filter(|key| !UNDERSTOOD.contains(key)),
-    );
-    idle.retain(|key| {
+    ignored.extend(statics.without_effect());
+    ignored.retain(|key| {
         settings
             .find(key)
             .is_none_or(|setting| !security::asks(key, &setting.value))
     });
-    if !idle.is_empty() {
+    if !ignored.is_empty() {
         warnings.push(format!(
-            "settings of Kafka that this version does not act on yet: {}",
-            idle.join(", ")
+            "these Kafka settings have no effect in Ottla: {}",
+            ignored.join(", ")
         ));
     }
-    warnings.extend(strangers.warnings());
+    warnings.extend(unknown_keys.warnings());
     Ok(statics)
 }
 
-/// Keys that are none of Kafka's of today, and can be ignored.
+/// Keys that are not in the catalog and only cause a warning.
 #[derive(Default)]
-struct Strangers {
-    /// Those that Kafka had, by what became of them.
+struct UnknownKeys {
+    /// Keys that Kafka has removed, by release and advice.
     removed: BTreeMap<(&'static str, &'static str), Vec<String>>,
     unknown: Vec<String>,
 }
 
-impl Strangers {
-    /// Takes one in, or answers why nothing can be served with it.
+impl UnknownKeys {
+    /// Records a warning for the key, or returns an error if the node must not start with it.
     fn add(&mut self, key: &str, setting: &Setting) -> Option<String> {
-        // The environment is shared with others, who may have named theirs as we do.
+        // Other programs share the environment and may use the same prefix.
         let is_shared = matches!(setting.source, Source::Environment(_));
         let Some(gone) = removed(key) else {
-            let sentence = unknown(key, setting);
+            let message = unknown(key, setting);
             if !is_shared {
-                return Some(sentence);
+                return Some(message);
             }
-            self.unknown.push(format!("{sentence}; ignored"));
+            self.unknown.push(format!("ignoring {message}"));
             return None;
         };
         let named = format!("{key} ({})", setting.source);
-        if gone.says_where && !is_shared {
+        if gone.sets_address && !is_shared {
             return Some(format!(
                 "{named} was removed in Kafka {}: {}",
                 gone.since, gone.advice
@@ -242,7 +247,7 @@ impl Strangers {
     fn warnings(self) -> impl Iterator<Item = String> {
         let removed = self.removed.into_iter().map(|((since, advice), keys)| {
             format!(
-                "removed in Kafka {since}, and ignored: {}: {advice}",
+                "ignoring {}, removed in Kafka {since}: {advice}",
                 keys.join(", ")
             )
         });
@@ -258,12 +263,9 @@ fn unknown(key: &str, setting: &Setting) -> String {
         .copied()
         .or_else(|| nearest(Scope::Broker, key));
     let meant = meant
-        .map(|name| format!(": the nearest is {name}"))
+        .map(|name| format!("; did you mean {name}?"))
         .unwrap_or_default();
-    format!(
-        "{key} ({}) is no setting of Kafka's nor of ottla's{meant}",
-        setting.source
-    )
+    format!("unknown setting {key} ({}){meant}", setting.source)
 }
 
 /// Y1.
@@ -280,41 +282,45 @@ fn check_security(
     let asked = asked.join("; ");
     if !given_up {
         return Err(Misuse(format!(
-            "this version cannot protect a node yet, and was asked to: {asked}: remove these settings, or say {} to serve without protection",
+            "Ottla does not support TLS, SASL or ACLs, which these settings request: {asked}. Remove them, or set {} to run without security",
             settings.asker.empties(security::AUTHORIZER)
         )));
     }
     warnings.push(format!(
-        "serving without protection, as {} says, although there is: {asked}",
+        "security is disabled by {}; ignoring these settings: {asked}",
         settings.asker.empties(security::AUTHORIZER)
     ));
     Ok(true)
 }
 
-/// Kafka, too, takes these on one node, and then cannot make the topics.
-fn warn_of_copies(settings: &Settings, warnings: &mut Vec<String>) {
+/// As in Kafka, a single node accepts these values and then cannot create the topics.
+fn warn_of_replication_factors(settings: &Settings, warnings: &mut Vec<String>) {
     for (key, what) in [
         (
             "default.replication.factor",
-            "topics whose makers do not say how many copies they want",
+            "topics without an explicit replication factor",
         ),
         (
             "offsets.topic.replication.factor",
-            "__consumer_offsets, and with it all consumer groups,",
+            "__consumer_offsets, which consumer groups need,",
+        ),
+        (
+            "transaction.state.log.replication.factor",
+            "__transaction_state, which transactions need,",
         ),
     ] {
         let asked = settings.find(key);
         let many = |setting: &&Setting| setting.value.trim().parse().is_ok_and(|n: i64| n > 1);
         if let Some(setting) = asked.filter(many) {
             warnings.push(format!(
-                "{}: {what} cannot be had while this node is alone, because one node keeps one copy: let others join, or set it to 1",
+                "{}: {what} cannot be created on a single broker: add brokers, or set it to 1",
                 setting.said(key)
             ));
         }
     }
 }
 
-/// Nothing at all is kept by nobody's wish: Kafka, too, refuses it for the whole node. A topic may ask for it.
+/// As in Kafka, a retention of zero is valid for a topic but not for a whole node.
 fn check_retention(settings: &Settings) -> Result<(), Misuse> {
     let keys = [
         "log.retention.ms",
@@ -328,7 +334,7 @@ fn check_retention(settings: &Settings) -> Result<(), Misuse> {
     match strongest {
         Some((key, setting)) => Err(setting.wrong(
             key,
-            "every record would be deleted at once: allowed is -1 (for ever) or at least 1",
+            "this would delete every record immediately: expected -1 (no limit) or at least 1",
         )),
         None => Ok(()),
     }
@@ -343,14 +349,14 @@ fn node(settings: &Settings) -> Result<i32, Misuse> {
     if let (Some((_, new)), Some((_, old))) = (said, old)
         && new.value != old.value
     {
-        let why = format!("{} says otherwise: keep node.id", new.said("node.id"));
+        let why = format!("conflicts with {}: remove broker.id", new.said("node.id"));
         return Err(old.wrong("broker.id", &why));
     }
     let Some((key, setting)) = said.or(old) else {
         return Ok(1);
     };
     let node = setting.value.parse().ok().filter(|node| *node >= 0);
-    node.ok_or_else(|| setting.wrong(key, "allowed is a whole number from 0 to 2147483647"))
+    node.ok_or_else(|| setting.wrong(key, "expected an integer from 0 to 2147483647"))
 }
 
 fn data(settings: &Settings) -> Result<Data, Misuse> {
@@ -381,32 +387,35 @@ fn directory(settings: &Settings, said: Option<(&str, &Setting)>) -> Result<Data
     let Some((key, setting)) = said else {
         return Ok(Data::Directories(vec![PathBuf::from("ottla-data")]));
     };
-    let mut dirs: Vec<&str> = match key {
-        "data-dir" => vec![setting.value.as_str()],
+    let mut dirs: Vec<&Path> = match key {
+        "data-dir" => vec![Path::new(&setting.value)],
         _ => setting
             .value
             .split(',')
             .map(str::trim)
             .filter(|dir| !dir.is_empty())
+            .map(Path::new)
             .collect(),
     };
-    if dirs.first().is_none_or(|dir| dir.is_empty()) {
-        return Err(setting.wrong(key, "expected the name of a directory"));
+    if dirs.first().is_none_or(|dir| dir.as_os_str().is_empty()) {
+        return Err(setting.wrong(key, "expected a directory path"));
     }
     if (1..dirs.len()).any(|at| dirs[..at].contains(&dirs[at])) {
-        return Err(setting.wrong(key, "it names a directory twice"));
+        return Err(setting.wrong(key, "a directory is listed twice"));
     }
     let metadata = settings.find("metadata.log.dir");
     let metadata = metadata.filter(|setting| !setting.value.is_empty());
     let first = match metadata {
         Some(metadata) => {
-            let at = dirs.iter().position(|dir| *dir == metadata.value);
-            let why = format!("name one of {key}, in {}", dirs.join(", "));
+            let at = dirs
+                .iter()
+                .position(|dir| *dir == Path::new(&metadata.value));
+            let why = format!("expected one of the directories in {}", setting.said(key));
             at.ok_or_else(|| metadata.wrong("metadata.log.dir", &why))?
         }
-        // Whoever lists them in another order means the same node.
+        // Reordering the list must not move the metadata.
         None => {
-            let has_metadata = |dir: &&str| Path::new(dir).join(METADATA_DIR).exists();
+            let has_metadata = |dir: &&Path| dir.join(METADATA_DIR).exists();
             dirs.iter().position(has_metadata).unwrap_or(0)
         }
     };
@@ -417,11 +426,22 @@ fn directory(settings: &Settings, said: Option<(&str, &Setting)>) -> Result<Data
     ))
 }
 
+/// F2: `metadata.log.dir` only selects among the configured data directories.
+fn warn_of_unused_metadata_dir(settings: &Settings) -> Option<String> {
+    let key = "metadata.log.dir";
+    let setting = settings.find(key).filter(|it| !it.value.is_empty())?;
+    let mut dirs = ["data-dir", "log.dirs", "log.dir"].into_iter();
+    dirs.all(|key| settings.find(key).is_none()).then(|| {
+        let setting = setting.said(key);
+        format!("ignoring {setting} because log.dirs is not set: list the directory in log.dirs")
+    })
+}
+
 fn boolean(key: &str, setting: &Setting) -> Result<bool, Misuse> {
     match setting.value.to_ascii_lowercase().as_str() {
         "true" | "1" => Ok(true),
         "false" | "0" | "" => Ok(false),
-        _ => Err(setting.wrong(key, "allowed is true or false")),
+        _ => Err(setting.wrong(key, "expected true or false")),
     }
 }
 

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | a broker that a program holds | [`Broker`], [`Builder`], [`Error`] |
 //! | a cluster elsewhere, for the same tests | [`Cluster`] |
-//! | what is asked for | [`settings`], [`configuration`], [`listeners`], [`address`], [`security`] |
+//! | what is asked for | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
 //! | a node, as `ottla serve` runs it | [`node`], [`directory`], [`binding`] |
 //!
 //! Nothing here belongs to the whole process: no signal, logger, environment variable or working directory is touched, and many brokers live
@@ -36,6 +36,7 @@ mod log_lines;
 mod member;
 mod message;
 pub mod node;
+pub mod paths;
 mod produce;
 pub mod quorum;
 mod records;

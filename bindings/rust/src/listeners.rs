@@ -1,8 +1,7 @@
-//! Where clients connect, what they are told, and where the controller is recorded to listen. In: [`Settings`], in our words (`listen`,
-//! `advertise`) or Kafka's (`listeners`, `advertised.listeners`, ..). Out: [`Listeners`].
+//! Builds the node's [`Listeners`] from `--listen` and `--advertise` or from Kafka's settings.
 //!
-//! L1: a listener of the controller is recorded, never served to clients. A node that is no broker has no other.
-//! L2: names are unique, and every advertised name is a listener's.
+//! L1: a controller listener never serves clients. A controller-only node has no other listener.
+//! L2: listener names are unique, and every advertised name belongs to a listener.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ pub struct Listener {
     pub name: String,
     /// Where to listen.
     pub bind: Address,
-    /// What clients are told; `None`: where it listens.
+    /// The advertised address; `None` advertises the bound one.
     pub advertised: Option<Address>,
 }
 
@@ -26,7 +25,7 @@ pub struct Listener {
 pub struct Listeners {
     /// Those for clients, at least one where the node is a broker.
     pub client: Vec<Listener>,
-    /// What said where they are: key, value and source.
+    /// The setting that they came from, for messages.
     pub by: String,
     /// The name of the controller's listener.
     pub controller_name: String,
@@ -73,13 +72,13 @@ pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
     if without_clients {
         if let Some(listener) = client.first() {
             return Err(Misuse(format!(
-                "{by}: {} is for clients, and process.roles=controller leaves this node without them: keep {controller_name} alone",
+                "{by}: {} is for clients, but a node with process.roles=controller serves none: keep only {controller_name}",
                 listener.name
             )));
         }
     } else if client.is_empty() {
         return Err(Misuse(format!(
-            "{}: no listener is for clients: add one, for example PLAINTEXT://127.0.0.1:9092",
+            "{}: a broker needs a client listener: add one, for example PLAINTEXT://127.0.0.1:9092",
             said(settings, "listeners")
         )));
     }
@@ -108,7 +107,7 @@ pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
     })
 }
 
-/// Says of each listener for clients what they are told.
+/// Assigns the advertised addresses to the client listeners.
 fn advertise(
     settings: &Settings,
     advertised: Vec<Named>,
@@ -131,7 +130,7 @@ fn advertise(
         }
         let Some(listener) = slot else {
             return Err(Misuse(format!(
-                "{}: {} belongs to no listener; there are {}",
+                "{}: {} does not match any listener; the client listeners are {}",
                 said_either(settings, "advertise", "advertised.listeners"),
                 told.name.unwrap_or_else(|| told.address.to_string()),
                 client_names(client),
@@ -142,7 +141,8 @@ fn advertise(
     Ok(())
 }
 
-/// Names and addresses to listen at, the controller's among them, and what said so. `alone`: there is no listener but this.
+/// All listeners to bind, and the setting that they came from. `alone` names the only listener of
+/// a controller-only node.
 fn bound(
     settings: &Settings,
     alone: Option<&str>,
@@ -161,7 +161,7 @@ fn bound(
         let name = match named.name {
             Some(name) => name,
             None if key == "listeners" => {
-                return Err(setting.wrong(key, "expected NAME://HOST:PORT,.."));
+                return Err(setting.wrong(key, "expected NAME://HOST:PORT,..."));
             }
             None if at == 0 => alone.unwrap_or("PLAINTEXT").to_owned(),
             None => format!("PLAINTEXT_{}", at + 1),
@@ -169,13 +169,13 @@ fn bound(
         if bound.iter().any(|(other, _)| *other == name) {
             return Err(setting.wrong(
                 key,
-                &format!("two listeners are called {name}: each needs a name of its own"),
+                &format!("duplicate listener name {name}: give each listener a unique name"),
             ));
         }
         bound.push((name, named.address));
     }
     if bound.is_empty() {
-        return Err(setting.wrong(key, "expected at least one address to listen at"));
+        return Err(setting.wrong(key, "expected at least one address to listen on"));
     }
     Ok((bound, setting.said(key)))
 }
@@ -186,19 +186,21 @@ fn advertised(settings: &Settings) -> Result<Vec<Named>, Misuse> {
     };
     let list = Named::parse_list(&setting.value).map_err(|why| setting.wrong(key, &why))?;
     if key == "advertised.listeners" && list.iter().any(|named| named.name.is_none()) {
-        return Err(setting.wrong(key, "expected NAME://HOST:PORT,.."));
+        return Err(setting.wrong(key, "expected NAME://HOST:PORT,..."));
     }
-    if list.iter().any(|named| named.address.is_wildcard()) {
+    // As in Kafka, an empty host stands for this machine's name, which is filled in after binding.
+    let unreachable = |named: &Named| named.address.is_wildcard() && !named.address.host.is_empty();
+    if list.iter().any(unreachable) {
         return Err(setting.wrong(
             key,
-            "clients cannot connect to every interface: name the host they can reach",
+            "cannot advertise a wildcard address: use a host that clients can reach, or omit the host to use this machine's name",
         ));
     }
     Ok(list)
 }
 
-/// What an advertised address was said for, where a stronger place has said since where to listen. A second broker that is tried on
-/// another port with the file of the first must not send its clients there.
+/// The listeners that the advertised addresses were written for, before a flag or variable replaced
+/// them. A second broker started from the same file must not send its clients to the first.
 struct Replaced {
     /// The listeners of the weaker places.
     bound: Vec<Named>,
@@ -238,7 +240,8 @@ fn replaced(settings: &Settings) -> Result<Option<Replaced>, Misuse> {
     Ok(Some(Replaced { bound, alone }))
 }
 
-/// An explicit wildcard without an advertised address would send clients nowhere. The empty host means this machine's name, as in Kafka.
+/// Rejects a wildcard listener without an advertised address. An empty host is fine: as in Kafka,
+/// it advertises this machine's name.
 fn reachable(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> {
     match client
         .iter()
@@ -246,7 +249,7 @@ fn reachable(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> {
     {
         None => Ok(()),
         Some(listener) => Err(Misuse(format!(
-            "{}: clients cannot be told to connect to {}: add --advertise HOST:PORT (advertised.listeners={}://HOST:PORT) with the host they can reach",
+            "{}: cannot advertise the wildcard address {}: add --advertise HOST:PORT (advertised.listeners={}://HOST:PORT) with a host that clients can reach",
             said_either(settings, "listen", "listeners"),
             listener.bind,
             listener.name,
@@ -266,7 +269,7 @@ fn inter_broker(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> 
     Err(setting.wrong(
         key,
         &format!(
-            "expected the name of a listener; there are {}",
+            "expected the name of a client listener: {}",
             client_names(client)
         ),
     ))

@@ -1,8 +1,8 @@
-//! One value per key, and who said it: a file, the environment, a flag, or the program that embeds a broker.
+//! Raw settings, each with its source: a file, the environment, a flag or the embedding program.
 //!
-//! S1: every value knows where it was said, so that a wrong one can be named with its place.
-//! S2: flags and overrides win over the environment, the environment over the file, the file over the defaults.
-//! S3: that holds for what is said under another name, too, and for what only makes sense beside something that was overruled.
+//! S1: every value records its source, so that an error can point to it.
+//! S2: flags take precedence over the environment, then the file, then the defaults.
+//! S3: precedence also applies between synonyms, and to settings that depend on an overridden one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ottla_metadata::config::SHIPPED;
 
-/// The names of our own flags, as a file may say them. Kafka's keys have dots; none of these does.
+/// The keys of Ottla's own flags, as written in a file.
 pub const OWN: [&str; 6] = [
     "data-dir",
     "listen",
@@ -20,7 +20,7 @@ pub const OWN: [&str; 6] = [
     "log",
 ];
 
-/// What the operator asked for and cannot be had: sentences that say what, where and what to do, one a line.
+/// An invalid configuration: one error message per line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Misuse(pub String);
 
@@ -32,10 +32,10 @@ impl fmt::Display for Misuse {
 
 impl std::error::Error for Misuse {}
 
-/// Who said a value. Later ones win.
+/// The source of a value, from lowest to highest precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Nobody: what a single node is shipped with.
+    /// Ottla's default.
     Default,
     /// A file, at a line.
     File(Arc<str>, usize),
@@ -54,7 +54,7 @@ impl Source {
         match self {
             Source::Default => 0,
             Source::File(..) => 1,
-            // What was written for Kafka gives way to what was written for us.
+            // `OTTLA_*` takes precedence over `KAFKA_*`.
             Source::Environment(name) if !name.starts_with("OTTLA_") => 2,
             Source::Environment(_) => 3,
             Source::Flag(_) | Source::Override | Source::Program => 4,
@@ -75,7 +75,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// Who wants a node, and so which words can mend what is wrong.
+/// How the node is started, which determines the remedy that an error message suggests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Asker {
     /// An operator with a command line.
@@ -86,7 +86,7 @@ pub enum Asker {
 }
 
 impl Asker {
-    /// How another data directory is named, after a sentence that asks for one.
+    /// The suffix of a message that suggests another data directory.
     pub fn names_directory(self) -> &'static str {
         match self {
             Asker::CommandLine => " with --data-dir",
@@ -94,42 +94,42 @@ impl Asker {
         }
     }
 
-    /// How a setting is made empty.
+    /// How to set a key to the empty string.
     pub fn empties(self, key: &str) -> String {
         match self {
             Asker::CommandLine => format!("--override {key}="),
-            Asker::Program => format!("{key}=\"\" among the settings"),
+            Asker::Program => format!("{key}=\"\" in the settings"),
         }
     }
 }
 
-/// A value and who said it.
+/// A value and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     /// The value.
     pub value: String,
-    /// Who said it.
+    /// Where it was set.
     pub source: Source,
 }
 
 impl Setting {
-    /// Whether it was said in a place that wins over the other's.
+    /// Whether its source takes precedence over the other's.
     pub fn wins_over(&self, other: &Setting) -> bool {
         self.source.rank() > other.source.rank()
     }
 
-    /// Key, value and source, as sentences begin with them.
+    /// `key=value (source)`, for messages.
     pub fn said(&self, key: &str) -> String {
         format!("{key}={} ({})", self.value, self.source)
     }
 
-    /// Why it cannot be, and what is allowed.
+    /// An error about this setting.
     pub fn wrong(&self, key: &str, why: &str) -> Misuse {
         Misuse(format!("{}: {why}", self.said(key)))
     }
 }
 
-/// Keys that decide something, and those that are idle when all of them were said in a weaker place (S3).
+/// S3: a key of the second list is dropped if one of the first has a source of higher precedence.
 const OVERRULE: &[(&[&str], &[&str])] = &[
     (RETENTION, RETENTION),
     (ROLL, ROLL),
@@ -153,12 +153,12 @@ const DIRECTORY: &[&str] = &["data-dir", "log.dirs", "log.dir"];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     by_key: BTreeMap<String, Setting>,
-    /// Who asks.
+    /// How the node is started.
     pub asker: Asker,
 }
 
 impl Settings {
-    /// What a single node is shipped with.
+    /// Ottla's defaults for a single node.
     pub fn shipped() -> Settings {
         let mut settings = Settings::default();
         for (key, value) in SHIPPED {
@@ -184,7 +184,7 @@ impl Settings {
             .map(|(key, setting)| (key.as_str(), setting))
     }
 
-    /// Of two names for one thing the one that was said last; misuse when both were said in one place.
+    /// The synonym whose source takes precedence. Setting both in one source is an error.
     pub fn stronger<'a>(
         &'a self,
         one: &'a str,
@@ -199,23 +199,23 @@ impl Settings {
             std::cmp::Ordering::Greater => Ok(Some((one, a))),
             std::cmp::Ordering::Less => Ok(Some((other, b))),
             std::cmp::Ordering::Equal => Err(Misuse(format!(
-                "{} and {} exclude each other: keep one of them",
+                "{} and {} are mutually exclusive: remove one of them",
                 a.said(one),
                 b.said(other)
             ))),
         }
     }
 
-    /// What is left where a stronger place has spoken under another name (S3).
+    /// These settings without those that a synonym overrides (S3).
     pub fn without_overruled(&self) -> Settings {
         let mut left = self.clone();
-        for (deciding, idle) in OVERRULE {
+        for (deciding, dependent) in OVERRULE {
             let strongest = deciding
                 .iter()
                 .filter_map(|key| self.find(key))
                 .map(|setting| setting.source.rank())
                 .max();
-            for key in *idle {
+            for key in *dependent {
                 let weaker = |setting: &Setting| Some(setting.source.rank()) < strongest;
                 if self.find(key).is_some_and(weaker) {
                     left.by_key.remove(*key);
@@ -225,12 +225,12 @@ impl Settings {
         left
     }
 
-    /// Takes back what was said of a key.
+    /// Removes a key.
     pub fn unset(&mut self, key: &str) {
         self.by_key.remove(key);
     }
 
-    /// Sets a key over what was said before.
+    /// Sets a key, replacing any earlier value.
     pub fn set(&mut self, key: &str, value: String, source: Source) {
         self.by_key
             .insert(key.to_owned(), Setting { value, source });

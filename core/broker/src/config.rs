@@ -33,8 +33,10 @@ pub struct BrokerConfig {
     pub max_incremental_fetch_session_cache_slots: usize,
     pub max_request_partition_size_limit: i32,
     pub auto_create_topics_enable: bool,
-    pub num_partitions: i32,
-    pub default_replication_factor: i16,
+    /// `None` leaves the choice to the controller.
+    pub num_partitions: Option<i32>,
+    /// `None` leaves the choice to the controller.
+    pub default_replication_factor: Option<i16>,
     pub delete_topic_enable: bool,
     /// Everything, as DescribeConfigs shows it.
     pub statics: Arc<StaticConfig>,
@@ -71,9 +73,12 @@ impl BrokerConfig {
             .unwrap_or(0),
             max_request_partition_size_limit: int("max.request.partition.size.limit"),
             auto_create_topics_enable: statics.is("auto.create.topics.enable"),
-            num_partitions: int("num.partitions"),
-            default_replication_factor: i16::try_from(statics.whole("default.replication.factor"))
-                .unwrap_or(1),
+            num_partitions: statics
+                .explicit("num.partitions")
+                .and_then(|it| it.parse().ok()),
+            default_replication_factor: statics
+                .explicit("default.replication.factor")
+                .map(|it| it.parse().unwrap_or(i16::MAX)),
             delete_topic_enable: statics.is("delete.topic.enable"),
             statics,
         }

@@ -12,7 +12,7 @@ use ottla_controller::Response;
 use ottla_machine::{
     Conn, Effects, Emit, Inspect, Note, Now, Peer, Rng, Spend, Switch, Ticket, Time, sometimes,
 };
-use ottla_metadata::{Image, Resource};
+use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader};
 use ottla_quorum::PeerResponse;
 use ottla_shard::{CallId, ShardCommand, ShardReply};
@@ -27,6 +27,7 @@ use crate::foreign::Foreign;
 use crate::forwarding;
 use crate::limits;
 use crate::pending_request::{Call, Home, PendingRequest};
+use crate::reconfiguration;
 use crate::request_context::{Answer, RequestContext};
 use crate::request_faults::{Fate, RequestFault, RequestFaults};
 use crate::waiter::Waiter;
@@ -199,20 +200,8 @@ impl Front {
         context
             .departures
             .on_image(now.mono, &context.image, &image);
-        let node = context.config.node_id;
-        let of_brokers = [Resource::cluster(), Resource::broker(node)];
-        let same = |it: &Resource| context.image.config(it) == image.config(it);
-        let reconfigured = !of_brokers.iter().all(same);
+        reconfiguration::on_image(context, &image);
         context.image = image;
-        if reconfigured {
-            let running = context
-                .config
-                .statics
-                .running(&cluster::layers(context, None));
-            context
-                .connections
-                .allow(BrokerConfig::max_connections(&running));
-        }
     }
 
     /// The quorum has answered another node.

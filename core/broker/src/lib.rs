@@ -35,6 +35,7 @@ mod peers;
 mod pending_request;
 mod producer_ids;
 mod quorum_view;
+mod reconfiguration;
 mod repeated_notes;
 mod request_context;
 mod request_faults;

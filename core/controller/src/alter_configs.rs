@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ottla_metadata::config::{
     BadConfig, Kind, Layers, Scope, check_broker, check_client_metrics, check_group, check_topic,
-    entries, lookup,
+    entries, lookup, normalize,
 };
 use ottla_metadata::{Image, Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -46,6 +46,7 @@ fn alter(draft: &mut Draft, at: &At<'_>, wanted: &ConfigAlteration) -> Result<()
     let mut values = before.clone();
     for (name, change) in &wanted.changes {
         let value = changed_value(scope, name, before.get(name), change)?;
+        let value = value.map(|value| normalize(scope, name, &value));
         match &value {
             Some(value) => values.insert(name.clone(), value.clone()),
             None => values.remove(name),
@@ -61,25 +62,39 @@ fn alter(draft: &mut Draft, at: &At<'_>, wanted: &ConfigAlteration) -> Result<()
         Scope::Broker => judge_broker(draft.image(), resource, &changed)?,
         _ => judge(draft.image(), at, scope, &resource.name, &values)?,
     }
-    let again = scope == Scope::Broker;
-    for (name, value) in changed {
-        if again || before.get(name) != value.as_ref() {
-            draft.push(MetadataRecord::Config(ConfigRecord {
-                resource_type: resource.kind,
-                resource_name: resource.name.as_str().into(),
-                name: name.as_str().into(),
-                value: value.map(Into::into),
-            }));
-        }
+    let always = scope == Scope::Broker;
+    changed.retain(|(name, value)| always || before.get(*name) != value.as_ref());
+    let changed = changed.into_iter();
+    write(
+        draft,
+        resource,
+        changed.map(|(name, value)| (name.as_str(), value)),
+    );
+    Ok(())
+}
+
+/// Writes validated and normalized values; `None` deletes a config.
+pub(crate) fn write<'a>(
+    draft: &mut Draft,
+    resource: &Resource,
+    values: impl IntoIterator<Item = (&'a str, Option<String>)>,
+) {
+    let min_isr = |draft: &Draft| draft.image().config(resource)?.get(MIN_ISR).cloned();
+    let min_isr_before = min_isr(draft);
+    for (name, value) in values {
+        draft.push(MetadataRecord::Config(ConfigRecord {
+            resource_type: resource.kind,
+            resource_name: resource.name.as_str().into(),
+            name: name.into(),
+            value: value.map(Into::into),
+        }));
     }
-    let elr = draft.image().feature(ELR_VERSION) > 0;
-    if elr && before.get(MIN_ISR) != values.get(MIN_ISR) {
-        // A broker's is that of all topics, which have no name here.
-        let topic = resource.name.as_str();
-        let topic_name = if scope == Scope::Topic { topic } else { "" }.into();
+    if draft.image().feature(ELR_VERSION) > 0 && min_isr(draft) != min_isr_before {
+        // A broker's value applies to all topics, which an empty name stands for.
+        let is_topic = resource.kind == resource_type::TOPIC;
+        let topic_name = if is_topic { resource.name.as_str() } else { "" }.into();
         draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
     }
-    Ok(())
 }
 
 fn scope(resource: &Resource) -> Result<Scope, Refusal> {

@@ -12,7 +12,7 @@ use crate::draft::Draft;
 use crate::election::{Rules, change};
 use crate::membership::{is_online, registered, rules};
 use crate::view::At;
-use crate::{IsrChange, IsrState, Refusal};
+use crate::{IsrChange, IsrState, Refusal, internal_topics};
 
 /// What became of each partition.
 pub(crate) fn decide(
@@ -67,6 +67,7 @@ fn alter(
             partition_id: wanted.index,
             ..record
         }));
+        internal_topics::raise_min_isr(draft, at, topic, partition);
         if moved_on {
             return Err(ErrorCode::NewLeaderElected);
         }

@@ -147,7 +147,7 @@ impl Controller {
                 Response::DeleteTopics(delete_topics::decide(draft, topics))
             }
             Request::CreatePartitions { topics, .. } => {
-                let results = create_partitions::decide(draft, soft, at, &topics);
+                let results = create_partitions::decide(draft, soft, &topics);
                 Response::CreatePartitions(results)
             }
             Request::AlterConfigs { resources, .. } => {

@@ -1,6 +1,6 @@
 //! Adds partitions to topics, one topic at a time; all that can be done is written in one batch. Partitions are never taken away.
 //!
-//! Records keep the partition that their key had when they came: who relies on it adds none.
+//! Existing records stay where they are, although their keys may now map to other partitions.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,15 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataRecord;
 
 use crate::draft::Draft;
-use crate::internal_topics::internal_topic;
+use crate::internal_topics::is_internal;
 use crate::placement::{judge, new_partition, spread};
 use crate::soft::Soft;
-use crate::view::At;
 use crate::{MorePartitions, Refusal, limits};
 
 /// What became of each.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut Soft,
-    at: &At<'_>,
     topics: &[MorePartitions],
 ) -> Vec<(String, Result<(), Refusal>)> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
@@ -31,7 +29,7 @@ pub(crate) fn decide(
     let mut results = Vec::new();
     for topic in topics {
         let result = match times.remove(topic.name.as_str()) {
-            Some(1) => add(draft, &mut soft.rng, at, topic, &mut room),
+            Some(1) => add(draft, &mut soft.rng, topic, &mut room),
             Some(_) => Err((
                 ErrorCode::InvalidRequest,
                 "Duplicate topic name.".to_owned(),
@@ -46,7 +44,6 @@ pub(crate) fn decide(
 fn add(
     draft: &mut Draft,
     rng: &mut Rng,
-    at: &At<'_>,
     wanted: &MorePartitions,
     room: &mut usize,
 ) -> Result<(), Refusal> {
@@ -56,9 +53,9 @@ fn add(
         return Err((ErrorCode::UnknownTopicOrPartition, why.to_owned()));
     };
     let more = how_many(&topic, wanted.count)?;
-    if internal_topic(name, &at.view.statics).is_some() {
+    if is_internal(name) {
         let why = format!(
-            "who looks for something in {name} finds it by the number of its partitions: with another one, all that is in it would be lost"
+            "Cannot add partitions to internal topic {name}: keys map to partitions by count, so existing state would be lost."
         );
         return Err((ErrorCode::PolicyViolation, why));
     }
@@ -70,7 +67,7 @@ fn add(
     let first = topic.partitions.len() as i32;
     let factor = topic.partitions.first().map_or(1, |it| it.replicas.len());
     let placed = match &wanted.assignments {
-        None => spread(draft.image(), more as i32, factor as i16, rng)?,
+        None => spread(draft.image(), &topic.partitions, more, factor as i16, rng)?,
         Some(given) if given.len() != more => {
             let why = format!(
                 "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",

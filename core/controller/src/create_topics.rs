@@ -18,7 +18,7 @@ use crate::placement::{judge, new_partition, spread};
 use crate::soft::Soft;
 use crate::topic_name::check_topic_name;
 use crate::view::At;
-use crate::{Created, NewTopic, Refusal, limits};
+use crate::{Created, NewTopic, Refusal, internal_topics, limits};
 
 /// The log that keeps the metadata; its directory is beside those of the topics.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
@@ -28,8 +28,11 @@ pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut Soft,
     at: &At<'_>,
-    topics: Vec<NewTopic>,
+    mut topics: Vec<NewTopic>,
 ) -> Vec<(String, Result<Created, Refusal>)> {
+    for topic in &mut topics {
+        internal_topics::choose_replication(draft.image(), at, topic);
+    }
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &topics {
         *times.entry(&topic.name).or_default() += 1;
@@ -172,7 +175,7 @@ fn place(
     if partitions as usize > room {
         return Err(too_many);
     }
-    spread(image, partitions, factor, rng)
+    spread(image, &[], partitions as usize, factor, rng)
 }
 
 fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {

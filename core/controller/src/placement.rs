@@ -1,20 +1,27 @@
-//! Which brokers get which partitions.
+//! Assigns the replicas of new partitions to brokers.
 //!
-//! X1: no broker twice in one partition; every partition has an active broker, and its first replica is one.
+//! X1: a partition never has two replicas on one broker, and its first replica is an active broker.
+//! X2: a partition spans as many racks as its replication factor allows. Brokers without a rack
+//!     count as one rack.
+//! X3: a fenced broker gets a replica only to satisfy X2, or when no active broker is left.
+//! X4: each new partition is led by an active broker that leads the fewest partitions of the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_machine::{NodeId, Rng};
-use ottla_metadata::Image;
+use ottla_metadata::{Broker, Image, Partition};
 use ottla_protocol::messages::PartitionRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::Refusal;
 
-/// The replicas of each partition, the preferred leader first: round robin from a random start, active brokers before fenced.
+/// Places `count` partitions that follow the topic's `existing` ones. Each list of replicas starts
+/// with the preferred leader.
 pub(crate) fn spread(
     image: &Image,
-    partitions: i32,
+    existing: &[Arc<Partition>],
+    count: usize,
     replication_factor: i16,
     rng: &mut Rng,
 ) -> Result<Vec<Vec<NodeId>>, Refusal> {
@@ -22,39 +29,110 @@ pub(crate) fn spread(
         let why = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
         Err((ErrorCode::InvalidReplicationFactor, why))
     };
-    let wanted = usize::try_from(replication_factor).unwrap_or(0);
-    let ids = |active: bool| -> Vec<NodeId> {
-        let brokers = image
-            .brokers()
-            .filter(|broker| broker.is_active() == active);
-        brokers.map(|broker| broker.id).collect()
-    };
-    let (active, fenced) = (ids(true), ids(false));
-    if wanted > active.len() + fenced.len() {
+    let replicas = usize::try_from(replication_factor).unwrap_or(0);
+    let registered = image.brokers().count();
+    if replicas > registered {
         return refused(format!(
-            "The target replication factor of {wanted} cannot be reached because only {} broker(s) are registered.",
-            active.len() + fenced.len()
+            "The target replication factor of {replicas} cannot be reached because only {registered} broker(s) are registered."
         ));
     }
-    if active.is_empty() {
+    if !image.brokers().any(|broker| broker.is_active()) {
         return refused("All brokers are currently fenced or in controlled shutdown.".to_owned());
     }
-    let start = rng.below(active.len() as u64) as usize;
-    let place = |index: i32| {
-        let from = |list: &[NodeId]| -> Vec<NodeId> {
-            let shift = (start + index as usize) % list.len().max(1);
-            list[shift..]
-                .iter()
-                .chain(&list[..shift])
-                .copied()
-                .collect()
-        };
-        let mut replicas = from(&active);
-        replicas.extend(from(&fenced));
-        replicas.truncate(wanted);
-        replicas
-    };
-    Ok((0..partitions).map(place).collect())
+    let mut placer = Placer::new(image, rng);
+    for partition in existing {
+        placer.count(&partition.replicas);
+    }
+    let start = rng.below(placer.active.len() as u64) as usize;
+    let turns = start..start + count;
+    Ok(turns.map(|turn| placer.place(turn, replicas)).collect())
+}
+
+/// Places the partitions of one topic, one after the other.
+struct Placer<'a> {
+    /// The active brokers, ordered so that neighbors are in different racks where possible.
+    active: Vec<&'a Broker>,
+    fenced: Vec<&'a Broker>,
+    /// With racks of equal size, going round `active` balances the followers by itself.
+    racks_are_even: bool,
+    leaders: BTreeMap<NodeId, usize>,
+    followers: BTreeMap<NodeId, usize>,
+}
+
+impl<'a> Placer<'a> {
+    fn new(image: &'a Image, rng: &mut Rng) -> Placer<'a> {
+        let mut racks: BTreeMap<&str, Vec<&Broker>> = BTreeMap::new();
+        let mut fenced: Vec<&Broker> = Vec::new();
+        for broker in image.brokers() {
+            match broker.is_active() {
+                true => racks.entry(rack(broker)).or_default().push(broker),
+                false => fenced.push(broker),
+            }
+        }
+        if racks.len() > 1 {
+            // Otherwise small topics would always pair the same brokers.
+            for brokers in racks.values_mut() {
+                let shift = rng.below(brokers.len() as u64) as usize;
+                brokers.rotate_left(shift);
+            }
+        }
+        let largest = racks.values().map(Vec::len).max().unwrap_or(0);
+        let row = |at: usize| racks.values().filter_map(move |it| it.get(at).copied());
+        Placer {
+            active: (0..largest).flat_map(row).collect(),
+            fenced,
+            racks_are_even: racks.values().all(|brokers| brokers.len() == largest),
+            leaders: BTreeMap::new(),
+            followers: BTreeMap::new(),
+        }
+    }
+
+    fn count(&mut self, replicas: &[NodeId]) {
+        if let Some((leader, followers)) = replicas.split_first() {
+            *self.leaders.entry(*leader).or_default() += 1;
+            for follower in followers {
+                *self.followers.entry(*follower).or_default() += 1;
+            }
+        }
+    }
+
+    /// Places one partition. Ties go to the next broker in a rotation that advances with `turn`.
+    fn place(&mut self, turn: usize, replicas: usize) -> Vec<NodeId> {
+        let leader = (turn..turn + self.active.len())
+            .map(|at| at % self.active.len())
+            .min_by_key(|at| self.leaders.get(&self.active[*at].id))
+            .expect("X1: the caller checked that a broker is active");
+        let candidates = rotated(&self.active, leader).chain(rotated(&self.fenced, turn));
+        let mut candidates: Vec<&Broker> = candidates.collect();
+        let mut chosen = vec![candidates.remove(0)];
+        let mut in_rack = BTreeMap::from([(rack(chosen[0]), 1_usize)]);
+        while chosen.len() < replicas {
+            let cost = |at: &usize| {
+                let broker = candidates[*at];
+                let in_rack = in_rack.get(rack(broker));
+                let load = self.followers.get(&broker.id);
+                let load = load.filter(|_| !self.racks_are_even && broker.is_active());
+                (in_rack.is_some(), !broker.is_active(), in_rack, load)
+            };
+            let best = (0..candidates.len()).min_by_key(cost);
+            let best = best.expect("the caller checked that enough brokers are registered");
+            let broker = candidates.remove(best);
+            *in_rack.entry(rack(broker)).or_default() += 1;
+            chosen.push(broker);
+        }
+        let chosen: Vec<NodeId> = chosen.iter().map(|broker| broker.id).collect();
+        self.count(&chosen);
+        chosen
+    }
+}
+
+fn rack(broker: &Broker) -> &str {
+    broker.rack.as_deref().unwrap_or_default()
+}
+
+fn rotated<'a>(brokers: &[&'a Broker], shift: usize) -> impl Iterator<Item = &'a Broker> {
+    let (head, tail) = brokers.split_at(shift % brokers.len().max(1));
+    tail.iter().chain(head).copied()
 }
 
 /// The client's own placement, judged: partitions from `first` on, of the given replication factor or all of the same.

@@ -16,7 +16,7 @@ use crate::features::unsupported;
 use crate::membership::{fence, leave};
 use crate::soft::Soft;
 use crate::view::{At, Deadlines};
-use crate::{Refusal, Registration};
+use crate::{Refusal, Registration, internal_topics};
 
 /// The broker's epoch.
 pub(crate) fn decide(
@@ -28,6 +28,7 @@ pub(crate) fn decide(
 ) -> Result<i64, Refusal> {
     check_dirs(draft, broker)?;
     check_features(draft, broker)?;
+    let is_new = draft.image().broker(broker.id).is_none();
     if let Some(old) = draft.image().broker(broker.id).cloned() {
         if old.incarnation == broker.incarnation {
             // Its answer was lost: it is registered already.
@@ -51,6 +52,9 @@ pub(crate) fn decide(
         cordoned_dirs: Vec::new(),
     };
     draft.push(MetadataRecord::RegisterBroker(registered.record()));
+    if is_new {
+        internal_topics::extend_to(draft, at, broker.id)?;
+    }
     soft.sessions.forget(broker.id);
     soft.sessions.touch(broker.id, at, timers);
     if !at.is_own(broker.id) {

@@ -37,11 +37,11 @@ fn misuse_is_a_sentence_and_exit_code_2() {
         ),
         (
             &["serve", "--override", "num.partitions=many"],
-            "num.partitions=many (--override): allowed is",
+            "num.partitions=many (--override): expected",
         ),
         (
             &["serve", "--override", "num.partition=1"],
-            "the nearest is num.partitions",
+            "did you mean num.partitions",
         ),
         (&["serve", "--config", "none.toml"], "none.toml"),
         (&["serve", "--config", "bad.toml"], "bad.toml line 1"),
@@ -55,7 +55,7 @@ fn misuse_is_a_sentence_and_exit_code_2() {
         ),
         (
             &["serve", "--in-memory", "--data-dir", "x"],
-            "exclude each other",
+            "mutually exclusive",
         ),
     ] {
         let (code, output, errors) = run(dir.path(), arguments);

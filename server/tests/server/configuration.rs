@@ -1,4 +1,4 @@
-//! What is said on the command line, in the environment and in files, and what comes of it.
+//! Settings from flags, the environment and files, and the configuration that results.
 
 use ottla::configuration::{Configuration, Data};
 use ottla_server::arguments::Serve;
@@ -71,7 +71,7 @@ fn refusal(text: &str, overrides: &[&str], needles: &[&str]) {
 }
 
 #[test]
-fn more_copies_than_nodes_are_warned_of() {
+fn replication_factor_above_one_warns_on_a_single_node() {
     let key = "offsets.topic.replication.factor";
     let kafkas = KAFKAS.replace(&format!("{key}=1"), &format!("{key}=3"));
     let found = properties(&kafkas, &[]).unwrap();
@@ -79,7 +79,7 @@ fn more_copies_than_nodes_are_warned_of() {
     let about: Vec<&String> = found
         .warnings
         .iter()
-        .filter(|warning| warning.contains("copy"))
+        .filter(|warning| warning.contains("single broker"))
         .collect();
     assert!(about.len() == 1 && about[0].starts_with(&said), "{about:?}");
     assert!(about[0].ends_with("set it to 1"), "{about:?}");
@@ -110,7 +110,7 @@ fn kafkas_single_node_file_starts_with_one_warning() {
 }
 
 #[test]
-fn without_a_word_there_is_nothing_to_warn_of() {
+fn defaults_cause_no_warnings() {
     let settings = settings_of(&Serve::default(), &[], None).unwrap();
     let found = Configuration::of(&settings).unwrap();
     assert_eq!(found.data, Data::Directories(vec!["ottla-data".into()]));
@@ -129,12 +129,12 @@ fn a_wrong_value_names_key_place_and_what_is_allowed() {
     refusal(
         "\nnum.partitions=0",
         &[],
-        &["num.partitions=0 (server.properties line 2): allowed is a whole number from 1"],
+        &["num.partitions=0 (server.properties line 2): expected an integer from 1"],
     );
     refusal(
         "",
         &["log.flush.on.ack=maybe"],
-        &["log.flush.on.ack=maybe (--override): allowed is true or false"],
+        &["log.flush.on.ack=maybe (--override): expected true or false"],
     );
     refusal(
         "node.id=-3",
@@ -144,9 +144,9 @@ fn a_wrong_value_names_key_place_and_what_is_allowed() {
     refusal(
         "in-memory=perhaps",
         &[],
-        &["in-memory=perhaps (server.properties line 1): allowed is true or false"],
+        &["in-memory=perhaps (server.properties line 1): expected true or false"],
     );
-    refusal("log=loud", &[], &["log=loud", "allowed is off, error"]);
+    refusal("log=loud", &[], &["log=loud", "expected off, error"]);
     refusal("log=3", &[], &["log=3"]);
     refusal(
         "metrics=9100",
@@ -155,7 +155,7 @@ fn a_wrong_value_names_key_place_and_what_is_allowed() {
     );
     let why = gather("x", "", &[("OTTLA_NUM_PARTITIONS", "x")], Serve::default()).unwrap_err();
     assert!(
-        why.starts_with("num.partitions=x (environment variable OTTLA_NUM_PARTITIONS): allowed is"),
+        why.starts_with("num.partitions=x (environment variable OTTLA_NUM_PARTITIONS): expected"),
         "{why}"
     );
     // All of them at once, one a line.
@@ -209,21 +209,21 @@ fn variables_of_kafkas_images_are_settings() {
 }
 
 #[test]
-fn who_comes_from_an_older_kafka_is_told_what_became_of_his_keys() {
+fn removed_kafka_settings_are_reported_with_advice() {
     let file = "broker.id=0\nzookeeper.connect=a:2181\nzookeeper.set.acl=true\ninter.broker.protocol.version=2.8\n";
     let found = properties(file, &[]).unwrap();
     assert_eq!(found.warnings.len(), 2, "{:?}", found.warnings);
     let keys = "zookeeper.connect (server.properties line 2), zookeeper.set.acl (server.properties line 3)";
     let zookeeper = found.warnings.iter().find(|it| it.contains(keys));
     assert!(
-        zookeeper.is_some_and(|it| it.starts_with("removed in Kafka 4.0") && it.contains("delete")),
+        zookeeper.is_some_and(|it| it.contains("removed in Kafka 4.0") && it.contains("delete")),
         "{:?}",
         found.warnings
     );
     refusal(
         "port=9093",
         &[],
-        &["port (server.properties line 1) was removed in Kafka 3.0: say listeners="],
+        &["port (server.properties line 1) was removed in Kafka 3.0: use listeners="],
     );
 }
 
@@ -246,14 +246,14 @@ fn an_unknown_key_names_the_nearest() {
         &[],
         &[
             "log.retention.hour (server.properties line 1)",
-            "the nearest is log.retention.hours",
+            "did you mean log.retention.hours",
         ],
     );
-    refusal("", &["data_dir=x"], &["the nearest is data-dir"]);
+    refusal("", &["data_dir=x"], &["did you mean data-dir"]);
     refusal(
         "",
         &["colour.of.the.sky=blue"],
-        &["colour.of.the.sky (--override) is no setting"],
+        &["unknown setting colour.of.the.sky (--override)"],
     );
 }
 
@@ -281,14 +281,14 @@ fn a_strange_variable_is_a_warning_since_the_environment_is_shared() {
     let found = gather("x", "", &variables, Serve::default()).unwrap();
     assert_eq!(found.warnings.len(), 2);
     assert!(
-        found.warnings[0].contains("the nearest is log.retention.hours"),
+        found.warnings[0].contains("did you mean log.retention.hours"),
         "{:?}",
         found.warnings
     );
 }
 
 #[test]
-fn what_does_nothing_yet_is_one_warning() {
+fn settings_without_effect_share_one_warning() {
     let found = properties(
         "metric.reporters=x\nlistener.name.plaintext.max.connections=5\nnum.io.threads=2",
         &[],
@@ -320,7 +320,7 @@ fn protection_is_never_dropped_silently() {
             text,
             &[],
             &[
-                "cannot protect",
+                "does not support TLS",
                 key,
                 "server.properties line",
                 "--override authorizer.class.name=",
@@ -341,7 +341,7 @@ fn protection_is_never_dropped_silently() {
     refusal(
         "authorizer.class.name=\nsuper.users=User:admin",
         &[],
-        &["cannot protect"],
+        &["does not support TLS"],
     );
 }
 
@@ -360,7 +360,7 @@ fn memory_and_directories() {
     assert!(
         gather("x.properties", "", &[], both)
             .unwrap_err()
-            .contains("exclude each other")
+            .contains("mutually exclusive")
     );
     let flag = Serve {
         data_dir: Some("d".into()),
@@ -384,12 +384,15 @@ fn memory_and_directories() {
     refusal(
         "log.dirs=/a\nmetadata.log.dir=/b",
         &[],
-        &["metadata.log.dir=/b", "one of log.dirs, in /a"],
+        &[
+            "metadata.log.dir=/b",
+            "one of the directories in log.dirs=/a",
+        ],
     );
 }
 
 #[test]
-fn who_votes_is_said_as_kafka_says_it() {
+fn roles_and_voters_use_kafkas_settings() {
     refusal(
         "process.roles=broker",
         &[],
@@ -423,4 +426,78 @@ fn a_toml_file_says_both_kinds_of_names() {
     assert_eq!(found.listeners.client.len(), 2);
     assert_eq!(found.metrics.unwrap().0.port, 3);
     assert_eq!(found.statics.whole("num.partitions"), 4);
+}
+
+#[test]
+fn settings_with_an_effect_are_not_reported_as_ignored() {
+    let text = "unclean.leader.election.enable=true\ninter.broker.listener.name=PLAINTEXT";
+    assert_eq!(properties(text, &[]).unwrap().warnings, [""; 0]);
+}
+
+#[test]
+fn toml_file_holds_the_log_level_beside_log_settings() {
+    for text in [
+        "log.level = \"info\"\nlog.retention.hours = 24",
+        "[log]\nlevel = \"info\"\n[log.retention]\nhours = 24",
+        "log-level = \"info\"\n[log.retention]\nhours = 24",
+        "log = \"info\"\n\"log.retention.hours\" = 24",
+    ] {
+        let found = gather("ottla.toml", text, &[], Serve::default()).unwrap();
+        assert_eq!(found.log.unwrap().value, "info", "{text}");
+        assert_eq!(found.statics.whole("log.retention.hours"), 24, "{text}");
+    }
+}
+
+#[test]
+fn conflicting_toml_keys_are_rejected_with_the_remedy() {
+    for (text, remedy) in [
+        ("log = \"info\"\n[log.retention]\nhours = 24", "log.level"),
+        ("log.retention.hours = 24\nlog = \"info\"", "log.level"),
+        ("max.connections = 9\nmax.connections.per.ip = 3", "quote"),
+        ("metrics = \":1\"\nmetrics.num.samples = 3", "quote"),
+        (
+            "num.partitions = 1\n\"num.partitions\" = 2",
+            "already set on line 1",
+        ),
+    ] {
+        let why = gather("ottla.toml", text, &[], Serve::default()).unwrap_err();
+        assert!(
+            why.starts_with("ottla.toml line 2") && why.contains(remedy),
+            "{why}"
+        );
+    }
+}
+
+#[test]
+fn tilde_means_the_home_directory_in_every_source() {
+    let home = std::env::home_dir().unwrap();
+    let (a, b) = (home.join("a"), home.join("b"));
+    let text = "log.dirs=~/a, ~/b/\nmetadata.log.dir=~/b\ncordoned.log.dirs=~/a";
+    let found = properties(text, &[]).unwrap();
+    assert_eq!(found.data, Data::Directories(vec![b, a.clone()]));
+    assert!(found.statics.cordons(a.to_str().unwrap()));
+    let flag = Serve {
+        data_dir: Some("~/a".into()),
+        ..Serve::default()
+    };
+    for found in [
+        gather("x.toml", "data-dir = \"~/a\"", &[], Serve::default()),
+        gather("x.toml", "", &[("KAFKA_LOG_DIRS", "~/a")], Serve::default()),
+        gather("x.toml", "", &[], flag),
+    ] {
+        assert_eq!(found.unwrap().data, Data::Directories(vec![a.clone()]));
+    }
+    refusal(
+        "log.dirs=$HOME/a",
+        &[],
+        &["line 1", "variables are not expanded"],
+    );
+}
+
+#[test]
+fn directories_are_compared_as_paths() {
+    refusal("log.dirs=/a,/a/", &[], &["listed twice"]);
+    assert!(properties("log.dirs=/a,/b\nmetadata.log.dir=/b/", &[]).is_ok());
+    let warnings = properties("metadata.log.dir=/b", &[]).unwrap().warnings;
+    assert!(warnings[0].starts_with("ignoring metadata.log.dir=/b"));
 }

@@ -1,11 +1,12 @@
 //! The pages under `docs/` say what is so: settings are those of the catalogue, metrics those of a live page.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use ottla_metadata::config::{Definition, Mode, Preset, Scope, definitions, topic_synonyms};
+use ottla::configuration::Configuration;
+use ottla::settings::{Settings, Source};
+use ottla_metadata::config::{Definition, Mode, Scope, StaticConfig, definitions};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -29,75 +30,70 @@ fn part<'a>(text: &'a str, begin: &str, end: &str) -> [&'a str; 3] {
     [&text[..from], &text[from..to], &text[to..]]
 }
 
-/// What the page says of a setting, beyond the catalogue's facts.
-fn meanings(table: &str) -> BTreeMap<&str, &str> {
-    let rows = table.lines().skip(2).filter_map(|row| {
-        let cells = row.strip_prefix("| `")?.strip_suffix(" |")?;
-        Some((cells.split_once('`')?.0, cells.rsplit_once(" | ")?.1))
-    });
-    rows.collect()
+/// The settings of a node that is started without any configuration.
+fn default_settings() -> StaticConfig {
+    let mut configuration = Configuration::of(&Settings::shipped()).unwrap();
+    let listener = &configuration.listeners.client[0];
+    let listeners = format!("{}://{}", listener.name, listener.bind);
+    configuration.keep("listeners", &listeners);
+    // `log.dirs` always has a value, so Kafka's default for `log.dir` never applies.
+    configuration.keep("log.dir", "");
+
+    let mut joining = Settings::shipped();
+    for (key, value) in [
+        ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("controller.quorum.bootstrap.servers", "other:9093"),
+    ] {
+        joining.set(key, value.to_owned(), Source::Override);
+    }
+    let auto_join = Configuration::of(&joining)
+        .unwrap()
+        .quorum
+        .settings
+        .auto_join;
+    configuration.keep("controller.quorum.auto.join.enable", &auto_join.to_string());
+    configuration.statics
 }
 
-fn row(setting: &Definition, meaning: &str) -> String {
-    let default = match setting.preset {
-        Preset::Value("") | Preset::Null | Preset::Required => String::new(),
-        Preset::Value(value) => format!("`{value}`"),
+fn row(setting: &Definition, defaults: &StaticConfig) -> String {
+    let default_with = |brokers| match defaults.for_cluster_size(brokers).text(setting.name) {
+        None | Some("") => String::new(),
+        Some(value) => format!("`{value}`"),
     };
-    let of_topic = definitions(Scope::Topic).iter().find(|topic| {
-        let mut synonyms = topic_synonyms(topic.name).iter();
-        synonyms.any(|(name, unit)| *name == setting.name && unit.factor() == 1)
-    });
-    let of_topic = of_topic.map_or(String::new(), |topic| format!("`{}`", topic.name));
-    let allowed = setting.allowed().replace("9223372036854775807", "2^63-1");
-    let allowed = allowed.replace("2147483647", "2^31-1");
-    let allowed = allowed.replace('*', "\\*");
-    let default = default.replace("9223372036854775807", "2^63-1");
-    format!(
-        "| `{}` | {allowed} | {default} | {of_topic} | {meaning} |\n",
-        setting.name
-    )
-}
-
-/// The page up to its table of settings, with the names of those that change while the node runs.
-fn with_running(text: &str) -> String {
-    let [before, _, after] = part(text, "<!-- running", "<!-- end of running");
-    // Where a node listens holds from its next start on.
-    let changes = |it: &&Definition| {
-        it.served && it.mode != Mode::ReadOnly && !it.internal && !it.name.starts_with("listener")
+    let default = match (default_with(1), default_with(3)) {
+        (single, cluster) if single == cluster => single,
+        (single, cluster) => format!("{cluster} ({single} on a single node)"),
     };
-    let names = definitions(Scope::Broker).iter().filter(changes);
-    let names: Vec<String> = names.map(|it| format!("`{}`", it.name)).collect();
-    format!("{before}{}\n{after}", names.join(",\n"))
+    let dynamic = setting.mode != Mode::ReadOnly && !setting.name.starts_with("listener");
+    let allowed = setting.allowed().replace('*', "\\*");
+    let allowed = allowed.trim_start_matches("a ").trim_start_matches("an ");
+    let row = format!(
+        "| `{}` | {allowed} | {default} | {} | {} |\n",
+        setting.name,
+        if dynamic { "yes" } else { "" },
+        setting.documentation(),
+    );
+    row.replace(&i64::MAX.to_string(), "2^63-1")
+        .replace(&i32::MAX.to_string(), "2^31-1")
 }
 
 #[test]
-fn the_page_of_settings_is_that_of_the_catalogue() {
+fn configuration_page_matches_the_catalog() {
     let (path, text) = page("configuration.md");
-    let [before, table, rest] = part(&text, "<!-- settings", "<!-- end of settings");
-    let [between, _, after] = part(rest, "<!-- idle", "<!-- end of idle");
-    let meanings = meanings(table);
-    let mut fresh: String = table.lines().take(2).fold(String::new(), |mut head, line| {
-        head.push_str(line);
-        head.push('\n');
-        head
-    });
-    let mut idle = String::new();
+    let [before, _, rest] = part(&text, "<!-- settings", "<!-- end of settings");
+    let [between, _, after] = part(rest, "<!-- ignored", "<!-- end of ignored");
+    let defaults = default_settings();
+    let mut table = "| Setting | Values | Default | Dynamic | Description |\n".to_owned();
+    table.push_str("|---|---|---|---|---|\n");
+    let mut ignored = Vec::new();
     for setting in definitions(Scope::Broker).iter().filter(|it| !it.internal) {
-        if setting.served {
-            let meaning = meanings.get(setting.name).copied().unwrap_or_default();
-            assert!(
-                !meaning.is_empty(),
-                "say in {path:?} what {} does",
-                setting.name
-            );
-            fresh.push_str(&row(setting, meaning));
+        if setting.has_effect() {
+            table.push_str(&row(setting, &defaults));
         } else if !setting.security {
-            let comma = if idle.is_empty() { "" } else { ",\n" };
-            write!(idle, "{comma}`{}`", setting.name).expect("a text has room");
+            ignored.push(format!("`{}`", setting.name));
         }
     }
-    let before = with_running(before);
-    let fresh = format!("{before}{fresh}{between}{idle}\n{after}");
+    let fresh = format!("{before}{table}{between}{}\n{after}", ignored.join(",\n"));
     if std::env::var_os("OTTLA_WRITE_DOCS").is_some() {
         fs::write(&path, fresh).expect("the page can be written");
         return;

@@ -139,13 +139,13 @@ fn what_is_wrong_is_named_with_its_place() {
         (
             "listeners=A://x:1,a://x:2",
             &[],
-            &["two listeners are called A"],
+            &["duplicate listener name A"],
         ),
         ("listeners=", &[], &["at least one"]),
         (
             "listeners=CONTROLLER://:9093",
             &[],
-            &["no listener is for clients"],
+            &["needs a client listener"],
         ),
         (
             "listeners=EXTRA://x:1",
@@ -160,22 +160,22 @@ fn what_is_wrong_is_named_with_its_place() {
         (
             "inter.broker.listener.name=X",
             &[],
-            &["inter.broker.listener.name=X", "there are PLAINTEXT"],
+            &["inter.broker.listener.name=X", "client listener: PLAINTEXT"],
         ),
         (
             "advertised.listeners=X://a:1",
             &[],
-            &["X belongs to no listener; there are PLAINTEXT"],
+            &["X does not match any listener; the client listeners are PLAINTEXT"],
         ),
         (
             "advertised.listeners=PLAINTEXT://0.0.0.0:1",
             &[],
-            &["cannot connect to every interface"],
+            &["cannot advertise a wildcard address"],
         ),
         (
             "",
             &["listen a:1", "advertise b:1", "advertise c:1"],
-            &["c:1 belongs to no listener"],
+            &["c:1 does not match any listener"],
         ),
         (
             "",
@@ -189,4 +189,16 @@ fn what_is_wrong_is_named_with_its_place() {
             "{file} {flags:?}: {why}"
         );
     }
+}
+
+#[test]
+fn advertised_listener_without_a_host_uses_the_machines_name() {
+    let machine = rustix::system::uname();
+    let machine = machine.nodename().to_str().unwrap();
+    let file = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\n\
+        advertised.listeners=PLAINTEXT://:19092,CONTROLLER://:19093\n";
+    let listeners = of(file, &[]).unwrap();
+    assert_eq!(listeners.controller.to_string(), format!("{machine}:19093"));
+    let (_sockets, told) = ottla::binding::bind(&listeners).unwrap();
+    assert_eq!(told[0].address.to_string(), format!("{machine}:19092"));
 }

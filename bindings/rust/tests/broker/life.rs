@@ -89,7 +89,7 @@ fn wrong_settings_are_a_sentence() {
     let wrong = |builder: Builder| builder.start().err().expect("it cannot be had").to_string();
     let key = wrong(Broker::builder().set("log.retention.msec", "1"));
     assert!(
-        key.contains("log.retention.msec (set by the program) is no setting"),
+        key.contains("unknown setting log.retention.msec (set by the program)"),
         "{key}"
     );
     let value = wrong(Broker::builder().set("num.partitions", "many"));

@@ -13,10 +13,16 @@ use crate::limits;
 use crate::pending_request::{Call, Home, PendingRequest};
 use crate::request_context::{Answer, RequestContext};
 
-/// Has these topics created with the defaults, unless that is under way. Internal ones are created by what needs them.
+/// Creates topics with this broker's defaults, or the controller's where this broker sets none.
+/// Internal topics are skipped: FindCoordinator creates them.
 pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], by: &Call) {
     let names = names.iter().filter(|name| !cluster::is_internal(name));
-    let topics = names.map(|name| NewTopic::with_defaults(name)).collect();
+    let topics = names.map(|name| NewTopic {
+        partitions: context.config.num_partitions.unwrap_or(-1),
+        replication_factor: context.config.default_replication_factor.unwrap_or(-1),
+        ..NewTopic::with_defaults(name)
+    });
+    let topics = topics.collect();
     create_topics(context, now, topics, by);
 }
 

@@ -3,14 +3,14 @@
 //! Topics (type 2), this broker (4, by its id), the cluster's defaults for brokers (4, without a name), client metrics (16) and groups (32):
 //! every value, where it comes from, and the chain of values behind it. Other types are refused.
 //!
-//! Version notes: 3: the type of each value; documentation, which is always null here.
+//! Version notes: 3: the type of each value, and its documentation on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::Now;
 use ottla_metadata::Resource;
 use ottla_metadata::config::{
-    Entry, describe_broker, describe_client_metrics, describe_cluster, describe_group,
+    Entry, Layers, describe_broker, describe_client_metrics, describe_cluster, describe_group,
     describe_topic,
 };
 use ottla_metadata::resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
@@ -40,6 +40,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     let body = call.body.clone();
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut response = DescribeConfigsResponse::default();
+    let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
     // Each resource is described once: an answer must not be thousands of times its question.
     let mut described = BTreeSet::new();
     for resource in request.resources {
@@ -61,7 +62,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
                     .filter(|entry| {
                         keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.key.name))
                     })
-                    .map(|entry| describe(entry, request.include_synonyms))
+                    .map(|entry| describe(entry, synonyms, documentation))
                     .collect();
             }
             Err((code, why)) => {
@@ -86,11 +87,11 @@ fn entries(
     match resource.resource_type {
         TOPIC if !cluster::is_topic_name(name) => Err((
             ErrorCode::InvalidTopicException,
-            format!("{name:?} cannot be a topic's name."),
+            format!("Invalid topic name {name:?}."),
         )),
         TOPIC if cluster::topic(&context.image, name, Uuid::ZERO).is_none() => Err((
             ErrorCode::UnknownTopicOrPartition,
-            format!("There is no topic {name}."),
+            format!("Topic {name} does not exist."),
         )),
         TOPIC => Ok(describe_topic(&cluster::layers(context, Some(name)))),
         BROKER if name.is_empty() => Ok(describe_cluster(
@@ -99,11 +100,17 @@ fn entries(
                 .unwrap_or(&BTreeMap::new()),
         )),
         BROKER if name.parse() == Ok(node.0) => {
-            Ok(describe_broker(&cluster::layers(context, None)))
+            let brokers = context.image.brokers().count();
+            Ok(describe_broker(&Layers {
+                statics: &context.config.statics.for_cluster_size(brokers),
+                ..cluster::layers(context, None)
+            }))
         }
         BROKER => Err((
             ErrorCode::InvalidRequest,
-            format!("This is broker {node}; only that one can be described here, not {name:?}."),
+            format!(
+                "Broker {node} cannot describe broker {name:?}. Send the request to that broker."
+            ),
         )),
         GROUP | CLIENT_METRICS if name.is_empty() => {
             let kind = match resource.resource_type {
@@ -125,12 +132,16 @@ fn entries(
         }
         other => Err((
             ErrorCode::InvalidRequest,
-            format!("Resources of type {other} are not described here."),
+            format!("Unsupported resource type {other}."),
         )),
     }
 }
 
-fn describe(entry: Entry, synonyms: bool) -> DescribeConfigsResourceResult<'static> {
+fn describe(
+    entry: Entry,
+    synonyms: bool,
+    documentation: bool,
+) -> DescribeConfigsResourceResult<'static> {
     let chain = entry.synonyms.into_iter().filter(|_| synonyms);
     DescribeConfigsResourceResult {
         name: entry.key.name.into(),
@@ -146,6 +157,6 @@ fn describe(entry: Entry, synonyms: bool) -> DescribeConfigsResourceResult<'stat
             })
             .collect(),
         config_type: entry.key.kind.code(),
-        documentation: None,
+        documentation: documentation.then(|| entry.key.documentation().into()),
     }
 }

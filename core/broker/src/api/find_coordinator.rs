@@ -141,7 +141,8 @@ pub(super) fn topic(
 ) -> Option<Arc<Topic>> {
     let found = context.image.topic_named(name).cloned();
     if found.is_none() {
-        let topic = internal_topic(name, &context.config.statics);
+        let brokers = context.image.brokers().count();
+        let topic = internal_topic(name, &context.config.statics.for_cluster_size(brokers));
         auto_create::create_topics(context, now, topic.into_iter().collect(), by);
     }
     found

@@ -32,6 +32,7 @@ macro_rules! answered {
 
 mod apis;
 mod changes;
+mod configs;
 mod connections;
 mod departures;
 mod descriptions;

@@ -318,3 +318,26 @@ fn answers_to_bad_numbers_of_partitions() {
     let twice = add(&mut world, vec![more("t", 3), more("t", 4)]);
     assert_eq!(twice, [("t".to_owned(), ErrorCode::InvalidRequest)]);
 }
+
+#[test]
+fn altered_configs_are_stored_normalized() {
+    let mut world = World::one_broker(&[]);
+    world.topic("t", &[&[1]]);
+    let group = named(resource_type::GROUP, "g");
+    for (resource, key, given, stored) in [
+        (Resource::topic("t"), "min.insync.replicas", " 1", "1"),
+        (Resource::topic("t"), "preallocate", "TRUE ", "true"),
+        (Resource::cluster(), "min.insync.replicas", "+02\t", "2"),
+        (
+            Resource::broker(ONE),
+            "log.cleanup.policy",
+            "compact , delete",
+            "compact,delete",
+        ),
+        (group, "share.auto.offset.reset", " earliest", "earliest"),
+    ] {
+        let result = one(&mut world, resource.clone(), key, set(given));
+        assert_eq!(result, ErrorCode::None, "{key}");
+        assert_eq!(value(&world, &resource, key).as_deref(), Some(stored));
+    }
+}

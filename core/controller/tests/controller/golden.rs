@@ -214,12 +214,10 @@ fn internal_topics_are_created_as_kafka_creates_them() {
     let settings = [
         ("offsets.topic.num.partitions", "2"),
         ("transaction.state.log.num.partitions", "2"),
-        ("share.coordinator.state.topic.num.partitions", "1"),
     ];
     for (name, offsets) in [
         ("__consumer_offsets", 91..97),
         ("__transaction_state", 97..106),
-        ("__share_group_state", 125..133),
     ] {
         let controller = loaded(&values, offsets.start);
         let mut world = World::over(controller, offsets.start, &settings);

@@ -258,6 +258,19 @@ fn to_validate_is_to_write_nothing() {
 }
 
 #[test]
+fn configs_of_a_new_topic_are_stored_normalized() {
+    let mut world = World::one_broker(&[]);
+    let configs = [
+        ("min.insync.replicas", Some(" 1")),
+        ("cleanup.policy", Some("compact, delete ")),
+    ];
+    world.create(vec![configured("t", &configs)]);
+    let stored = world.image().config(&Resource::topic("t")).unwrap();
+    assert_eq!(stored["min.insync.replicas"], "1");
+    assert_eq!(stored["cleanup.policy"], "compact,delete");
+}
+
+#[test]
 fn replicas_are_spread() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 1, -1);

@@ -1,12 +1,12 @@
-//! Whether a text is a value of a key, by Kafka's rules of parsing: surrounding blanks do not count, letters of
-//! `true` and `false` may be of any case, a list is cut at its commas. What passes here is written to the metadata as it came, and a
-//! broker of Kafka's must be able to parse it: so blanks are those of Java, not those of Unicode.
+//! Validates and normalizes values by Kafka's parsing rules: surrounding whitespace is ignored,
+//! booleans are case-insensitive, and lists are split at commas. Kafka must be able to parse what
+//! Ottla stores, so whitespace means Java's definition, not Unicode's.
 
 use std::fmt;
 
 use super::{Definition, Kind, Valid};
 
-/// A text that is not a value of its key: one sentence, without saying where it was set.
+/// An invalid value for a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadValue {
     /// The key.
@@ -21,8 +21,8 @@ impl fmt::Display for BadValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} cannot be {:?}: allowed is {}",
-            self.name, self.value, self.allowed
+            "invalid value {:?} for {}: expected {}",
+            self.value, self.name, self.allowed
         )
     }
 }
@@ -63,36 +63,47 @@ impl Definition {
         })
     }
 
-    /// What may be set, for a sentence.
+    /// The canonical form of `value`. Kafka parses some stored values without trimming them, and
+    /// fails on `" 1"`. An invalid value is returned unchanged, so that errors can quote it.
+    pub fn normalize(&self, value: &str) -> String {
+        match self.check(value) {
+            Ok(()) => printed(self.kind, value),
+            Err(_) => value.to_owned(),
+        }
+    }
+
+    /// The valid values, as a phrase that follows "expected".
     pub fn allowed(&self) -> String {
         let kind = match self.kind {
             Kind::Boolean => "true or false",
-            Kind::String | Kind::Password => "a text",
-            Kind::Class => "the name of a class",
-            Kind::List => "a list with commas",
+            Kind::String | Kind::Password => "a string",
+            Kind::Class => "a class name",
+            Kind::List => "a comma-separated list",
             Kind::Double => "a number",
-            Kind::Int | Kind::Long | Kind::Short => "a whole number",
+            Kind::Int | Kind::Long | Kind::Short => "an integer",
         };
         match self.valid {
-            Valid::Any if matches!(self.kind, Kind::Int | Kind::Long | Kind::Short) => {
-                let (low, high) = bounds(self.kind);
-                format!("a whole number between {low} and {high}")
-            }
+            Valid::Any if self.kind == Kind::Short => "a 16-bit integer".to_owned(),
+            Valid::Any if self.kind == Kind::Int => "a 32-bit integer".to_owned(),
+            Valid::Any if self.kind == Kind::Long => "a 64-bit integer".to_owned(),
             Valid::Any => kind.to_owned(),
-            Valid::Filled => format!("{kind}, not empty"),
+            Valid::Filled if self.kind == Kind::List => format!("{kind} without empty entries"),
+            Valid::Filled => "a non-empty string".to_owned(),
             Valid::AtLeast(low) => format!("{kind} from {low} to {}", bounds(self.kind).1),
             Valid::Between(low, high) => format!("{kind} from {low} to {high}"),
             Valid::BetweenOr(low, high, also) => format!("{kind} from {low} to {high}, or {also}"),
             Valid::Fraction(low, high) => format!("{kind} from {low} to {high}"),
             Valid::OneOf(names) | Valid::AnyCase(names) if self.kind == Kind::List => {
                 format!(
-                    "one or more of {}, with commas between them, each at most once",
+                    "a comma-separated list of distinct values from: {}",
                     names.join(", ")
                 )
             }
             Valid::OneOf(names) | Valid::AnyCase(names) => format!("one of {}", names.join(", ")),
-            Valid::Throttled => "* or a list with commas of partition:broker".to_owned(),
-            Valid::Reset => "latest, earliest or by_duration: and a duration like PT1H".to_owned(),
+            Valid::Throttled => "* or a comma-separated list of PARTITION:BROKER".to_owned(),
+            Valid::Reset => {
+                "latest, earliest or by_duration:DURATION, such as by_duration:PT1H".to_owned()
+            }
         }
     }
 
@@ -155,6 +166,19 @@ impl Definition {
     }
 }
 
+/// The value as Kafka prints it once it has parsed it.
+pub(super) fn printed(kind: Kind, text: &str) -> String {
+    let text = trimmed(text);
+    match kind {
+        Kind::Boolean => text.to_ascii_lowercase(),
+        Kind::List => entries(text).collect::<Vec<_>>().join(","),
+        Kind::Int | Kind::Long | Kind::Short => {
+            parse_whole(text).map_or_else(|| text.to_owned(), |number| number.to_string())
+        }
+        _ => text.to_owned(),
+    }
+}
+
 pub(super) fn parse_boolean(value: &str) -> Option<bool> {
     if value.eq_ignore_ascii_case("true") {
         Some(true)
@@ -181,7 +205,8 @@ fn is_pair(entry: &str) -> bool {
     let Some((partition, broker)) = entry.split_once(':') else {
         return false;
     };
-    let number = |text: &str| text.parse::<i32>().is_ok_and(|n| n >= 0);
+    // Kafka allows no sign here.
+    let number = |text: &str| !text.starts_with(['+', '-']) && text.parse::<i32>().is_ok();
     number(partition) && number(broker)
 }
 

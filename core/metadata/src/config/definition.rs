@@ -132,10 +132,10 @@ pub struct Definition {
     pub mode: Mode,
     /// Kafka does not document it and shows it only where it is set.
     pub internal: bool,
-    /// Ottla does what it says, today.
-    pub served: bool,
-    /// It asks for protection; one that Ottla does not give yet must refuse the start.
+    /// It requests TLS, SASL or ACLs, which Ottla lacks, so setting it stops startup.
     pub security: bool,
+    /// What Ottla does with it. Read it through [`Definition::documentation`].
+    pub(super) description: Option<&'static str>,
 }
 
 impl Definition {

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::statics::printed;
+use super::check::printed;
 use super::{
     Definition, Layers, Mode, Scope, StaticConfig, broker_names, definitions, lookup,
     topic_synonyms,

@@ -39,17 +39,17 @@ impl fmt::Display for BadConfig {
                 };
                 write!(f, "Unknown {of}: {name}")?;
                 match nearest(*scope, name) {
-                    Some(nearest) => write!(f, " (the nearest is {nearest})"),
+                    Some(nearest) => write!(f, " (did you mean {nearest}?)"),
                     None => Ok(()),
                 }
             }
             BadConfig::Null(name) => {
                 write!(f, "Null value not supported for topic configs: {name}")
             }
-            BadConfig::Twice(name) => write!(f, "the config {name} is given twice"),
+            BadConfig::Twice(name) => write!(f, "Duplicate config: {name}"),
             BadConfig::Value(bad) => write!(
                 f,
-                "Invalid value {} for configuration {}: allowed is {}",
+                "Invalid value {} for configuration {}: expected {}",
                 bad.value, bad.name, bad.allowed
             ),
             BadConfig::Conflict(sentence) => f.write_str(sentence),
@@ -59,18 +59,28 @@ impl fmt::Display for BadConfig {
 
 impl std::error::Error for BadConfig {}
 
-/// Configs as a request lists them: each once, each with a value.
+/// Collects and normalizes the configs of a new topic. Rejects duplicates and null values.
 pub fn given(wanted: &[(String, Option<String>)]) -> Result<BTreeMap<String, String>, BadConfig> {
     let mut taken = BTreeMap::new();
     for (name, value) in wanted {
         let Some(value) = value else {
             return Err(BadConfig::Null(name.clone()));
         };
-        if taken.insert(name.clone(), value.clone()).is_some() {
+        let value = normalize(Scope::Topic, name, value);
+        if taken.insert(name.clone(), value).is_some() {
             return Err(BadConfig::Twice(name.clone()));
         }
     }
     Ok(taken)
+}
+
+/// The form in which a config is stored in the metadata; see [`super::Definition::normalize`].
+pub fn normalize(scope: Scope, name: &str, value: &str) -> String {
+    let key = match scope {
+        Scope::Broker => broker_key(name),
+        _ => lookup(scope, name),
+    };
+    key.map_or_else(|| value.to_owned(), |key| key.normalize(value))
 }
 
 /// Judges everything that is to be set on a topic, over what holds for every topic.
@@ -106,7 +116,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
     }
     if key.security {
         return conflict(match for_listener {
-            true => format!("{name} asks for protection, which this server does not offer yet"),
+            true => format!("Cannot set {name}: Ottla does not support TLS, SASL or ACLs"),
             false => format!(
                 "These security configs can be dynamically updated only per-listener using the listener prefix: [{name}]"
             ),
@@ -120,7 +130,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
     }
     if key.mode == Mode::PerBroker && name.starts_with("listener") {
         return conflict(format!(
-            "{name} holds from the next start on: change the configuration of the broker"
+            "Cannot update {name} dynamically: change the broker's configuration and restart it"
         ));
     }
     // Whatever holds for topics must be a value that a topic can have.

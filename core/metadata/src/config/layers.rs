@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::check::{parse_boolean, parse_whole};
-use super::statics::{converted, printed};
+use super::check::{parse_boolean, parse_whole, printed};
+use super::statics::converted;
 use super::{Definition, Scope, Source, StaticConfig, lookup, topic_synonyms};
 
 /// Where values come from, strongest first. All of it is borrowed from the image and the node.
@@ -89,7 +89,7 @@ impl<'a> Layers<'a> {
     /// What holds for a topic's key of whole numbers.
     pub fn whole(&self, name: &str) -> i64 {
         let value = self.typed(name).and_then(|value| parse_whole(&value));
-        assert!(value.is_some(), "C1: {name} resolves to no whole number");
+        assert!(value.is_some(), "C1: {name} does not resolve to an integer");
         value.unwrap_or_default()
     }
 

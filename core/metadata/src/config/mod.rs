@@ -1,19 +1,22 @@
-//! What Kafka can be told: every key of its brokers, topics, groups and client metrics, with type, default and range;
-//! which value holds where several are set; and what DescribeConfigs says of it.
+//! Kafka's settings for brokers, topics, groups and client metrics: their types, defaults and
+//! ranges, the precedence between layers, and what DescribeConfigs reports.
 //!
-//! Values come in as text: from the operator ([`StaticConfig`]), and from the metadata image ([`Layers`]). Nothing here
-//! changes state.
+//! Values arrive as strings, from the operator ([`StaticConfig`]) and from the metadata image
+//! ([`Layers`]).
 //!
-//! C1: whatever is taken from an operator or a client passes [`Definition::check`]; what already stands in a
-//! directory is kept as it is, and where it cannot be used the next lower layer holds.
+//! C1: every value from an operator or a client passes [`Definition::check`] and is stored in the
+//! form of [`Definition::normalize`]. Values already in a directory are kept as they are; an
+//! invalid one falls through to the next layer.
 
 mod check;
 mod definition;
 mod describe;
+mod documentation;
 mod judge;
 mod keys;
 mod layers;
 mod nearest;
+mod overrides;
 mod removed;
 mod statics;
 mod synonyms;
@@ -25,12 +28,15 @@ pub use describe::{
     Entry, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
-pub use judge::{BadConfig, check_broker, check_client_metrics, check_group, check_topic, given};
+pub use judge::{
+    BadConfig, check_broker, check_client_metrics, check_group, check_topic, given, normalize,
+};
 pub use keys::{definitions, lookup};
 pub use layers::{Layers, Resolved};
 pub use nearest::nearest;
+pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};
-pub use statics::{BadSetting, REBALANCE_DELAY, SHIPPED, StaticConfig};
+pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
 pub use synonyms::{Unit, broker_names, topic_synonyms};
 pub use topic::TopicConfig;
 

@@ -1,4 +1,4 @@
-//! Broker keys that Kafka once had, for those who come with the file of an older cluster: since when they are gone, and what to do.
+//! Broker settings that Kafka has removed, with the release that removed each and what to do.
 
 /// What became of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -7,8 +7,8 @@ pub struct Removed {
     pub since: &'static str,
     /// What to do, for a sentence.
     pub advice: &'static str,
-    /// It said where clients connect to: who starts without it would not be found.
-    pub says_where: bool,
+    /// It set the address that clients connect to, so ignoring it would make the node unreachable.
+    pub sets_address: bool,
 }
 
 const DELETE: &str = "delete it";
@@ -18,12 +18,12 @@ const REMOVED: &[(&str, &str, &str)] = &[
     (
         "broker.id.generation.enable",
         "4.0",
-        "every node says its node.id: delete it",
+        "set node.id on every node instead",
     ),
     (
         "control.plane.listener.name",
         "4.0",
-        "controller.listener.names names the controller's listener",
+        "use controller.listener.names instead",
     ),
     ("controlled.shutdown.max.retries", "4.0", DELETE),
     ("controlled.shutdown.retry.backoff.ms", "4.0", DELETE),
@@ -31,93 +31,77 @@ const REMOVED: &[(&str, &str, &str)] = &[
     (
         "delegation.token.master.key",
         "4.0",
-        "it is called delegation.token.secret.key now",
+        "it was renamed to delegation.token.secret.key",
     ),
     ("eligible.leader.replicas.enable", "4.0", DELETE),
-    (
-        "group.coordinator.new.enable",
-        "4.0",
-        "there is only one coordinator: delete it",
-    ),
+    ("group.coordinator.new.enable", "4.0", DELETE),
     (
         "inter.broker.protocol.version",
         "4.0",
-        "the directory knows its metadata.version: delete it",
+        "delete it; the metadata.version feature replaces it",
     ),
     ("leader.imbalance.per.broker.percentage", "4.0", DELETE),
     (
         "log.message.downconversion.enable",
         "4.0",
-        "records are never converted: delete it",
+        "delete it; records are never down-converted",
     ),
     (
         "log.message.format.version",
         "4.0",
-        "there is one format of records: delete it",
+        "delete it; only message format 2 is supported",
     ),
     (
         "log.message.timestamp.difference.max.ms",
         "4.0",
-        "say log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms",
+        "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms instead",
     ),
     (
         "offsets.commit.required.acks",
         "4.0",
-        "commits are always stored as acks=all: delete it",
+        "delete it; offset commits always use acks=all",
     ),
     (
         "password.encoder.",
         "4.0",
-        "no password is kept in ZooKeeper: delete it",
+        "delete it; ZooKeeper is not used",
     ),
-    (
-        "quota.consumer.default",
-        "3.0",
-        "quotas are set with kafka-configs.sh",
-    ),
-    (
-        "quota.producer.default",
-        "3.0",
-        "quotas are set with kafka-configs.sh",
-    ),
+    ("quota.consumer.default", "3.0", DELETE),
+    ("quota.producer.default", "3.0", DELETE),
     (
         "replica.lag.max.messages",
         "0.9",
-        "replica.lag.time.max.ms is what counts: delete it",
+        "use replica.lag.time.max.ms instead",
     ),
     (
         "reserved.broker.max.id",
         "4.0",
-        "every node says its node.id: delete it",
+        "set node.id on every node instead",
     ),
-    (
-        "zookeeper.",
-        "4.0",
-        "there is no ZooKeeper, metadata lies in the data directory: delete it",
-    ),
+    ("zookeeper.", "4.0", "delete it; ZooKeeper is not used"),
 ];
 
-/// Those that said where clients connect to, all gone since 3.0.
-const WHERE: &[(&str, &str)] = &[
+/// Address settings, all removed in Kafka 3.0.
+const ADDRESSES: &[(&str, &str)] = &[
     (
         "advertised.host.name",
-        "say advertised.listeners=PLAINTEXT://HOST:PORT",
+        "use advertised.listeners=PLAINTEXT://HOST:PORT",
     ),
     (
         "advertised.port",
-        "say advertised.listeners=PLAINTEXT://HOST:PORT",
+        "use advertised.listeners=PLAINTEXT://HOST:PORT",
     ),
-    ("host.name", "say listeners=PLAINTEXT://HOST:PORT"),
-    ("port", "say listeners=PLAINTEXT://HOST:PORT"),
+    ("host.name", "use listeners=PLAINTEXT://HOST:PORT"),
+    ("port", "use listeners=PLAINTEXT://HOST:PORT"),
 ];
 
 /// What became of a broker key that Kafka no longer has.
 pub fn removed(name: &str) -> Option<Removed> {
-    if let Some((_, advice)) = WHERE.iter().find(|(key, _)| *key == name) {
+    if let Some((_, advice)) = ADDRESSES.iter().find(|(key, _)| *key == name) {
         return Some(Removed {
             since: "3.0",
             advice,
-            says_where: true,
+            sets_address: true,
         });
     }
     let is_it = |key: &str| name == key || (key.ends_with('.') && name.starts_with(key));
@@ -125,7 +109,7 @@ pub fn removed(name: &str) -> Option<Removed> {
     Some(Removed {
         since,
         advice,
-        says_where: false,
+        sets_address: false,
     })
 }
 
@@ -140,7 +124,7 @@ mod tests {
             assert_eq!(removed(key.name), None, "{}", key.name);
         }
         assert!(removed("zookeeper.connect").is_some_and(|gone| gone.since == "4.0"));
-        assert!(removed("port").is_some_and(|gone| gone.says_where));
+        assert!(removed("port").is_some_and(|gone| gone.sets_address));
         assert_eq!(removed("zookeeper"), None);
         // Where the advice names a key, there is one.
         for name in ["delegation.token.secret.key", "replica.lag.time.max.ms"] {

@@ -1,15 +1,16 @@
-//! What the operator configured for this node, checked once.
+//! The static settings of one node.
 //!
-//! S1: every key held is in the catalogue and every value passed its check, so that reading one never fails.
+//! S1: every stored key is in the catalog and every value is valid and normalized, so reading a
+//! setting cannot fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::check::{entries, parse_boolean, parse_whole, trimmed};
-use super::{BadValue, Definition, Kind, Layers, Mode, Scope, Unit, broker_names, lookup, nearest};
+use super::check::{entries, parse_boolean, parse_whole};
+use super::{BadValue, Definition, Layers, Mode, Scope, Unit, broker_names, lookup, nearest};
 
-/// What a single node wants otherwise than Kafka's compiled defaults. Holds where the operator said nothing, and is shown as if it had
-/// been configured.
+/// The defaults of a single node that differ from Kafka's. DescribeConfigs reports them as static
+/// settings. [`StaticConfig::for_cluster_size`] scales them for a cluster.
 pub const SHIPPED: &[(&str, &str)] = &[
     (REBALANCE_DELAY, "0"),
     ("offsets.topic.replication.factor", "1"),
@@ -19,7 +20,10 @@ pub const SHIPPED: &[(&str, &str)] = &[
     ("transaction.state.log.replication.factor", "1"),
 ];
 
-/// The shipped key that Kafka's own file for a single node does not have: with such a file Kafka's default holds, 3000.
+/// The default replication factor of internal topics in a cluster with enough brokers.
+pub const INTERNAL_TOPIC_REPLICAS: usize = 3;
+
+/// Kafka's sample files omit this setting, so a properties file gets Kafka's default of 3000.
 pub const REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
 
 /// Why a setting is not taken.
@@ -42,8 +46,8 @@ impl fmt::Display for BadSetting {
             BadSetting::Unknown {
                 name,
                 nearest: Some(nearest),
-            } => write!(f, "there is no key {name}; the nearest is {nearest}"),
-            BadSetting::Unknown { name, .. } => write!(f, "there is no key {name}"),
+            } => write!(f, "unknown setting {name}; did you mean {nearest}?"),
+            BadSetting::Unknown { name, .. } => write!(f, "unknown setting {name}"),
             BadSetting::Value(bad) => bad.fmt(f),
         }
     }
@@ -55,6 +59,8 @@ impl std::error::Error for BadSetting {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaticConfig {
     set: BTreeMap<String, String>,
+    /// The keys of `set` that the operator chose, as opposed to Ottla's own defaults.
+    explicit: BTreeSet<String>,
 }
 
 impl Default for StaticConfig {
@@ -64,6 +70,7 @@ impl Default for StaticConfig {
             set: shipped
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
+            explicit: BTreeSet::new(),
         }
     }
 }
@@ -74,8 +81,15 @@ impl StaticConfig {
         StaticConfig::default()
     }
 
-    /// Sets a key; the last one wins.
+    /// Sets a value that the operator chose, replacing any earlier one.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), BadSetting> {
+        self.set_default(name, value)?;
+        self.explicit.insert(name.to_owned());
+        Ok(())
+    }
+
+    /// Sets a value that Ottla chose, replacing any earlier one.
+    pub fn set_default(&mut self, name: &str, value: &str) -> Result<(), BadSetting> {
         let Some(definition) = broker_key(name) else {
             return Err(BadSetting::Unknown {
                 name: name.to_owned(),
@@ -83,13 +97,41 @@ impl StaticConfig {
             });
         };
         definition.check(value).map_err(BadSetting::Value)?;
-        self.set.insert(name.to_owned(), trimmed(value).to_owned());
+        self.set
+            .insert(name.to_owned(), definition.normalize(value));
+        self.explicit.remove(name);
         Ok(())
     }
 
     /// Takes back what was set, or shipped: Kafka's default holds.
     pub fn unset(&mut self, name: &str) {
         self.set.remove(name);
+        self.explicit.remove(name);
+    }
+
+    /// The value that the operator chose, if any.
+    pub fn explicit(&self, name: &str) -> Option<&str> {
+        self.configured(name)
+            .filter(|_| self.explicit.contains(name))
+    }
+
+    /// These settings with the internal topics' defaults scaled to a cluster of `brokers`: one
+    /// replica per broker up to three, and a minimum ISR that tolerates one failure.
+    pub fn for_cluster_size(&self, brokers: usize) -> StaticConfig {
+        let mut scaled = self.clone();
+        let replicas = brokers.clamp(1, INTERNAL_TOPIC_REPLICAS);
+        scaled.scale("offsets.topic.replication.factor", replicas);
+        scaled.scale("transaction.state.log.replication.factor", replicas);
+        let replicas = scaled.whole("transaction.state.log.replication.factor");
+        let min_isr = if replicas >= 3 { 2 } else { 1 };
+        scaled.scale("transaction.state.log.min.isr", min_isr);
+        scaled
+    }
+
+    fn scale(&mut self, name: &str, value: usize) {
+        if !self.explicit.contains(name) {
+            self.set.insert(name.to_owned(), value.to_string());
+        }
     }
 
     /// The text that was set; defaults do not count.
@@ -118,21 +160,19 @@ impl StaticConfig {
                 for synonym in broker_names(key.name) {
                     running.unset(synonym);
                 }
-                running.set.insert(name.clone(), trimmed(value).to_owned());
+                running.set.insert(name.clone(), key.normalize(value));
             }
         }
         running
     }
 
-    /// Keys that are set and that Ottla does nothing about yet, for one warning at the start.
-    pub fn unserved(&self) -> Vec<&str> {
-        let shipped = |name: &str, value: &str| SHIPPED.contains(&(name, value));
-        self.set
-            .iter()
-            .filter(|(name, value)| !shipped(name, value))
-            .filter(|(name, _)| broker_key(name).is_some_and(|key| !key.served && !key.security))
-            .map(|(name, _)| name.as_str())
-            .collect()
+    /// The settings that the operator chose and that have no effect. Security settings are left
+    /// out, because they stop startup instead.
+    pub fn without_effect(&self) -> Vec<&str> {
+        let ignored =
+            |name: &&str| broker_key(name).is_some_and(|key| !key.has_effect() && !key.security);
+        let names = self.explicit.iter().map(String::as_str);
+        names.filter(ignored).collect()
     }
 
     /// The text that holds: set, or the default; `None` where the default is none.
@@ -146,7 +186,7 @@ impl StaticConfig {
     /// The number that holds. For keys of whole numbers that have a default or were required to be set.
     pub fn whole(&self, name: &str) -> i64 {
         let value = self.text(name).and_then(parse_whole);
-        assert!(value.is_some(), "S1: {name} holds no whole number");
+        assert!(value.is_some(), "S1: {name} is not an integer");
         value.unwrap_or_default()
     }
 
@@ -200,18 +240,5 @@ pub(super) fn converted(text: &str, unit: Unit) -> String {
         (Unit::Same, _) | (_, None) => text.to_owned(),
         (_, Some(negative)) if negative < 0 => "-1".to_owned(),
         (_, Some(number)) => number.saturating_mul(unit.factor()).to_string(),
-    }
-}
-
-/// The value as Kafka prints it once it has parsed it.
-pub(super) fn printed(kind: Kind, text: &str) -> String {
-    let text = trimmed(text);
-    match kind {
-        Kind::Boolean => text.to_ascii_lowercase(),
-        Kind::List => entries(text).collect::<Vec<_>>().join(","),
-        Kind::Int | Kind::Long | Kind::Short => {
-            parse_whole(text).map_or_else(|| text.to_owned(), |number| number.to_string())
-        }
-        _ => text.to_owned(),
     }
 }

@@ -96,6 +96,7 @@ fn values_by_type() {
         ("leader.replication.throttled.replicas", "0:1,3:2", true),
         ("leader.replication.throttled.replicas", "*", true),
         ("leader.replication.throttled.replicas", "0-1", false),
+        ("leader.replication.throttled.replicas", "+0:1", false),
     ] {
         assert_eq!(allowed(Scope::Topic, name, value), fits, "{name}={value}");
     }
@@ -134,13 +135,13 @@ fn a_refusal_says_what_is_allowed_and_hides_secrets() {
         |bad: Result<(), BadSetting>| bad.err().map(|bad| bad.to_string()).unwrap_or_default();
     assert_eq!(
         said(statics.set("num.partitions", "none")),
-        "num.partitions cannot be \"none\": allowed is a whole number from 1 to 2147483647"
+        "invalid value \"none\" for num.partitions: expected an integer from 1 to 2147483647"
     );
     assert_eq!(
         said(statics.set("num.partition", "1")),
-        "there is no key num.partition; the nearest is num.partitions"
+        "unknown setting num.partition; did you mean num.partitions?"
     );
-    assert_eq!(said(statics.set("zzz", "1")), "there is no key zzz");
+    assert_eq!(said(statics.set("zzz", "1")), "unknown setting zzz");
     let checked = lookup(Scope::Broker, "ssl.key.password").map(|key| key.check("x"));
     assert_eq!(checked, Some(Ok(())));
 }
@@ -371,20 +372,23 @@ fn shipped_values_are_shown_as_configured() {
     assert!(shown.read_only);
     let sources: Vec<Source> = shown.synonyms.iter().map(|s| s.source).collect();
     assert_eq!(sources, [Source::StaticBroker, Source::Default]);
-    assert_eq!(statics.unserved(), [""; 0]);
+    assert_eq!(statics.without_effect(), [""; 0]);
 }
 
 #[test]
-fn unserved_settings_are_listed_and_security_is_not_among_them() {
+fn settings_without_effect_are_listed_except_security_settings() {
     let statics = statics(&[
         ("num.io.threads", "8"),
         ("num.partitions", "4"),
+        ("unclean.leader.election.enable", "true"),
+        ("inter.broker.listener.name", "INTERNAL"),
+        ("log.flush.scheduler.interval.ms", "5"),
         ("offsets.topic.replication.factor", "1"),
         ("ssl.keystore.location", "/somewhere"),
         ("share.coordinator.state.topic.min.isr", "2"),
     ]);
-    let unserved = ["num.io.threads", "share.coordinator.state.topic.min.isr"];
-    assert_eq!(statics.unserved(), unserved);
+    let ignored = ["num.io.threads", "share.coordinator.state.topic.min.isr"];
+    assert_eq!(statics.without_effect(), ignored);
 }
 
 #[test]
@@ -394,4 +398,93 @@ fn secrets_are_never_described() {
     assert_eq!((shown.value, shown.source), (None, Source::StaticBroker));
     assert_eq!(shown.synonyms.len(), 1);
     assert_eq!(shown.synonyms[0].value, None);
+}
+
+#[test]
+fn valid_values_are_normalized_and_invalid_ones_are_unchanged() {
+    for (name, value, expected) in [
+        ("min.insync.replicas", " 1", "1"),
+        ("retention.ms", "+007\n", "7"),
+        ("preallocate", " TRUE", "true"),
+        ("cleanup.policy", " compact ,\tdelete ", "compact,delete"),
+        ("compression.type", "zstd ", "zstd"),
+        ("min.cleanable.dirty.ratio", " 0.25 ", "0.25"),
+        ("preallocate", " Yes", " Yes"),
+        ("no.such.key", " 1", " 1"),
+    ] {
+        assert_eq!(normalize(Scope::Topic, name, value), expected, "{name}");
+    }
+    let statics = statics(&[("min.insync.replicas", " +02")]);
+    assert_eq!(statics.text("min.insync.replicas"), Some("2"));
+}
+
+#[test]
+fn documentation_states_the_effect_or_its_absence() {
+    let of = |name| lookup(Scope::Broker, name).map(Definition::documentation);
+    assert_eq!(
+        of("log.retention.hours").as_deref(),
+        Some(
+            "The same as `log.retention.ms`, in hours. Ignored if `log.retention.ms` or \
+             `log.retention.minutes` is set."
+        )
+    );
+    assert!(of("log.roll.ms").is_some_and(|it| it.ends_with("`segment.ms` overrides it.")));
+    for key in SCOPES.into_iter().flat_map(definitions) {
+        let text = key.documentation();
+        assert!(text.ends_with('.'), "{}: {text}", key.name);
+        let ignored = !key.has_effect() && !key.security;
+        assert_eq!(text.starts_with("Has no effect"), ignored, "{}", key.name);
+    }
+}
+
+#[test]
+fn internal_topic_defaults_scale_with_the_cluster_unless_set() {
+    let scaled = |settings: &[(&str, &str)], brokers| {
+        let statics = statics(settings).for_cluster_size(brokers);
+        [
+            "offsets.topic.replication.factor",
+            "transaction.state.log.replication.factor",
+            "transaction.state.log.min.isr",
+        ]
+        .map(|name| statics.whole(name))
+    };
+    assert_eq!(scaled(&[], 1), [1, 1, 1]);
+    assert_eq!(scaled(&[], 2), [2, 2, 1]);
+    assert_eq!(scaled(&[], 5), [3, 3, 2]);
+    let replicas = "transaction.state.log.replication.factor";
+    assert_eq!(scaled(&[(replicas, "1")], 3), [3, 1, 1]);
+    assert_eq!(scaled(&[(replicas, "3")], 1), [1, 3, 2]);
+    let min_isr = "transaction.state.log.min.isr";
+    assert_eq!(scaled(&[(min_isr, "1")], 3), [3, 3, 1]);
+}
+
+#[test]
+fn only_differing_explicit_settings_count_as_overridden() {
+    let mut statics = statics(&[
+        ("log.retention.hours", "1"),
+        ("log.roll.hours", "1"),
+        ("max.connections", "10"),
+        ("message.max.bytes", "1000"),
+        ("num.partitions", "2"),
+    ]);
+    assert_eq!(statics.set_default("log.cleaner.backoff.ms", "1"), Ok(()));
+    let cluster = own(&[
+        ("log.retention.ms", "5"),
+        ("log.roll.ms", " 3600000"),
+        ("log.cleaner.backoff.ms", "2"),
+        ("message.max.bytes", "2000"),
+        ("num.partitions", "3"),
+    ]);
+    let broker = own(&[("max.connections", "20"), ("message.max.bytes", "1000")]);
+    let found = overrides(&Layers {
+        broker: Some(&broker),
+        cluster: Some(&cluster),
+        ..Layers::of(&statics)
+    });
+    let warning = |it: &Override| it.warning(ottla_machine::NodeId(7), "host:9092");
+    let warnings: Vec<String> = found.iter().map(warning).collect();
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings[0].starts_with("log.retention.hours=1 "));
+    assert!(warnings[0].ends_with("--entity-default --delete-config log.retention.ms"));
+    assert!(warnings[1].ends_with("--entity-name 7 --delete-config max.connections"));
 }

@@ -20,8 +20,6 @@ pub struct TopicConfig {
     pub compression_zstd_level: i32,
     /// How long a tombstone stays after the first pass.
     pub delete_retention_ms: i64,
-    /// How long a removed file stays.
-    pub file_delete_delay_ms: i64,
     /// An index entry per so many bytes.
     pub index_interval_bytes: i32,
     /// A batch may be so large.
@@ -52,8 +50,6 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     /// It is rolled after so long.
     pub segment_ms: i64,
-    /// A replica that may lack records may lead when no other can.
-    pub unclean_leader_election: bool,
 }
 
 impl TopicConfig {
@@ -77,7 +73,6 @@ impl TopicConfig {
             compression_lz4_level: int("compression.lz4.level"),
             compression_zstd_level: int("compression.zstd.level"),
             delete_retention_ms: layers.whole("delete.retention.ms"),
-            file_delete_delay_ms: layers.whole("file.delete.delay.ms"),
             index_interval_bytes: int("index.interval.bytes"),
             max_message_bytes: int("max.message.bytes"),
             timestamp_after_max_ms: layers.whole("message.timestamp.after.max.ms"),
@@ -93,7 +88,6 @@ impl TopicConfig {
             segment_index_bytes: int("segment.index.bytes"),
             segment_jitter_ms: layers.whole("segment.jitter.ms"),
             segment_ms: layers.whole("segment.ms"),
-            unclean_leader_election: layers.is("unclean.leader.election.enable"),
         }
     }
 }

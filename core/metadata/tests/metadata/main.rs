@@ -1,6 +1,7 @@
 //! The metadata of Apache Kafka itself: its logs folded, its answers compared; and the rules of folding, one by one.
 
 mod described;
+mod effective_settings;
 mod folding;
 mod golden;
 mod levels;

@@ -6,66 +6,98 @@ use crate::config::Definition;
 pub(super) const KEYS: &[Definition] = keys! { Broker
     "add.partitions.to.txn.retry.backoff.max.ms" Int "100" [0..] High readonly;
     "add.partitions.to.txn.retry.backoff.ms" Int "20" [1..] High readonly;
-    "advertised.listeners" List null any High readonly served;
+    "advertised.listeners" List null any High readonly
+        => "The addresses that clients and other nodes connect to, as `NAME://HOST:PORT`. An \
+            empty host means this machine's host name. Defaults to `listeners`.";
     "alter.config.policy.class.name" Class null any Low readonly;
     "alter.log.dirs.replication.quota.window.num" Int "11" [1..] Low readonly;
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" [1..] Low readonly;
-    "authorizer.class.name" String "" any Low readonly served security;
-    "auto.create.topics.enable" Boolean "true" any High readonly served;
-    "auto.leader.rebalance.enable" Boolean "true" any High readonly served;
+    "authorizer.class.name" String "" any Low readonly security
+        => "Ottla has no authorizer, so naming one stops startup. An empty value passed with \
+            `--override` makes the node ignore all security settings.";
+    "auto.create.topics.enable" Boolean "true" any High readonly
+        => "Creates a missing topic when a client requests its metadata.";
+    "auto.leader.rebalance.enable" Boolean "true" any High readonly
+        => "Periodically moves leadership back to each partition's preferred replica.";
     "background.threads" Int "10" [1..] High cluster;
-    "broker.fast.failover.enable" Boolean "true" any Medium readonly served;
-    "broker.heartbeat.interval.ms" Int "2000" any Medium readonly served;
-    "broker.id" Int "-1" any High readonly;
-    "broker.rack" String null any Medium readonly served;
-    "broker.session.timeout.ms" Int "9000" any Medium readonly served;
+    "broker.fast.failover.enable" Boolean "true" any Medium readonly
+        => "Fences a broker as soon as its listener refuses connections, without waiting for \
+            `broker.session.timeout.ms`. Kafka does not have this setting.";
+    "broker.heartbeat.interval.ms" Int "2000" any Medium readonly
+        => "How often a broker sends a heartbeat to the controller.";
+    "broker.id" Int "-1" any High readonly
+        => "The former name of `node.id`. If both are set, they must be equal.";
+    "broker.rack" String null any Medium readonly
+        => "This broker's rack or availability zone. The controller spreads the replicas of each \
+            new partition across racks.";
+    "broker.session.timeout.ms" Int "9000" any Medium readonly
+        => "The controller fences a broker that has sent no heartbeat for this long.";
     "client.quota.callback.class" Class null any Low readonly;
-    "cluster.id" String null any High readonly served;
-    "compression.gzip.level" Int "-1" [1..9 or -1] Medium cluster served;
-    "compression.lz4.level" Int "9" [1..17] Medium cluster served;
-    "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] High cluster served;
-    "compression.zstd.level" Int "3" [-131072..22] Medium cluster served;
+    "cluster.id" String null any High readonly
+        => "The id of a new cluster. If unset, the id is random. Kafka takes it from \
+            `kafka-storage.sh format` instead.";
+    "compression.gzip.level" Int "-1" [1..9 or -1] Medium cluster;
+    "compression.lz4.level" Int "9" [1..17] Medium cluster;
+    "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] High cluster;
+    "compression.zstd.level" Int "3" [-131072..22] Medium cluster;
     "config.providers" List "" any Low cluster;
     "connection.failed.authentication.delay.ms" Int "100" [0..] Low readonly;
-    "connections.max.idle.ms" Long "600000" any Medium readonly served;
+    "connections.max.idle.ms" Long "600000" any Medium readonly
+        => "Closes connections that have been idle for this long.";
     "connections.max.reauth.ms" Long "0" any Medium readonly security;
     "controlled.shutdown.enable" Boolean "true" any Medium readonly;
-    "controller.listener.names" List required any High readonly served;
+    "controller.listener.names" List required any High readonly
+        => "The names in `listeners` that belong to the controller and do not serve clients.";
     "controller.performance.always.log.threshold.ms" Long "2000" [0..] Medium readonly internal;
     "controller.performance.sample.period.ms" Long "60000" [100..] Medium readonly internal;
     "controller.quorum.append.linger.ms" Int "25" [0..] Medium readonly;
-    "controller.quorum.auto.join.enable" Boolean "false" any Low readonly served;
-    "controller.quorum.bootstrap.servers" List "" [filled] High readonly served;
-    "controller.quorum.election.backoff.max.ms" Int "1000" [0..] High readonly served;
-    "controller.quorum.election.timeout.ms" Int "1000" [0..] High readonly served;
+    "controller.quorum.auto.join.enable" Boolean "false" any Low readonly
+        => "Makes a controller that joins through `controller.quorum.bootstrap.servers` a voter \
+            once it has caught up.";
+    "controller.quorum.bootstrap.servers" List "" [filled] High readonly
+        => "Controller addresses, as `HOST:PORT`, that a node uses to discover a dynamic quorum.";
+    "controller.quorum.election.backoff.max.ms" Int "1000" [0..] High readonly
+        => "The longest time a voter waits after a failed election before it starts another.";
+    "controller.quorum.election.timeout.ms" Int "1000" [0..] High readonly
+        => "How long a candidate waits for votes.";
     "controller.quorum.fetch.max.bytes" Int "1048576" [1..] Low readonly;
     "controller.quorum.fetch.snapshot.max.bytes" Int "1048576" [1..] Low readonly;
-    "controller.quorum.fetch.timeout.ms" Int "2000" [0..] High readonly served;
+    "controller.quorum.fetch.timeout.ms" Int "2000" [0..] High readonly
+        => "Voters start an election when the active controller has not responded for this long.";
     "controller.quorum.request.timeout.ms" Int "2000" [0..] Medium readonly;
-    "controller.quorum.retry.backoff.ms" Int "20" [0..] Low readonly served;
-    "controller.quorum.voters" List "" [filled] High readonly served;
+    "controller.quorum.retry.backoff.ms" Int "20" [0..] Low readonly
+        => "The delay before a failed request to a voter is retried.";
+    "controller.quorum.voters" List "" [filled] High readonly
+        => "The voters of a static quorum, as `ID@HOST:PORT`. Use the same list on every node.";
     "controller.quota.window.num" Int "11" [1..] Low readonly;
     "controller.quota.window.size.seconds" Int "1" [1..] Low readonly;
     "controller.socket.timeout.ms" Int "30000" any Medium readonly;
-    "cordoned.log.dirs" List "" any Medium broker served;
+    "cordoned.log.dirs" List "" any Medium broker
+        => "Log directories that receive no new partitions. `*` means all of them.";
     "create.topic.policy.class.name" Class null any Low readonly;
-    "default.replication.factor" Int "1" any Medium readonly served;
+    "default.replication.factor" Int "1" any Medium readonly
+        => "The replication factor of topics that are created without one.";
     "delegation.token.expiry.check.interval.ms" Long "3600000" [1..] Low readonly security;
     "delegation.token.expiry.time.ms" Long "86400000" [1..] Medium readonly security;
     "delegation.token.max.lifetime.ms" Long "604800000" [1..] Medium readonly security;
     "delegation.token.secret.key" Password null any Medium readonly security;
     "delete.records.purgatory.purge.interval.requests" Int "1" any Medium readonly;
-    "delete.topic.enable" Boolean "true" any High readonly served;
+    "delete.topic.enable" Boolean "true" any High readonly
+        => "Allows clients to delete topics.";
     "early.start.listeners" List null any High readonly;
     "errors.deadletterqueue.auto.create.topics.enable" Boolean "false" any Medium cluster;
     "errors.deadletterqueue.topic.name.prefix" String "dlq." any Medium cluster;
-    "fetch.max.bytes" Int "57671680" [1024..] Medium readonly served;
+    "fetch.max.bytes" Int "57671680" [1024..] Medium readonly
+        => "Limits the size of the records in one fetch response.";
     "fetch.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
     "follower.fetch.last.tiered.offset.enable" Boolean "false" any Medium cluster;
-    "follower.replication.throttled.rate" Long null [0..] Medium cluster internal served;
+    "follower.replication.throttled.rate" Long null [0..] Medium cluster internal
+        => "The bytes per second that this broker fetches for throttled replicas.";
     "group.consumer.assignment.interval.ms" Int "1000" [0..] Medium cluster;
     "group.consumer.assignor.offload.enable" Boolean "true" any Medium cluster internal;
-    "group.consumer.assignors" List "uniform,range" any Medium readonly;
+    "group.consumer.assignors" List "uniform,range" any Medium readonly
+        => "ConsumerGroupDescribe reports the first entry for a group inherited from Kafka that \
+            names no assignor. Ottla does not run these assignors.";
     "group.consumer.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
     "group.consumer.max.assignment.interval.ms" Int "15000" [0..] Medium readonly;
     "group.consumer.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly;
@@ -76,16 +108,23 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "group.consumer.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
     "group.consumer.min.session.timeout.ms" Int "45000" [1..] Medium readonly;
     "group.consumer.regex.refresh.interval.ms" Int "600000" [10000..] Medium readonly internal;
-    "group.consumer.session.timeout.ms" Int "45000" [1..] Medium readonly;
+    "group.consumer.session.timeout.ms" Int "45000" [1..] Medium readonly
+        => "How long the coordinator keeps the members of a `consumer` protocol group inherited \
+            from Kafka.";
     "group.coordinator.append.linger.ms" Int "-1" [-1..] Medium readonly;
     "group.coordinator.background.threads" Int "2" [1..] High readonly;
     "group.coordinator.cached.buffer.max.bytes" Int "1048588" [524288..] Medium cluster;
     "group.coordinator.rebalance.protocols" List "classic,consumer,streams" [of "consumer" "classic" "share" "streams"] Medium readonly;
     "group.coordinator.threads" Int "4" [1..] High readonly;
-    "group.initial.rebalance.delay.ms" Int "3000" any Medium readonly served;
-    "group.max.session.timeout.ms" Int "1800000" any Medium readonly served;
-    "group.max.size" Int "2147483647" [1..] Medium readonly served;
-    "group.min.session.timeout.ms" Int "6000" any Medium readonly served;
+    "group.initial.rebalance.delay.ms" Int "3000" any Medium readonly
+        => "How long an empty group waits for more members before its first rebalance. With a \
+            properties file, the default is Kafka's 3000.";
+    "group.max.session.timeout.ms" Int "1800000" any Medium readonly
+        => "The longest session timeout that a group member may request.";
+    "group.max.size" Int "2147483647" [1..] Medium readonly
+        => "The maximum number of members in a group.";
+    "group.min.session.timeout.ms" Int "6000" any Medium readonly
+        => "The shortest session timeout that a group member may request.";
     "group.share.assignment.interval.ms" Int "1000" [0..] Medium cluster;
     "group.share.assignor.offload.enable" Boolean "true" any Medium cluster internal;
     "group.share.assignors" List "simple" any Medium readonly;
@@ -134,72 +173,98 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "group.streams.task.offset.interval.ms" Int "60000" [1..] Medium readonly internal;
     "group.streams.topology.description.plugin.class" Class null any Medium readonly;
     "initial.broker.registration.timeout.ms" Int "60000" any Medium readonly;
-    "inter.broker.listener.name" String null any Medium readonly;
+    "inter.broker.listener.name" String null any Medium readonly
+        => "The listener that brokers use for replication and other requests to each other. \
+            Defaults to the first client listener.";
     "internal.metadata.delete.delay.millis" Long "60000" any Low readonly internal;
-    "internal.metadata.log.segment.bytes" Int null any Low readonly internal served;
+    "internal.metadata.log.segment.bytes" Int null any Low readonly internal
+        => "Overrides `metadata.log.segment.bytes` without its lower limit. Intended for tests.";
     "internal.metadata.max.batch.size.in.bytes" Int "8388608" any Low readonly internal;
     "kafka.metrics.polling.interval.secs" Int "10" [1..] Low readonly;
     "kafka.metrics.reporters" List "" any Low readonly;
-    "leader.imbalance.check.interval.seconds" Long "300" [1..] High readonly served;
-    "leader.replication.throttled.rate" Long null [0..] Medium cluster internal served;
-    "listener.security.protocol.map" String "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" any Low broker served;
-    "listeners" List "PLAINTEXT://:9092" any High broker served;
-    "log.cleaner.backoff.ms" Long "15000" [0..] Medium cluster served;
-    "log.cleaner.dedupe.buffer.size" Long "134217728" any Medium cluster served;
-    "log.cleaner.delete.retention.ms" Long "86400000" [0..] Medium cluster served;
-    "log.cleaner.enable" Boolean "true" any Medium readonly served;
+    "leader.imbalance.check.interval.seconds" Long "300" [1..] High readonly
+        => "How often the controller checks whether preferred replicas can take leadership back.";
+    "leader.replication.throttled.rate" Long null [0..] Medium cluster internal
+        => "The bytes per second that this broker sends to throttled replicas.";
+    "listener.security.protocol.map" String "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" any Low broker
+        => "The security protocol of each listener, as `NAME:PROTOCOL`. Ottla supports only \
+            `PLAINTEXT`.";
+    "listeners" List "PLAINTEXT://:9092" any High broker
+        => "The addresses to listen on, as `NAME://HOST:PORT`. An empty host means all \
+            interfaces.";
+    "log.cleaner.backoff.ms" Long "15000" [0..] Medium cluster
+        => "How long the log cleaner sleeps when no log needs compaction.";
+    "log.cleaner.dedupe.buffer.size" Long "134217728" any Medium cluster
+        => "The memory, in bytes, for the key map of a compaction pass.";
+    "log.cleaner.delete.retention.ms" Long "86400000" [0..] Medium cluster;
+    "log.cleaner.enable" Boolean "true" any Medium readonly
+        => "Runs the log cleaner. Without it, compacted topics grow without limit.";
     "log.cleaner.io.buffer.load.factor" Double "0.9" any Medium cluster;
     "log.cleaner.io.buffer.size" Int "524288" [0..] Medium cluster;
     "log.cleaner.io.max.bytes.per.second" Double "1.7976931348623157E308" any Medium cluster;
-    "log.cleaner.max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium cluster served;
-    "log.cleaner.min.cleanable.ratio" Double "0.5" [0.0 to 1.0] Medium cluster served;
-    "log.cleaner.min.compaction.lag.ms" Long "0" [0..] Medium cluster served;
+    "log.cleaner.max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium cluster;
+    "log.cleaner.min.cleanable.ratio" Double "0.5" [0.0 to 1.0] Medium cluster;
+    "log.cleaner.min.compaction.lag.ms" Long "0" [0..] Medium cluster;
     "log.cleaner.threads" Int "1" [0..] Medium cluster;
-    "log.cleanup.policy" List "delete" [of "compact" "delete"] Medium cluster served;
-    "log.dir" List "/tmp/kafka-logs" any High readonly served;
+    "log.cleanup.policy" List "delete" [of "compact" "delete"] Medium cluster;
+    "log.dir" List "/tmp/kafka-logs" any High readonly
+        => "The data directories. Used only if `log.dirs` is not set.";
     "log.dir.failure.timeout.ms" Long "30000" [1..] Low readonly;
-    "log.dirs" List null any High readonly served;
-    "log.flush.interval.messages" Long "9223372036854775807" [1..] High cluster served;
-    "log.flush.interval.ms" Long null any High cluster served;
-    "log.flush.offset.checkpoint.interval.ms" Int "60000" [0..] High readonly served;
-    "log.flush.on.ack" Boolean "true" any High readonly served;
+    "log.dirs" List null any High readonly
+        => "The data directories, typically one per disk.";
+    "log.flush.interval.messages" Long "9223372036854775807" [1..] High cluster;
+    "log.flush.interval.ms" Long null any High cluster;
+    "log.flush.offset.checkpoint.interval.ms" Int "60000" [0..] High readonly
+        => "How often recovery points are saved. A shorter interval leaves less to scan after a \
+            crash.";
+    "log.flush.on.ack" Boolean "true" any High readonly
+        => "Acknowledges `acks=all` writes only after an fsync. Kafka does not have this setting.";
     "log.flush.scheduler.interval.ms" Long "9223372036854775807" any High readonly;
     "log.flush.start.offset.checkpoint.interval.ms" Int "60000" [0..] High readonly;
-    "log.index.interval.bytes" Int "4096" [0..] Medium cluster served;
-    "log.index.size.max.bytes" Int "10485760" [4..] Medium cluster served;
+    "log.index.interval.bytes" Int "4096" [0..] Medium cluster;
+    "log.index.size.max.bytes" Int "10485760" [4..] Medium cluster;
     "log.initial.task.delay.ms" Long "30000" [0..] Low readonly internal;
     "log.local.retention.bytes" Long "-2" [-2..] Medium cluster;
     "log.local.retention.ms" Long "-2" [-2..] Medium cluster;
-    "log.message.timestamp.after.max.ms" Long "3600000" [0..] Medium cluster served;
-    "log.message.timestamp.before.max.ms" Long "9223372036854775807" [0..] Medium cluster served;
-    "log.message.timestamp.type" String "CreateTime" [of "CreateTime" "LogAppendTime"] Medium cluster served;
+    "log.message.timestamp.after.max.ms" Long "3600000" [0..] Medium cluster;
+    "log.message.timestamp.before.max.ms" Long "9223372036854775807" [0..] Medium cluster;
+    "log.message.timestamp.type" String "CreateTime" [of "CreateTime" "LogAppendTime"] Medium cluster;
     "log.preallocate" Boolean "false" any Medium cluster;
     "log.remote.copy.lag.bytes" Long "-1" [-1..] Medium cluster;
     "log.remote.copy.lag.ms" Long "0" [-1..] Medium cluster;
-    "log.retention.bytes" Long "-1" any High cluster served;
-    "log.retention.check.interval.ms" Long "300000" [1..] Medium readonly served;
-    "log.retention.hours" Int "168" any High readonly served;
-    "log.retention.minutes" Int null any High readonly served;
-    "log.retention.ms" Long null any High cluster served;
-    "log.roll.hours" Int "168" [1..] High readonly served;
-    "log.roll.jitter.hours" Int "0" [0..] High readonly served;
-    "log.roll.jitter.ms" Long null any High cluster served;
-    "log.roll.ms" Long null any High cluster served;
-    "log.segment.bytes" Int "1073741824" [1048576..] High cluster served;
+    "log.retention.bytes" Long "-1" any High cluster;
+    "log.retention.check.interval.ms" Long "300000" [1..] Medium readonly
+        => "How often the broker checks for segments that exceed the retention limits.";
+    "log.retention.hours" Int "168" any High readonly;
+    "log.retention.minutes" Int null any High readonly;
+    "log.retention.ms" Long null any High cluster;
+    "log.roll.hours" Int "168" [1..] High readonly;
+    "log.roll.jitter.hours" Int "0" [0..] High readonly;
+    "log.roll.jitter.ms" Long null any High cluster;
+    "log.roll.ms" Long null any High cluster;
+    "log.segment.bytes" Int "1073741824" [1048576..] High cluster;
     "log.segment.delete.delay.ms" Long "60000" [0..] High cluster;
     "max.connection.creation.rate" Int "2147483647" [0..] Medium cluster;
-    "max.connections" Int "2147483647" [0..] Medium cluster served;
+    "max.connections" Int "2147483647" [0..] Medium cluster
+        => "The maximum number of open connections. The broker closes further ones immediately.";
     "max.connections.per.ip" Int "2147483647" [0..] Medium cluster;
     "max.connections.per.ip.overrides" String "" any Medium cluster;
     "max.decompressed.message.bytes" Int "2147483639" [1..2147483639] Medium cluster;
-    "max.incremental.fetch.session.cache.slots" Int "1000" [0..] Medium readonly served;
-    "max.request.partition.size.limit" Int "2000" [1..] Medium readonly served;
-    "message.max.bytes" Int "1048588" [0..] High cluster served;
-    "metadata.log.dir" String null any High readonly served;
-    "metadata.log.max.record.bytes.between.snapshots" Long "20971520" [1..] High readonly served;
-    "metadata.log.max.snapshot.interval.ms" Long "3600000" [0..] High readonly served;
-    "metadata.log.segment.bytes" Int "1073741824" [8388608..] High readonly served;
-    "metadata.log.segment.ms" Long "604800000" any High readonly served;
+    "max.incremental.fetch.session.cache.slots" Int "1000" [0..] Medium readonly
+        => "The maximum number of fetch sessions. Followers take precedence over consumers.";
+    "max.request.partition.size.limit" Int "2000" [1..] Medium readonly
+        => "The maximum number of partitions in one DescribeTopicPartitions response.";
+    "message.max.bytes" Int "1048588" [0..] High cluster;
+    "metadata.log.dir" String null any High readonly
+        => "The entry of `log.dirs` that holds the metadata log.";
+    "metadata.log.max.record.bytes.between.snapshots" Long "20971520" [1..] High readonly
+        => "Writes a metadata snapshot after this many bytes of new records.";
+    "metadata.log.max.snapshot.interval.ms" Long "3600000" [0..] High readonly
+        => "Writes a metadata snapshot after this time if there are new records.";
+    "metadata.log.segment.bytes" Int "1073741824" [8388608..] High readonly
+        => "Rolls a new segment of the metadata log at this size.";
+    "metadata.log.segment.ms" Long "604800000" any High readonly
+        => "Rolls a new segment of the metadata log at this age.";
     "metadata.max.idle.interval.ms" Int "500" [0..] Low readonly;
     "metadata.max.retention.bytes" Long "104857600" any High readonly;
     "metadata.max.retention.ms" Long "604800000" any High readonly;
@@ -207,30 +272,48 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "metrics.num.samples" Int "2" [1..] Low readonly;
     "metrics.recording.level" String "INFO" any Low readonly;
     "metrics.sample.window.ms" Long "30000" [1..] Low readonly;
-    "min.insync.replicas" Int "1" [1..] High cluster served;
-    "node.id" Int required [0..] High readonly served;
+    "min.insync.replicas" Int "1" [1..] High cluster;
+    "node.id" Int required [0..] High readonly
+        => "This node's id, unique in the cluster.";
     "num.io.threads" Int "8" [1..] High cluster;
     "num.network.threads" Int "3" [1..] High cluster;
-    "num.partitions" Int "1" [1..] Medium readonly served;
+    "num.partitions" Int "1" [1..] Medium readonly
+        => "The partition count of topics that are created without one.";
     "num.recovery.threads.per.data.dir" Int "2" [1..] High cluster;
     "num.replica.alter.log.dirs.threads" Int null any High readonly;
     "num.replica.fetchers" Int "1" [1..] High cluster;
-    "offset.metadata.max.bytes" Int "4096" any High readonly served;
-    "offsets.commit.timeout.ms" Int "5000" [1..] High readonly served;
+    "offset.metadata.max.bytes" Int "4096" any High readonly
+        => "The maximum length of the metadata string in an offset commit.";
+    "offsets.commit.timeout.ms" Int "5000" [1..] High readonly
+        => "How long an offset commit waits for replication before it fails.";
     "offsets.load.buffer.size" Int "5242880" [1..] High readonly;
-    "offsets.retention.check.interval.ms" Long "600000" [1..] High readonly served;
-    "offsets.retention.minutes" Int "10080" [1..] High readonly served;
-    "offsets.topic.compression.codec" Int "0" any High readonly served;
-    "offsets.topic.num.partitions" Int "50" [1..] High readonly served;
-    "offsets.topic.replication.factor" Short "3" [1..] High readonly served;
-    "offsets.topic.segment.bytes" Int "104857600" [1..] High readonly served;
+    "offsets.retention.check.interval.ms" Long "600000" [1..] High readonly
+        => "How often the group coordinator checks for expired offsets.";
+    "offsets.retention.minutes" Int "10080" [1..] High readonly
+        => "Deletes the committed offsets of a group that has been empty for this long.";
+    "offsets.topic.compression.codec" Int "0" any High readonly
+        => "The codec for `__consumer_offsets`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
+    "offsets.topic.num.partitions" Int "50" [1..] High readonly
+        => "The partition count that `__consumer_offsets` is created with.";
+    "offsets.topic.replication.factor" Short "3" [1..] High readonly
+        => "The replication factor that `__consumer_offsets` is created with. If unset, the topic \
+            gets one replica per broker, up to three.";
+    "offsets.topic.segment.bytes" Int "104857600" [1..] High readonly
+        => "The segment size that `__consumer_offsets` is created with.";
     "principal.builder.class" Class "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" any Medium broker security;
-    "process.roles" List required [of "broker" "controller"] High readonly served;
-    "produce.batch.validation" String "relaxed" [of "relaxed" "strict"] Medium readonly served;
+    "process.roles" List required [of "broker" "controller"] High readonly
+        => "Whether this node serves clients (`broker`), manages the cluster metadata \
+            (`controller`), or does both.";
+    "produce.batch.validation" String "relaxed" [of "relaxed" "strict"] Medium readonly
+        => "`strict` decompresses every produced batch and validates each record. `relaxed` does \
+            so only when needed. Kafka does not have this setting.";
     "producer.id.expiration.check.interval.ms" Int "600000" [1..] Low readonly internal;
-    "producer.id.expiration.ms" Int "86400000" [1..] Low cluster served;
+    "producer.id.expiration.ms" Int "86400000" [1..] Low cluster
+        => "A partition drops the state of an idempotent producer that has not written for this \
+            long.";
     "producer.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
-    "queued.max.request.bytes" Long "-1" any Medium readonly served;
+    "queued.max.request.bytes" Long "-1" any Medium readonly
+        => "Limits the memory held by requests in progress. -1 selects a built-in limit.";
     "queued.max.requests" Int "500" [1..] High readonly;
     "quota.window.num" Int "11" [1..] Low readonly;
     "quota.window.size.seconds" Int "1" [1..] Low readonly;
@@ -263,15 +346,24 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "remote.log.storage.manager.class.path" String null any Medium readonly;
     "remote.log.storage.manager.impl.prefix" String "rsm.config." [filled] Medium readonly;
     "remote.log.storage.system.enable" Boolean "false" any Medium readonly;
-    "replica.alter.log.dirs.io.max.bytes.per.second" Long null [0..] Medium cluster internal served;
+    "replica.alter.log.dirs.io.max.bytes.per.second" Long null [0..] Medium cluster internal
+        => "Limits the rate at which replicas move between this broker's log directories.";
     "replica.fetch.backoff.ms" Int "1000" [0..] Medium readonly;
-    "replica.fetch.max.bytes" Int "1048576" [0..] Medium readonly served;
-    "replica.fetch.min.bytes" Int "1" any High readonly served;
-    "replica.fetch.response.max.bytes" Int "10485760" [0..] Medium readonly served;
-    "replica.fetch.wait.max.ms" Int "500" any High readonly served;
+    "replica.fetch.max.bytes" Int "1048576" [0..] Medium readonly
+        => "The bytes that a follower requests per partition. A larger batch is still returned \
+            complete.";
+    "replica.fetch.min.bytes" Int "1" any High readonly
+        => "The bytes that a follower's fetch waits for.";
+    "replica.fetch.response.max.bytes" Int "10485760" [0..] Medium readonly
+        => "The bytes that a follower requests per fetch, over all partitions.";
+    "replica.fetch.wait.max.ms" Int "500" any High readonly
+        => "How long a follower's fetch waits for new records.";
     "replica.high.watermark.checkpoint.interval.ms" Long "5000" any High readonly;
-    "replica.lag.time.max.ms" Long "30000" any High readonly served;
-    "replica.selector.class" String null [of "org.apache.kafka.common.replica.LeaderSelector" "org.apache.kafka.common.replica.RackAwareReplicaSelector"] Medium readonly served;
+    "replica.lag.time.max.ms" Long "30000" any High readonly
+        => "The leader removes a follower from the ISR when it has lagged for this long.";
+    "replica.selector.class" String null [of "org.apache.kafka.common.replica.LeaderSelector" "org.apache.kafka.common.replica.RackAwareReplicaSelector"] Medium readonly
+        => "With `RackAwareReplicaSelector`, a consumer reads from a replica in its own \
+            `client.rack`. Otherwise it reads from the leader.";
     "replica.socket.receive.buffer.bytes" Int "65536" any High readonly;
     "replica.socket.timeout.ms" Int "30000" any High readonly;
     "replication.quota.window.num" Int "11" [1..] Low readonly;
@@ -349,7 +441,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "socket.connection.setup.timeout.ms" Long "10000" any Medium readonly;
     "socket.listen.backlog.size" Int "50" [1..] Medium readonly;
     "socket.receive.buffer.bytes" Int "102400" any High readonly;
-    "socket.request.max.bytes" Int "104857600" [1..] High readonly served;
+    "socket.request.max.bytes" Int "104857600" [1..] High readonly
+        => "The largest request that the broker accepts.";
     "socket.send.buffer.bytes" Int "102400" any High readonly;
     "ssl.allow.dn.changes" Boolean "false" any Low readonly security;
     "ssl.allow.san.changes" Boolean "false" any Low readonly security;
@@ -376,18 +469,30 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "ssl.truststore.type" String "JKS" any Medium broker security;
     "telemetry.max.bytes" Int "1048576" [1..] Low readonly;
     "transaction.abort.timed.out.transaction.cleanup.interval.ms" Int "10000" [1..] Low readonly;
-    "transaction.max.timeout.ms" Int "900000" [1..] High readonly served;
+    "transaction.max.timeout.ms" Int "900000" [1..] High readonly
+        => "The longest `transaction.timeout.ms` that a producer may request.";
     "transaction.partition.verification.enable" Boolean "true" any Low cluster;
-    "transaction.remove.expired.transaction.cleanup.interval.ms" Int "3600000" [1..] Low readonly served;
+    "transaction.remove.expired.transaction.cleanup.interval.ms" Int "3600000" [1..] Low readonly
+        => "How often the transaction coordinator checks for expired transactional ids.";
     "transaction.state.log.load.buffer.size" Int "5242880" [1..] High readonly;
-    "transaction.state.log.min.isr" Int "2" [1..] High readonly served;
-    "transaction.state.log.num.partitions" Int "50" [1..] High readonly served;
-    "transaction.state.log.replication.factor" Short "3" [1..] High readonly served;
-    "transaction.state.log.segment.bytes" Int "104857600" [1..] High readonly served;
+    "transaction.state.log.min.isr" Int "2" [1..] High readonly
+        => "The `min.insync.replicas` of `__transaction_state`. If unset, it is 2 when the topic \
+            has three or more replicas, and 1 otherwise.";
+    "transaction.state.log.num.partitions" Int "50" [1..] High readonly
+        => "The partition count that `__transaction_state` is created with.";
+    "transaction.state.log.replication.factor" Short "3" [1..] High readonly
+        => "The replication factor that `__transaction_state` is created with. If unset, the \
+            topic gets one replica per broker, up to three.";
+    "transaction.state.log.segment.bytes" Int "104857600" [1..] High readonly
+        => "The segment size that `__transaction_state` is created with.";
     "transaction.two.phase.commit.enable" Boolean "false" any Low readonly;
-    "transactional.id.expiration.ms" Int "604800000" [1..] High readonly served;
+    "transactional.id.expiration.ms" Int "604800000" [1..] High readonly
+        => "The transaction coordinator drops a transactional id that has been unused for this \
+            long.";
     "unclean.leader.election.enable" Boolean "false" any High cluster;
-    "unclean.leader.election.interval.ms" Long "300000" [1..] Medium readonly internal served;
+    "unclean.leader.election.interval.ms" Long "300000" [1..] Medium readonly internal
+        => "How often the controller checks for leaderless partitions that allow an unclean \
+            election.";
     "unstable.api.versions.enable" Boolean "false" any High readonly internal;
     "unstable.feature.versions.enable" Boolean "false" any High readonly internal;
 };

@@ -1,10 +1,13 @@
-//! The catalogue: the keys of Apache Kafka 4.4.0 and three of ours (`broker.fast.failover.enable`,
-//! `log.flush.on.ack`, `produce.batch.validation`).
+//! The catalog: the settings of Apache Kafka 4.4.0, plus a few of Ottla's own.
 //!
-//! A row: name, type, default, range, importance, mode, and flags: `internal` as in Kafka, `served` when Ottla does what
-//! it says, `security` when it asks for protection.
+//! A row has a name, type, default, range, importance and update mode. Optional flags follow:
+//! `internal` as in Kafka, and `security` for settings that request TLS, SASL or ACLs.
 //!
-//! Q1: the rows of a scope are sorted by name, so that a key is found by halving.
+//! A setting that the code reads ends with `=> "description"`. A broker setting that only supplies
+//! the default of a topic setting inherits that description. All other settings are reported as
+//! having no effect; `tests/metadata/effective_settings.rs` checks this against the source.
+//!
+//! Q1: the rows of a scope are sorted by name, because lookup is a binary search.
 
 mod broker;
 mod group;
@@ -13,7 +16,7 @@ mod topic;
 use super::{Definition, Scope};
 
 macro_rules! keys {
-    ($scope:ident $($name:literal $kind:ident $preset:tt $valid:tt $importance:ident $mode:ident $($flag:ident)*;)*) => {
+    ($scope:ident $($name:literal $kind:ident $preset:tt $valid:tt $importance:ident $mode:ident $($flag:ident)* $(=> $description:literal)?;)*) => {
         &[$(
             $crate::config::Definition {
                 scope: $crate::config::Scope::$scope,
@@ -24,8 +27,8 @@ macro_rules! keys {
                 importance: $crate::config::Importance::$importance,
                 mode: keys!(@mode $mode),
                 internal: keys!(@internal $($flag)*),
-                served: keys!(@served $($flag)*),
                 security: keys!(@security $($flag)*),
+                description: keys!(@description $($description)?),
             },
         )*]
     };
@@ -46,15 +49,12 @@ macro_rules! keys {
     (@mode broker) => { $crate::config::Mode::PerBroker };
     (@mode cluster) => { $crate::config::Mode::ClusterWide };
     (@mode dynamic) => { $crate::config::Mode::Dynamic };
-    (@internal internal $($rest:ident)*) => { true };
-    (@internal $first:ident $($rest:ident)*) => { keys!(@internal $($rest)*) };
-    (@internal) => { false };
-    (@served served $($rest:ident)*) => { true };
-    (@served $first:ident $($rest:ident)*) => { keys!(@served $($rest)*) };
-    (@served) => { false };
-    (@security security $($rest:ident)*) => { true };
-    (@security $first:ident $($rest:ident)*) => { keys!(@security $($rest)*) };
-    (@security) => { false };
+    (@internal internal) => { true };
+    (@internal $(security)?) => { false };
+    (@security security) => { true };
+    (@security $(internal)?) => { false };
+    (@description $description:literal) => { Some($description) };
+    (@description) => { None };
 }
 use keys;
 

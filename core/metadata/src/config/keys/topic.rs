@@ -4,42 +4,79 @@ use super::keys;
 use crate::config::Definition;
 
 pub(super) const KEYS: &[Definition] = keys! { Topic
-    "cleanup.policy" List "delete" [of "compact" "delete"] Medium dynamic served;
-    "compression.gzip.level" Int "-1" [1..9 or -1] Medium dynamic served;
-    "compression.lz4.level" Int "9" [1..17] Medium dynamic served;
-    "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] Medium dynamic served;
-    "compression.zstd.level" Int "3" [-131072..22] Medium dynamic served;
-    "delete.retention.ms" Long "86400000" [0..] Medium dynamic served;
+    "cleanup.policy" List "delete" [of "compact" "delete"] Medium dynamic
+        => "How old records are removed: `delete` drops segments that exceed the retention \
+            limits, and `compact` keeps the latest record for each key.";
+    "compression.gzip.level" Int "-1" [1..9 or -1] Medium dynamic
+        => "The level used when the broker compresses batches with gzip. -1 selects the codec's \
+            default.";
+    "compression.lz4.level" Int "9" [1..17] Medium dynamic
+        => "The level used when the broker compresses batches with lz4.";
+    "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] Medium dynamic
+        => "The codec that batches are stored with. `producer` keeps each batch as the producer \
+            sent it.";
+    "compression.zstd.level" Int "3" [-131072..22] Medium dynamic
+        => "The level used when the broker compresses batches with zstd.";
+    "delete.retention.ms" Long "86400000" [0..] Medium dynamic
+        => "How long compaction keeps tombstones, so that consumers can still see the deletions.";
     "errors.deadletterqueue.group.enable" Boolean "false" any Medium dynamic;
     "file.delete.delay.ms" Long "60000" [0..] Medium dynamic;
-    "flush.messages" Long "9223372036854775807" [1..] Medium dynamic served;
-    "flush.ms" Long "9223372036854775807" [0..] Medium dynamic served;
-    "follower.replication.throttled.replicas" List "" [throttled] Medium dynamic served;
-    "index.interval.bytes" Int "4096" [0..] Medium dynamic served;
-    "internal.segment.bytes" Int null any Medium dynamic internal served;
-    "leader.replication.throttled.replicas" List "" [throttled] Medium dynamic served;
+    "flush.messages" Long "9223372036854775807" [1..] Medium dynamic
+        => "Forces an fsync of a partition after this many records.";
+    "flush.ms" Long "9223372036854775807" [0..] Medium dynamic
+        => "Forces an fsync of a partition when a record has been unflushed for this long.";
+    "follower.replication.throttled.replicas" List "" [throttled] Medium dynamic
+        => "The replicas whose fetches count against `follower.replication.throttled.rate`.";
+    "index.interval.bytes" Int "4096" [0..] Medium dynamic
+        => "The number of log bytes between two entries of the offset index.";
+    "internal.segment.bytes" Int null any Medium dynamic internal
+        => "Overrides `segment.bytes` without its lower limit. Intended for tests.";
+    "leader.replication.throttled.replicas" List "" [throttled] Medium dynamic
+        => "The replicas whose responses to followers count against \
+            `leader.replication.throttled.rate`.";
     "local.retention.bytes" Long "-2" [-2..] Medium dynamic;
     "local.retention.ms" Long "-2" [-2..] Medium dynamic;
-    "max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium dynamic served;
+    "max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium dynamic
+        => "The longest time a record waits before it becomes due for compaction.";
     "max.decompressed.message.bytes" Int "2147483639" [1..2147483639] Medium dynamic;
-    "max.message.bytes" Int "1048588" [0..] Medium dynamic served;
-    "message.timestamp.after.max.ms" Long "3600000" [0..] Medium dynamic served;
-    "message.timestamp.before.max.ms" Long "9223372036854775807" [0..] Medium dynamic served;
-    "message.timestamp.type" String "CreateTime" [of "CreateTime" "LogAppendTime"] Medium dynamic served;
-    "min.cleanable.dirty.ratio" Double "0.5" [0.0 to 1.0] Medium dynamic served;
-    "min.compaction.lag.ms" Long "0" [0..] Medium dynamic served;
-    "min.insync.replicas" Int "1" [1..] Medium dynamic served;
+    "max.message.bytes" Int "1048588" [0..] Medium dynamic
+        => "The largest record batch that the broker accepts, measured after compression.";
+    "message.timestamp.after.max.ms" Long "3600000" [0..] Medium dynamic
+        => "Rejects records whose `CreateTime` timestamp is further ahead of the broker's clock \
+            than this.";
+    "message.timestamp.before.max.ms" Long "9223372036854775807" [0..] Medium dynamic
+        => "Rejects records whose `CreateTime` timestamp is further behind the broker's clock \
+            than this.";
+    "message.timestamp.type" String "CreateTime" [of "CreateTime" "LogAppendTime"] Medium dynamic
+        => "Whether records carry the producer's timestamp (`CreateTime`) or the broker's \
+            (`LogAppendTime`).";
+    "min.cleanable.dirty.ratio" Double "0.5" [0.0 to 1.0] Medium dynamic
+        => "Compaction starts when this fraction of a log has not been compacted yet.";
+    "min.compaction.lag.ms" Long "0" [0..] Medium dynamic
+        => "Compaction skips records that are younger than this.";
+    "min.insync.replicas" Int "1" [1..] Medium dynamic
+        => "Writes with `acks=all` are rejected while a partition has fewer in-sync replicas than \
+            this.";
     "preallocate" Boolean "false" any Medium dynamic;
     "remote.copy.lag.bytes" Long "-1" [-1..] Medium dynamic;
     "remote.copy.lag.ms" Long "0" [-1..] Medium dynamic;
     "remote.log.copy.disable" Boolean "false" any Medium dynamic;
     "remote.log.delete.on.disable" Boolean "false" any Medium dynamic;
-    "remote.storage.enable" Boolean "false" any Medium dynamic;
-    "retention.bytes" Long "-1" any Medium dynamic served;
-    "retention.ms" Long "604800000" [-1..] Medium dynamic served;
-    "segment.bytes" Int "1073741824" [1048576..] Medium dynamic served;
-    "segment.index.bytes" Int "10485760" [4..] Medium dynamic served;
-    "segment.jitter.ms" Long "0" [0..] Medium dynamic served;
-    "segment.ms" Long "604800000" [1..] Medium dynamic served;
-    "unclean.leader.election.enable" Boolean "false" any Medium dynamic;
+    "remote.storage.enable" Boolean "false" any Medium dynamic
+        => "Must be `false`: Ottla does not support tiered storage.";
+    "retention.bytes" Long "-1" any Medium dynamic
+        => "Deletes the oldest segments of a partition that exceeds this size. -1 means no limit.";
+    "retention.ms" Long "604800000" [-1..] Medium dynamic
+        => "Deletes segments whose newest record is older than this. -1 means no limit.";
+    "segment.bytes" Int "1073741824" [1048576..] Medium dynamic
+        => "Rolls a new segment when the active one reaches this size.";
+    "segment.index.bytes" Int "10485760" [4..] Medium dynamic
+        => "Rolls a new segment when an index of the active one reaches this size.";
+    "segment.jitter.ms" Long "0" [0..] Medium dynamic
+        => "Rolls segments up to this much earlier, so that partitions do not all roll together.";
+    "segment.ms" Long "604800000" [1..] Medium dynamic
+        => "Rolls a new segment when the active one reaches this age.";
+    "unclean.leader.election.enable" Boolean "false" any Medium dynamic
+        => "Lets an out-of-sync replica become leader when no in-sync replica is available. This \
+            can lose acknowledged records.";
 };

@@ -1,0 +1,37 @@
+//! Applies changes of the dynamic broker configs to the client-facing side of the node.
+
+use std::sync::Arc;
+
+use ottla_machine::Level;
+use ottla_metadata::config::overrides;
+use ottla_metadata::{Image, Resource};
+
+use crate::config::BrokerConfig;
+use crate::request_context::RequestContext;
+
+/// Call before `image` replaces the context's image.
+pub(crate) fn on_image(context: &mut RequestContext, image: &Image) {
+    let config = Arc::clone(&context.config);
+    let node = config.node_id;
+    let resources = [Resource::cluster(), Resource::broker(node)];
+    let unchanged = |it: &Resource| context.image.config(it) == image.config(it);
+    if resources.iter().all(unchanged) {
+        return;
+    }
+    let layers = image.layers(None, node, &config.statics);
+    let running = config.statics.running(&layers);
+    let max_connections = BrokerConfig::max_connections(&running);
+    context.connections.allow(max_connections);
+
+    let reported = overrides(&context.image.layers(None, node, &config.statics));
+    let server = match config.listeners.first() {
+        Some(it) if it.host.contains(':') => format!("[{}]:{}", it.host, it.port),
+        Some(it) => format!("{}:{}", it.host, it.port),
+        None => "BROKER:PORT".to_owned(),
+    };
+    for found in overrides(&layers) {
+        if !reported.contains(&found) {
+            context.note(Level::Warn, found.warning(node, &server));
+        }
+    }
+}

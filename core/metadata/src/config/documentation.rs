@@ -1,0 +1,72 @@
+//! Describes what a setting does in Ottla, for DescribeConfigs and the manual.
+
+use super::{Definition, Scope, Unit, definitions, topic_synonyms};
+
+/// Kafka features that Ottla lacks, each with the name prefixes of its settings.
+const UNSUPPORTED_FEATURES: [(&str, &[&str]); 4] = [
+    (
+        "tiered storage",
+        &["remote.", "local.", "log.remote.", "log.local."],
+    ),
+    ("share groups", &["share.", "group.share."]),
+    ("streams groups", &["streams.", "group.streams."]),
+    (
+        "the consumer group protocol",
+        &["consumer.", "group.consumer."],
+    ),
+];
+
+impl Definition {
+    /// Whether Ottla acts on this setting.
+    pub fn has_effect(&self) -> bool {
+        self.description.is_some() || self.topic_setting().is_some_and(Definition::has_effect)
+    }
+
+    /// The topic setting whose default this broker setting supplies.
+    pub fn topic_setting(&self) -> Option<&'static Definition> {
+        if self.scope != Scope::Broker {
+            return None;
+        }
+        definitions(Scope::Topic).iter().find(|topic| {
+            let mut synonyms = topic_synonyms(topic.name).iter();
+            synonyms.any(|(name, _)| *name == self.name)
+        })
+    }
+
+    /// What the setting does, or that it does nothing.
+    pub fn documentation(&self) -> String {
+        if let Some(description) = self.description {
+            return description.to_owned();
+        }
+        if let Some(topic) = self.topic_setting().filter(|topic| topic.has_effect()) {
+            return self.document_default_of(topic);
+        }
+        if self.security {
+            return "Ottla does not support TLS, SASL or ACLs. A value other than the default \
+                    stops startup."
+                .to_owned();
+        }
+        let mut features = UNSUPPORTED_FEATURES.iter();
+        match features.find(|(_, prefixes)| prefixes.iter().any(|it| self.name.starts_with(it))) {
+            Some((feature, _)) => format!("Has no effect: Ottla does not support {feature}."),
+            None => "Has no effect: Ottla accepts it for compatibility with Kafka.".to_owned(),
+        }
+    }
+
+    fn document_default_of(&self, topic: &Definition) -> String {
+        let synonyms = topic_synonyms(topic.name);
+        let stronger = synonyms.iter().take_while(|(name, _)| *name != self.name);
+        let stronger: Vec<String> = stronger.map(|(name, _)| format!("`{name}`")).collect();
+        let Some(first) = stronger.first() else {
+            let description = topic.documentation();
+            return format!("{description} A topic's `{}` overrides it.", topic.name);
+        };
+        let unit = match synonyms[stronger.len()].1 {
+            Unit::Hours => ", in hours",
+            Unit::Minutes => ", in minutes",
+            Unit::Same | Unit::Millis => "",
+        };
+        let stronger = stronger.join(" or ");
+        format!("The same as {first}{unit}. Ignored if {stronger} is set.")
+    }
+}
