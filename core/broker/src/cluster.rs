@@ -3,7 +3,7 @@
 
 use ottla_machine::{Endpoint, NodeId};
 use ottla_metadata::config::Layers;
-use ottla_metadata::{Image, Topic};
+use ottla_metadata::{Broker, Image, Partition, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::PartitionId;
 
@@ -138,9 +138,37 @@ pub(crate) fn leader(
     Some((leader, partition.leader_epoch.0))
 }
 
-/// Whether a broker is registered and not fenced.
-pub(crate) fn is_live(image: &Image, node: NodeId) -> bool {
-    image.broker(node).is_some_and(|broker| !broker.fenced)
+/// The replicas that clients of `listener` cannot use: the broker is unregistered, is fenced or does
+/// not have that listener, or the replica's log directory has failed.
+pub(crate) fn offline_replicas(
+    context: &RequestContext,
+    listener: u16,
+    partition: &Partition,
+) -> Vec<i32> {
+    let is_online = |node: NodeId| {
+        context.image.broker(node).is_some_and(|broker| {
+            !broker.fenced
+                && !lacks_listener(context, listener, broker)
+                && partition.is_in_online_dir(broker)
+        })
+    };
+    let offline = partition.replicas.iter().filter(|node| !is_online(**node));
+    offline.map(|node| node.0).collect()
+}
+
+/// Whether the partition has a leader, but one that clients of `listener` have no address for.
+pub(crate) fn leader_lacks_listener(
+    context: &RequestContext,
+    listener: u16,
+    partition: &Partition,
+) -> bool {
+    let leader = context.image.broker(partition.leader);
+    leader.is_some_and(|leader| lacks_listener(context, listener, leader))
+}
+
+fn lacks_listener(context: &RequestContext, listener: u16, broker: &Broker) -> bool {
+    let own = context.config.listeners.get(usize::from(listener));
+    own.is_some_and(|own| broker.endpoints.iter().all(|it| it.name != own.name))
 }
 
 /// The brokers that have the listener a request came in by, with their addresses there.

@@ -183,14 +183,8 @@ const NOWHERE: [Uuid; 2] = [Uuid::ZERO, UNASSIGNED];
 
 /// Whether a broker is active and has the directory in which its replica lies.
 pub(crate) fn is_online(image: &Image, partition: &Partition, node: NodeId) -> bool {
-    let mut seats = partition.replicas.iter();
-    let seat = seats.position(|replica| *replica == node);
-    let dir = seat.and_then(|seat| partition.directories.get(seat));
-    image.broker(node).is_some_and(|broker| {
-        let has = |dir: &Uuid| NOWHERE.contains(dir) || broker.dirs.contains(dir);
-        // At older levels of the metadata nobody knows.
-        broker.is_active() && (broker.dirs.is_empty() || dir.is_none_or(has))
-    })
+    let broker = image.broker(node);
+    broker.is_some_and(|broker| broker.is_active() && partition.is_in_online_dir(broker))
 }
 
 /// A replica lies in this directory of the broker: where it was believed lost, it may lead now.

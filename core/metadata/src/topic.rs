@@ -11,6 +11,8 @@ use ottla_machine::{LeaderEpoch, NodeId};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{PartitionChangeRecord, PartitionRecord};
 
+use crate::broker::Broker;
+
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
@@ -86,6 +88,18 @@ impl Partition {
     pub fn settled(&self) -> usize {
         let coming = |node: &&NodeId| self.adding.contains(node);
         self.replicas.len() - self.replicas.iter().filter(coming).count()
+    }
+
+    /// Whether the replica on `broker` is in one of the log directories that the broker has online
+    /// (KIP-858). A replica without an assigned directory counts as online.
+    pub fn is_in_online_dir(&self, broker: &Broker) -> bool {
+        let position = self.replicas.iter().position(|node| *node == broker.id);
+        match position.and_then(|position| self.directories.get(position)) {
+            None | Some(&Uuid::ZERO | &Uuid::ONE) => true,
+            Some(&Partition::LOST) => false,
+            // Brokers register no directories before metadata.version 3.7-IV2.
+            Some(dir) => broker.dirs.is_empty() || broker.dirs.contains(dir),
+        }
     }
 
     pub(crate) fn new(record: &PartitionRecord) -> Result<Partition, String> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use ottla_machine::{NodeId, Now};
-use ottla_metadata::Topic;
+use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::DescribeTopicPartitionsRequest;
 use ottla_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
@@ -39,6 +39,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     let foreign = !named.is_empty() && cursor.is_some() && !named.contains(from);
     let most = context.config.max_request_partition_size_limit;
     let mut page = Page {
+        listener: call.listener,
         left: request.response_partition_limit.clamp(1, most.max(1)),
         response: DescribeTopicPartitionsResponse::default(),
     };
@@ -72,6 +73,8 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
 }
 
 struct Page {
+    /// The listener that received the request.
+    listener: u16,
     /// So many partitions have room on it.
     left: i32,
     response: DescribeTopicPartitionsResponse<'static>,
@@ -105,7 +108,8 @@ impl Page {
             return false;
         }
         let upto = first.saturating_add(self.left).min(end);
-        let some = (first..upto).filter_map(|index| describe(context, topic, index));
+        let listener = self.listener;
+        let some = (first..upto).filter_map(|index| describe(context, listener, topic, index));
         self.response
             .topics
             .push(DescribeTopicPartitionsResponseTopic {
@@ -126,26 +130,25 @@ impl Page {
 
 fn describe(
     context: &RequestContext,
+    listener: u16,
     topic: &Topic,
     index: i32,
 ) -> Option<DescribeTopicPartitionsResponsePartition> {
     let partition = topic.partitions.get(usize::try_from(index).ok()?)?;
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<i32>>();
-    let gone = |node: &&NodeId| !cluster::is_live(&context.image, **node);
+    let leader = match cluster::leader_lacks_listener(context, listener, partition) {
+        true => Partition::NO_LEADER,
+        false => partition.leader,
+    };
     Some(DescribeTopicPartitionsResponsePartition {
         error_code: 0,
         partition_index: index,
-        leader_id: partition.leader.0,
+        leader_id: leader.0,
         leader_epoch: partition.leader_epoch.0,
         replica_nodes: numbers(&partition.replicas),
         isr_nodes: numbers(&partition.isr),
         eligible_leader_replicas: Some(numbers(&partition.elr)),
         last_known_elr: Some(numbers(&partition.last_known_elr)),
-        offline_replicas: partition
-            .replicas
-            .iter()
-            .filter(gone)
-            .map(|it| it.0)
-            .collect(),
+        offline_replicas: cluster::offline_replicas(context, listener, partition),
     })
 }

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use ottla_machine::{Now, Time};
-use ottla_metadata::Topic;
+use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::{
@@ -35,6 +35,8 @@ pub(super) const API: Api = Api {
     start,
     finish,
 };
+
+const FIRST_WITH_LISTENER_NOT_FOUND: i16 = 6;
 
 fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
@@ -137,9 +139,9 @@ fn answer(context: &mut RequestContext, call: &Call, request: &MetadataRequest<'
         None => context
             .image
             .topics()
-            .map(|topic| describe(context, topic))
+            .map(|topic| describe(context, call, topic))
             .collect(),
-        Some(topics) => look_up(context, topics),
+        Some(topics) => look_up(context, call, topics),
     };
     let mut response = response(context, call, topics);
     response
@@ -244,6 +246,7 @@ fn error(code: ErrorCode) -> MetadataResponseTopic<'static> {
 /// The topics that were asked for, each once.
 fn look_up(
     context: &mut RequestContext,
+    call: &Call,
     asked: &[MetadataRequestTopic<'_>],
 ) -> Vec<MetadataResponseTopic<'static>> {
     let mut answered: BTreeSet<(Uuid, &str)> = BTreeSet::new();
@@ -259,7 +262,7 @@ fn look_up(
             name,
         ) {
             (Some(topic), _) => {
-                topics.push(describe(context, topic));
+                topics.push(describe(context, call, topic));
                 continue;
             }
             (None, None) if by_id => ErrorCode::UnknownTopicId,
@@ -278,32 +281,30 @@ fn look_up(
     topics
 }
 
-fn describe(context: &RequestContext, topic: &Topic) -> MetadataResponseTopic<'static> {
-    let partitions = topic
-        .partitions
-        .iter()
-        .enumerate()
-        .map(|(index, partition)| {
-            let leaderless = !partition.has_leader();
-            MetadataResponsePartition {
-                error_code: if leaderless {
-                    ErrorCode::LeaderNotAvailable.code()
-                } else {
-                    0
-                },
-                partition_index: index as i32,
-                leader_id: partition.leader.0,
-                leader_epoch: partition.leader_epoch.0,
-                replica_nodes: partition.replicas.iter().map(|node| node.0).collect(),
-                isr_nodes: partition.isr.iter().map(|node| node.0).collect(),
-                offline_replicas: partition
-                    .replicas
-                    .iter()
-                    .filter(|node| !cluster::is_live(&context.image, **node))
-                    .map(|node| node.0)
-                    .collect(),
-            }
-        });
+fn describe(
+    context: &RequestContext,
+    call: &Call,
+    topic: &Topic,
+) -> MetadataResponseTopic<'static> {
+    let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {
+        let unreachable = cluster::leader_lacks_listener(context, call.listener, partition);
+        let (error, leader) = if unreachable && call.version >= FIRST_WITH_LISTENER_NOT_FOUND {
+            (ErrorCode::ListenerNotFound, Partition::NO_LEADER)
+        } else if unreachable || !partition.has_leader() {
+            (ErrorCode::LeaderNotAvailable, Partition::NO_LEADER)
+        } else {
+            (ErrorCode::None, partition.leader)
+        };
+        MetadataResponsePartition {
+            error_code: error.code(),
+            partition_index: index,
+            leader_id: leader.0,
+            leader_epoch: partition.leader_epoch.0,
+            replica_nodes: partition.replicas.iter().map(|node| node.0).collect(),
+            isr_nodes: partition.isr.iter().map(|node| node.0).collect(),
+            offline_replicas: cluster::offline_replicas(context, call.listener, partition),
+        }
+    });
     MetadataResponseTopic {
         name: Some(topic.name.to_string().into()),
         topic_id: topic.id,

@@ -421,3 +421,103 @@ fn authorized_operations_are_told_when_asked_for() {
         );
     }
 }
+
+/// Registers a broker with these listeners and one log directory.
+fn register(harness: &mut Harness, id: i32, listeners: &[&str], dir: Uuid, fenced: bool) {
+    let endpoint = |name: &&str| register_broker_record::BrokerEndpoint {
+        name: (*name).to_owned().into(),
+        host: "other.example".into(),
+        port: 9092,
+        security_protocol: 0,
+    };
+    harness.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+        broker_id: id,
+        end_points: listeners.iter().map(endpoint).collect(),
+        fenced,
+        log_dirs: vec![dir],
+        ..RegisterBrokerRecord::default()
+    }));
+}
+
+/// The error, leader and offline replicas of the first partition. Metadata and
+/// DescribeTopicPartitions must agree on the last two.
+fn availability(harness: &mut Harness, conn: Conn, version: i16) -> (i16, i32, Vec<i32>) {
+    let all = MetadataRequest {
+        topics: None,
+        ..MetadataRequest::default()
+    };
+    let listed = ask!(
+        harness,
+        conn,
+        Metadata,
+        version,
+        all,
+        MetadataResponse,
+        |it| { it.topics[0].partitions[0].clone() }
+    );
+    let all = DescribeTopicPartitionsRequest::default();
+    let described = ask!(
+        harness,
+        conn,
+        DescribeTopicPartitions,
+        0,
+        all,
+        DescribeTopicPartitionsResponse,
+        |it| { it.topics[0].partitions[0].clone() }
+    );
+    assert_eq!(described.leader_id, listed.leader_id);
+    assert_eq!(described.offline_replicas, listed.offline_replicas);
+    (listed.error_code, listed.leader_id, listed.offline_replicas)
+}
+
+#[test]
+fn replicas_on_unusable_brokers_and_directories_are_offline() {
+    let mut harness = Harness::new();
+    let assigned = Uuid([9; 16]);
+    register(&mut harness, 2, &["PLAINTEXT"], assigned, false);
+    register(&mut harness, 3, &["PLAINTEXT"], assigned, true);
+    register(&mut harness, 4, &["PLAINTEXT"], Uuid([4; 16]), false);
+    register(&mut harness, 5, &["OTHER"], assigned, false);
+    let topic_id = harness.topic_on(&[1, 2, 3, 4, 5, 6], "t", 1);
+    let conn = harness.connect();
+    assert_eq!(
+        availability(&mut harness, conn, 13),
+        (0, 1, vec![3, 4, 5, 6])
+    );
+
+    // The replica on broker 2 is lost, and the one on broker 4 has no directory yet.
+    let lost = ottla_metadata::Partition::LOST;
+    harness.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+        topic_id,
+        partition_id: 0,
+        directories: Some(vec![
+            assigned,
+            lost,
+            assigned,
+            Uuid::ONE,
+            assigned,
+            assigned,
+        ]),
+        ..PartitionChangeRecord::default()
+    }));
+    assert_eq!(
+        availability(&mut harness, conn, 13),
+        (0, 1, vec![2, 3, 5, 6])
+    );
+}
+
+#[test]
+fn leader_without_the_clients_listener_is_not_named() {
+    let mut harness = Harness::new();
+    register(&mut harness, 2, &["OTHER"], Uuid([9; 16]), false);
+    harness.topic_on(&[2, 1], "t", 1);
+    let (plaintext, other) = (harness.connect(), harness.connect_to(1));
+    assert_eq!(availability(&mut harness, other, 13), (0, 2, vec![]));
+    for (version, error) in [
+        (5, ErrorCode::LeaderNotAvailable),
+        (6, ErrorCode::ListenerNotFound),
+    ] {
+        let found = availability(&mut harness, plaintext, version);
+        assert_eq!(found, (error.code(), -1, vec![2]));
+    }
+}
