@@ -278,6 +278,8 @@ pub enum Question {
         timestamp: i64,
         /// What may be seen.
         isolation: Isolation,
+        /// Which replicas may respond.
+        source: Source,
     },
     /// OffsetForLeaderEpoch: where did this epoch end?
     EpochEnd {

@@ -1,6 +1,7 @@
 //! DescribeProducers: key 61, version 0.
 //!
-//! Who has written to a partition lately, and whose transaction is open there: how a transaction is found that hangs.
+//! Lists the active producers of a partition and their open transactions. Every replica responds,
+//! because `kafka-transactions.sh find-hanging` queries a broker for all partitions that it hosts.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::DescribeProducersRequest;
@@ -52,21 +53,21 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for partition_index in topic.partition_indexes {
-            let mut said = PartitionResponse {
+            let mut result = PartitionResponse {
                 partition_index,
                 ..PartitionResponse::default()
             };
             match answers.next().flatten() {
                 Some(Answer::Shard(ottla_shard::Answer::Producers(all))) => {
-                    said.active_producers = all.into_iter().map(say).collect();
+                    result.active_producers = all.into_iter().map(producer_state).collect();
                 }
                 Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => {
-                    said.error_code = code(context, call.key, refused.error);
-                    said.error_message = refused.message.map(Into::into);
+                    result.error_code = code(context, call.key, refused.error);
+                    result.error_message = refused.message.map(Into::into);
                 }
-                _ => said.error_code = code(context, call.key, ErrorCode::RequestTimedOut),
+                _ => result.error_code = code(context, call.key, ErrorCode::RequestTimedOut),
             }
-            partitions.push(said);
+            partitions.push(result);
         }
         response.topics.push(TopicResponse {
             name: topic.name,
@@ -76,7 +77,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say(producer: ProducerEntry) -> ProducerState {
+fn producer_state(producer: ProducerEntry) -> ProducerState {
     ProducerState {
         producer_id: producer.id,
         producer_epoch: producer.epoch.into(),

@@ -16,7 +16,7 @@ use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::{Follower, Isolation, Question};
+use ottla_shard::{Follower, Isolation, Question, Source};
 
 use super::{Api, Outcome, ask, epoch, isolation, refused, when_complete};
 use crate::cluster;
@@ -36,6 +36,10 @@ pub(super) const API: Api = Api {
 /// The version that first knows each special timestamp, from -3 downwards.
 const SPECIAL: [(i64, i16); 4] = [(-3, 7), (-4, 8), (-5, 9), (-6, 11)];
 
+const CONSUMER_REPLICA_ID: i32 = -1;
+/// Tools use this id to query a particular replica, which may be a follower.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
 const FIRST_WITH_EPOCHS: i16 = 4;
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
@@ -53,16 +57,11 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             }
             let found =
                 cluster::find_by_name(&context.image, &topic.name, partition.partition_index);
-            // A replica wants to know where the log ends, committed or not.
-            let isolation = match NodeId(request.replica_id) {
-                node if node.0 >= 0 => Isolation::Replica(Follower { node, epoch: -1 }),
-                _ => isolation(request.isolation_level),
-            };
             ask(
                 context,
                 pending,
                 found,
-                question(partition, isolation, version),
+                question(&request, partition, version),
             );
         }
     }
@@ -81,8 +80,8 @@ fn repeated<'a>(request: &'a ListOffsetsRequest<'_>) -> BTreeSet<(&'a str, i32)>
 
 /// What the shard is asked; or what is refused before.
 fn question(
+    request: &ListOffsetsRequest<'_>,
     partition: &ListOffsetsPartition,
-    isolation: Isolation,
     version: i16,
 ) -> Result<Question, Answer> {
     let timestamp = partition.timestamp;
@@ -94,7 +93,18 @@ fn question(
     Ok(Question::ListOffset {
         current_leader_epoch: epoch(partition.current_leader_epoch),
         timestamp,
-        isolation,
+        // Every caller but a consumer sees the log end offset, committed or not.
+        isolation: match request.replica_id {
+            CONSUMER_REPLICA_ID => isolation(request.isolation_level),
+            id => Isolation::Replica(Follower {
+                node: NodeId(id),
+                epoch: -1,
+            }),
+        },
+        source: match request.replica_id {
+            DEBUGGING_REPLICA_ID => Source::Nearest(None),
+            _ => Source::Leader,
+        },
     })
 }
 

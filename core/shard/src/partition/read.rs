@@ -118,7 +118,7 @@ impl Shard {
         read: &Read,
         asked_end: Option<Offset>,
     ) -> Result<Answer, Lack> {
-        validate_reader(partition, replica, read)?;
+        validate_reader(partition, replica, read.source, read.current_leader_epoch)?;
         let log = replica.log();
         let mut answer = ReadAnswer {
             high_watermark: replica.high_watermark(),
@@ -209,14 +209,10 @@ impl Shard {
                     end_offset,
                 })
             }
-            Question::Producers => {
-                if replica.leader().is_none() {
-                    return Err(ErrorCode::NotLeaderOrFollower.into());
-                }
-                Ok(Answer::Producers(
-                    replica.log().producer_entries().collect(),
-                ))
-            }
+            // Followers respond too (KIP-664): a transaction can hang on one replica only.
+            Question::Producers => Ok(Answer::Producers(
+                replica.log().producer_entries().collect(),
+            )),
             Question::Place => Ok(Answer::Place(Place {
                 topic: partition.topic.clone(),
                 index: partition.id.index,
@@ -233,8 +229,9 @@ impl Shard {
                 current_leader_epoch,
                 timestamp,
                 isolation,
+                source,
             } => {
-                let epoch = replica.validate_epoch(current_leader_epoch)?.epoch();
+                let epoch = validate_reader(partition, replica, source, current_leader_epoch)?;
                 self.list_offset(replica, epoch, timestamp, isolation, asked.end)
             }
         }
@@ -417,13 +414,19 @@ impl Shard {
     }
 }
 
-/// Whether this copy may answer: the leader's, or one that follows the leader whom the reader knows.
-fn validate_reader(partition: &Partition, replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
-    let (known, followed) = (read.current_leader_epoch, partition.metadata.leader_epoch);
-    if replica.leader().is_some() || read.source == Source::Leader {
-        replica.validate_epoch(known).map(drop)
+/// Checks that this replica may serve a reader that knows leader epoch `known`, and returns the
+/// current leader epoch.
+fn validate_reader(
+    partition: &Partition,
+    replica: &Replica,
+    source: Source,
+    known: LeaderEpoch,
+) -> Result<LeaderEpoch, ErrorCode> {
+    let followed = partition.metadata.leader_epoch;
+    if replica.leader().is_some() || source == Source::Leader {
+        replica.validate_epoch(known).map(Leader::epoch)
     } else if known == LeaderEpoch::NONE || known == followed {
-        Ok(())
+        Ok(followed)
     } else if known < followed {
         Err(ErrorCode::FencedLeaderEpoch)
     } else {

@@ -710,6 +710,59 @@ fn a_reader_is_sent_to_the_copy_in_its_rack_once_that_has_what_it_wants() {
 }
 
 #[test]
+fn follower_describes_its_producers() {
+    let mut world = following(10);
+    let settings = BuilderSettings {
+        leader_epoch: 1,
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        ..BuilderSettings::default()
+    };
+    let records = batch(&["a", "b"], Compression::None, settings, 1000);
+    give(&mut world, 0, |it| it.records = records);
+    let Answer::Producers(producers) = world.question(1, 0, Question::Producers) else {
+        panic!("the follower rejected the request");
+    };
+    let found: Vec<_> = producers
+        .iter()
+        .map(|it| (it.id, it.last_sequence))
+        .collect();
+    assert_eq!(found, [(7, 1)]);
+}
+
+#[test]
+fn follower_lists_offsets_only_for_the_debugging_replica() {
+    let mut world = following(11);
+    give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
+    let mut latest = |source, epoch| {
+        let question = Question::ListOffset {
+            current_leader_epoch: LeaderEpoch(epoch),
+            timestamp: -1,
+            isolation: by(-2),
+            source,
+        };
+        match world.question(1, 0, question) {
+            Answer::Offset {
+                offset,
+                leader_epoch,
+                ..
+            } => Ok((offset.0, leader_epoch.0)),
+            Answer::Refused(refused) => Err(refused.error),
+            other => panic!("{other:?}"),
+        }
+    };
+    let any = Source::Nearest(None);
+    assert_eq!(latest(any, -1), Ok((2, 1)));
+    assert_eq!(latest(any, 0), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(latest(any, 2), Err(ErrorCode::UnknownLeaderEpoch));
+    assert_eq!(
+        latest(Source::Leader, 1),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
+}
+
+#[test]
 fn a_follower_serves_what_is_committed_to_who_knows_its_leader() {
     let mut world = following(9);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));

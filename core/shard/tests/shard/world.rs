@@ -645,6 +645,7 @@ pub fn list(timestamp: i64) -> Question {
         current_leader_epoch: LeaderEpoch::NONE,
         timestamp,
         isolation: Isolation::ReadUncommitted,
+        source: Source::Leader,
     }
 }
 
