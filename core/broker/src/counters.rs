@@ -70,8 +70,10 @@ pub(crate) struct Counters {
     pub now: Time,
     /// Bytes of batches accepted.
     pub produced_bytes: u64,
-    /// Bytes of batches answered to fetches.
-    pub fetched_bytes: u64,
+    /// Bytes of batches sent to consumers.
+    fetched_bytes: u64,
+    /// Bytes of batches sent to followers.
+    replicated_bytes: u64,
 }
 
 impl Counters {
@@ -87,6 +89,14 @@ impl Counters {
             self.clients.insert(client.into(), 1);
         } else {
             self.other_clients += 1;
+        }
+    }
+
+    /// Counts the batches of a fetch response.
+    pub fn fetched(&mut self, by_follower: bool, bytes: usize) {
+        match by_follower {
+            true => self.replicated_bytes += bytes as u64,
+            false => self.fetched_bytes += bytes as u64,
         }
     }
 
@@ -167,6 +177,8 @@ impl Counters {
         }
         out.counter("ottla_produced_bytes_total", &[], self.produced_bytes);
         out.counter("ottla_fetched_bytes_total", &[], self.fetched_bytes);
+        let name = "kafka_server_brokertopicmetrics_replicationbytesout_total";
+        out.counter(name, &[], self.replicated_bytes);
     }
 }
 

@@ -42,7 +42,6 @@ use ottla_shard::{Shard, ShardCommand, ShardReply};
 
 use crate::boot::founding::Founding;
 use crate::boot::{BOOT, Boot};
-use crate::cluster_metrics;
 use crate::front::Front;
 use crate::messages::{BrokerCommand, BrokerReply, Cause, StartBroker};
 use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
@@ -483,10 +482,7 @@ impl Machine for Broker {
         if let Some(front) = &self.front {
             front.inspect(out);
         }
-        if let Some(metadata) = &self.metadata_node {
-            let leads = metadata.log_view().leads;
-            cluster_metrics::inspect(metadata.committed(), leads, out);
-        }
+        self.inspect_cluster(out);
         self.shard.inspect(out);
     }
 }
@@ -519,6 +515,7 @@ mod absences;
 mod joining;
 mod keeping;
 mod look;
+mod monitoring;
 mod others;
 mod replicating;
 mod starting;

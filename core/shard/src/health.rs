@@ -1,11 +1,12 @@
-//! How well the partitions that this node leads are copied, for operators: one number each, whatever there is. Names are those of Kafka's JMX exporter.
+//! Replication health of the partitions that this node leads, as totals. The names are those of the
+//! JMX exporter's rules for Kafka.
 
 use ottla_machine::{Inspect, NodeId};
 use ottla_metadata::Partition as Metadata;
 
 use crate::Shard;
 
-/// How often an ISR has changed while this node led.
+/// ISR changes of partitions while this node was their leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IsrChanges {
     shrinks: u64,
@@ -13,7 +14,7 @@ pub(crate) struct IsrChanges {
 }
 
 impl IsrChanges {
-    /// A partition is this now.
+    /// Counts the change from one state of a partition to the next.
     pub fn count(&mut self, node: NodeId, from: &Metadata, to: &Metadata) {
         if from.leader != node || to.leader != node {
             return;
@@ -25,7 +26,7 @@ impl IsrChanges {
 }
 
 impl Shard {
-    /// Shows what an operator has to look after.
+    /// Reports the totals.
     pub(crate) fn inspect_health(&self, out: &mut dyn Inspect) {
         let node = self.node();
         let (mut led, mut under_replicated, mut under_min, mut at_min, mut moving) =
@@ -35,15 +36,15 @@ impl Shard {
             if partition.leaving || it.leader != node {
                 continue;
             }
-            let demanded = partition
+            let min_isr = partition
                 .settings
                 .min_insync_replicas
                 .min(it.settled())
                 .max(1);
             led += 1;
             under_replicated += i64::from(it.isr.len() < it.settled());
-            under_min += i64::from(it.isr.len() < demanded);
-            at_min += i64::from(it.isr.len() == demanded);
+            under_min += i64::from(it.isr.len() < min_isr);
+            at_min += i64::from(it.isr.len() == min_isr);
             moving += i64::from(!(it.adding.is_empty() && it.removing.is_empty()));
         }
         for (name, value) in [

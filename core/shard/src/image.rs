@@ -437,6 +437,7 @@ impl Shard {
 
     /// The metadata has taken the partition from this node: nobody finds it any more, and what is on disk goes (H5).
     pub(crate) fn dismiss(&mut self, slot: u32, fx: &mut Effects<Shard>) {
+        self.hand_over_traffic(slot);
         let partition = &mut self.partitions[slot];
         partition.leaving = true;
         let (id, at, key) = (partition.id, partition.dir, partition.key());

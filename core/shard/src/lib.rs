@@ -88,6 +88,7 @@ use isr::Replicated;
 pub use log_dir::DirectoryName;
 use log_dir::LogDir;
 pub use messages::*;
+pub use metrics::report_omitted;
 use operations::{InFlight, OpKind};
 use orphan_directories::OrphanDirectories;
 use partition::Partitions;
@@ -304,6 +305,7 @@ impl Shard {
             ShardCommand::Fetched(leader, number, fetched) => {
                 self.on_fetched(now, (leader, number), fetched, fx);
             }
+            ShardCommand::Delivered(delivered) => self.count_delivered(delivered),
             ShardCommand::Forget(ticket) => self.tickets.forget(ticket),
             ShardCommand::ReadsSince(oldest) => self.close_files(oldest, fx),
             ShardCommand::Stop => self.stop(),
@@ -500,9 +502,7 @@ impl Machine for Shard {
             &[],
             number(self.in_flight.count(OpKind::Sync)),
         );
-        let offline = self.dirs.iter().filter(|dir| dir.offline).count();
         out.gauge("ottla_files_let_go", &[], number(self.files_to_close.len()));
-        out.gauge("ottla_log_dirs_offline", &[], number(offline));
         let full = self.dirs.iter().filter(|dir| dir.full.is_some()).count();
         out.gauge("ottla_log_dirs_full", &[], number(full));
         out.counter("ottla_batches_appended_total", &[], self.counts.appends);

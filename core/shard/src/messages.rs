@@ -53,6 +53,8 @@ pub enum ShardCommand {
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
     /// What became of the ISR that was wanted in this leader epoch.
     Altered(PartitionId, LeaderEpoch, IsrAnswer),
+    /// A fetch response has carried records to a consumer. Only metrics depend on this.
+    Delivered(Delivered),
     /// The watch is given up.
     Unwatch(WatchKey, PartitionId),
     /// Nobody waits for this answer any more.
@@ -65,6 +67,19 @@ pub enum ShardCommand {
     Dissolve,
     /// Flush, write what a clean start needs, tell `Stopped`.
     Stop,
+}
+
+/// The records of one partition in a fetch response to a consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delivered {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The size of the batches.
+    pub bytes: usize,
+    /// The fetch offset.
+    pub from: Offset,
+    /// The offset after the last record.
+    pub next: Offset,
 }
 
 /// What a shard begins with.

@@ -1,8 +1,9 @@
-//! What an operator asks of topics and groups: which one grows, which one lags. Counted where a batch passes anyway, summed when somebody
-//! looks. Names are those of Kafka's JMX exporter and of kafka_exporter, which dashboards know.
+//! Metrics of the topics that have replicas on this node. The names are those of kafka_exporter and
+//! of the JMX exporter's rules for Kafka.
 //!
-//! M1: however many topics, partitions and groups there are, a look shows at most so many series as `limits` allows, and says how many
-//! it has left out.
+//! M1: a scrape reports at most the number of series that `limits` allows, and how many it omits.
+//! M2: only the leader reports a partition's offsets, so a sum over nodes counts them once. Every
+//! replica reports its own size on disk.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,33 +12,18 @@ use ottla_coordinator::Groups;
 use ottla_machine::Inspect;
 
 use crate::partition::Partition;
-use crate::question::{Asked, Asker, What};
 use crate::traffic::{Traffic, distance};
-use crate::{Answer, Shard, limits};
+use crate::{Shard, limits};
 
-/// A topic's partitions, summed.
+/// The replicas of one topic on this node, with their totals.
 #[derive(Default)]
 struct Topic<'a> {
-    partitions: Vec<(i32, &'a Partition)>,
+    partitions: Vec<&'a Partition>,
     size: u64,
     traffic: Traffic,
 }
 
 impl Shard {
-    /// A reader was answered.
-    pub(crate) fn count_read(&mut self, slot: u32, asked: &Asked, answer: &Answer) {
-        let (What::Read(read), Answer::Read(answer)) = (&asked.what, answer) else {
-            return;
-        };
-        if answer.records.is_empty() || matches!(asked.asker, Asker::Loader(..)) {
-            return;
-        }
-        if let Some(partition) = self.partitions.get_mut(slot) {
-            partition.traffic.bytes_out += answer.records.len() as u64;
-            partition.traffic.messages_out += distance(read.from.0, answer.next.0);
-        }
-    }
-
     fn topics(&self) -> BTreeMap<&str, Topic<'_>> {
         let mut topics: BTreeMap<&str, Topic<'_>> = BTreeMap::new();
         for (_, partition) in self
@@ -46,7 +32,7 @@ impl Shard {
             .filter(|(_, partition)| !partition.leaving)
         {
             let topic = topics.entry(&partition.topic).or_default();
-            topic.partitions.push((partition.id.index, partition));
+            topic.partitions.push(partition);
             topic.traffic.add(&partition.traffic);
             topic.size += partition
                 .replica()
@@ -55,21 +41,15 @@ impl Shard {
         topics
     }
 
-    /// Shows the topics.
+    /// Reports traffic, sizes and offsets.
     pub(crate) fn inspect_topics(&self, out: &mut dyn Inspect) {
         let mut topics: Vec<(&str, Topic<'_>)> = self.topics().into_iter().collect();
-        let mut left = limits::SHOWN_PARTITIONS;
-        let mut all = 0;
-        for (name, topic) in &mut topics {
-            all += topic.partitions.len();
-            topic.partitions.sort_by_key(|(index, _)| *index);
-            for (index, partition) in topic.partitions.iter().take(left) {
-                inspect_partition(name, *index, partition, out);
-            }
-            left = left.saturating_sub(topic.partitions.len());
+        for (_, topic) in &mut topics {
+            topic.partitions.sort_by_key(|partition| partition.id.index);
         }
-        hidden("partitions", all, limits::SHOWN_PARTITIONS, out);
-        hidden("topics", topics.len(), limits::SHOWN_TOPICS, out);
+        let replicas = topics.iter().flat_map(|(_, topic)| &topic.partitions);
+        inspect_replicas(&replicas.copied().collect::<Vec<_>>(), out);
+        report_omitted("topics", topics.len(), limits::SHOWN_TOPICS, out);
         topics.sort_by_key(|(_, topic)| Reverse(topic.size));
         for (name, topic) in topics.iter().take(limits::SHOWN_TOPICS) {
             let labels = [("topic", *name)];
@@ -91,8 +71,6 @@ impl Shard {
             ] {
                 out.counter(metric, &labels, value);
             }
-            let partitions = topic.partitions.len() as i64;
-            out.gauge("kafka_topic_partitions", &labels, partitions);
             out.gauge("ottla_topic_log_size_bytes", &labels, topic.size as i64);
         }
     }
@@ -138,7 +116,7 @@ impl Shard {
             }
         }
         out.gauge("ottla_groups", &[], groups);
-        hidden("lags", lags.len(), limits::SHOWN_LAGS, out);
+        report_omitted("lags", lags.len(), limits::SHOWN_LAGS, out);
         lags.sort_by_key(|lag| Reverse(lag.sum));
         let mut left = limits::SHOWN_PARTITIONS;
         for lag in lags.iter().take(limits::SHOWN_LAGS) {
@@ -173,17 +151,30 @@ impl Lag<'_> {
     }
 }
 
-fn inspect_partition(topic: &str, index: i32, partition: &Partition, out: &mut dyn Inspect) {
-    let Some(replica) = partition.replica() else {
-        return;
-    };
-    let index = index.to_string();
-    let labels = [("topic", topic), ("partition", index.as_str())];
-    let (log, end) = (replica.log(), replica.high_watermark().0);
-    out.gauge("kafka_topic_partition_current_offset", &labels, end);
-    let start = log.start_offset().0;
-    out.gauge("kafka_topic_partition_oldest_offset", &labels, start);
-    out.gauge("kafka_log_log_size", &labels, log.size() as i64);
+fn inspect_replicas(partitions: &[&Partition], out: &mut dyn Inspect) {
+    report_omitted(
+        "partitions",
+        partitions.len(),
+        limits::SHOWN_PARTITIONS,
+        out,
+    );
+    let replicas = partitions
+        .iter()
+        .filter_map(|it| Some((*it, it.replica()?)));
+    for (partition, replica) in replicas.clone().take(limits::SHOWN_PARTITIONS) {
+        let index = partition.id.index.to_string();
+        let labels = [("topic", &*partition.topic), ("partition", &*index)];
+        out.gauge("kafka_log_log_size", &labels, replica.log().size() as i64);
+    }
+    // M2. The offsets of a log that is not open yet would read as 0.
+    let led = replicas.filter(|(it, replica)| it.is_open() && replica.leader().is_some());
+    for (partition, replica) in led.take(limits::SHOWN_PARTITIONS) {
+        let index = partition.id.index.to_string();
+        let labels = [("topic", &*partition.topic), ("partition", &*index)];
+        let (start, end) = (replica.log().start_offset(), replica.high_watermark());
+        out.gauge("kafka_topic_partition_current_offset", &labels, end.0);
+        out.gauge("kafka_topic_partition_oldest_offset", &labels, start.0);
+    }
 }
 
 /// The groups that an active coordinator has.
@@ -192,9 +183,8 @@ fn loaded(partition: &Partition) -> Option<&Groups> {
     coordinator.filter(|it| it.is_active())?.hosted.groups()
 }
 
-/// M1.
-fn hidden(what: &str, all: usize, shown: usize, out: &mut dyn Inspect) {
-    let labels = [("of", what)];
-    let hidden = all.saturating_sub(shown) as i64;
-    out.gauge("ottla_metrics_left_out", &labels, hidden);
+/// Reports how many of `total` items a scrape omits because it shows at most `limit` (M1).
+pub fn report_omitted(what: &str, total: usize, limit: usize, out: &mut dyn Inspect) {
+    let omitted = total.saturating_sub(limit) as i64;
+    out.gauge("ottla_metrics_left_out", &[("of", what)], omitted);
 }

@@ -15,13 +15,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{NodeId, Now, Offset, Part, Parts};
+use ottla_metadata::Image;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Hole, Reader, Records};
-use ottla_shard::{Follower, Isolation, Source};
+use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 
 use super::{Api, Outcome, epoch, isolation, never};
 use crate::cluster::{self, Node};
@@ -186,6 +187,7 @@ pub(crate) fn answer(context: &mut RequestContext, index: u32) {
     let mut last: Option<&TopicKey> = None;
     let mut errors = Vec::new();
     let mut leaders = Vec::new();
+    let to_follower = matches!(isolation, Isolation::Replica(_));
     for interest in results {
         if last != Some(&interest.wanted.topic) {
             response.responses.push(topic(&interest.wanted.topic));
@@ -210,6 +212,10 @@ pub(crate) fn answer(context: &mut RequestContext, index: u32) {
             && !records.is_empty()
         {
             pieces.push(records.clone());
+            if !to_follower {
+                let delivered = delivered(&context.image, interest);
+                context.asks.extend(delivered.map(ShardCommand::Delivered));
+            }
         }
         if let Some(topic) = response.responses.last_mut() {
             topic.partitions.push(said);
@@ -219,7 +225,8 @@ pub(crate) fn answer(context: &mut RequestContext, index: u32) {
     let frame = ottla_protocol::response(call.key, call.version, call.correlation_id, |w| {
         response.encode(w, call.version)
     });
-    context.counters.fetched_bytes += pieces.iter().map(|parts| parts.len() as u64).sum::<u64>();
+    let bytes = pieces.iter().map(Parts::len).sum();
+    context.counters.fetched(to_follower, bytes);
     errors
         .into_iter()
         .for_each(|code| context.counters.error(ApiKey::Fetch, code));
@@ -230,6 +237,19 @@ pub(crate) fn answer(context: &mut RequestContext, index: u32) {
     };
     context.sessions.answered(index);
     context.reply(call.home, reply);
+}
+
+/// The records that a response carries for one partition.
+fn delivered(image: &Image, interest: &Interest) -> Option<Delivered> {
+    let (Found::Read { records, next, .. }, wanted) = (&interest.found, &interest.wanted) else {
+        return None;
+    };
+    Some(Delivered {
+        partition: cluster::find(image, &wanted.topic, wanted.partition).ok()?,
+        bytes: records.len(),
+        from: wanted.offset,
+        next: *next,
+    })
 }
 
 fn topic(key: &TopicKey) -> FetchableTopicResponse<'static> {

@@ -68,6 +68,8 @@ pub(crate) enum Found {
     Read {
         /// Batches.
         records: Parts,
+        /// The offset after the last record that was read.
+        next: Offset,
         /// Producer id and first offset of aborted transactions.
         aborted: Option<Vec<(i64, i64)>>,
         /// Where the reader's log has diverged.
@@ -168,6 +170,7 @@ impl Interest {
             } else {
                 answer.records
             },
+            next: answer.next,
             aborted: answer.aborted,
             diverging: answer.diverging,
             preferred: answer.preferred,

@@ -74,6 +74,7 @@ pub struct Harness {
     pub refuses: Option<ErrorCode>,
     pub forgotten: Vec<Ticket>,
     pub reads: Vec<Read>,
+    pub delivered: Vec<ottla_shard::Delivered>,
     /// What each batch was said to pin.
     pub pins: Vec<usize>,
     pub unwatched: Vec<WatchKey>,
@@ -121,6 +122,7 @@ impl Harness {
             refuses: None,
             forgotten: Vec::new(),
             reads: Vec::new(),
+            delivered: Vec::new(),
             pins: Vec::new(),
             unwatched: Vec::new(),
             requests: VecDeque::new(),
@@ -462,6 +464,10 @@ impl Harness {
                 if let Some(log) = self.logs.get_mut(&id) {
                     log.watches.remove(&key);
                 }
+                Vec::new()
+            }
+            ShardCommand::Delivered(delivered) => {
+                self.delivered.push(delivered);
                 Vec::new()
             }
             ShardCommand::Forget(ticket) => {

@@ -453,7 +453,7 @@ fn availability(harness: &mut Harness, conn: Conn, version: i16) -> (i16, i32, V
         version,
         all,
         MetadataResponse,
-        |it| { it.topics[0].partitions[0].clone() }
+        |it| it.topics[0].partitions[0].clone()
     );
     let all = DescribeTopicPartitionsRequest::default();
     let described = ask!(
@@ -463,7 +463,7 @@ fn availability(harness: &mut Harness, conn: Conn, version: i16) -> (i16, i32, V
         0,
         all,
         DescribeTopicPartitionsResponse,
-        |it| { it.topics[0].partitions[0].clone() }
+        |it| it.topics[0].partitions[0].clone()
     );
     assert_eq!(described.leader_id, listed.leader_id);
     assert_eq!(described.offline_replicas, listed.offline_replicas);

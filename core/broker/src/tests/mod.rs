@@ -42,6 +42,7 @@ mod groups;
 mod harness;
 mod leaders;
 mod metadata;
+mod metrics;
 mod moves;
 mod produces;
 mod recorded;

@@ -55,7 +55,6 @@ impl Shard {
             Ok(mut answer) => {
                 self.throttle_read(now, slot, &asked, &mut answer);
                 self.watch(slot, &asked, &answer);
-                self.count_read(slot, &asked, &answer);
                 self.answer(asked.asker, answer, fx);
             }
             Err(Lack::Refused(error, message)) => {

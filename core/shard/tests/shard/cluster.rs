@@ -143,6 +143,18 @@ impl Cluster {
         }));
     }
 
+    /// Moves a partition to a single replica on another node.
+    pub fn reassign(&mut self, id: u8, index: i32, node: i32) {
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            replicas: Some(vec![node]),
+            isr: Some(vec![node]),
+            leader: node,
+            ..PartitionChangeRecord::default()
+        }));
+    }
+
     /// Another ISR in the same epoch.
     pub fn isr(&mut self, id: u8, index: i32, isr: &[i32]) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {

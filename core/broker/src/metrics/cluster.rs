@@ -1,10 +1,10 @@
-//! The cluster as an operator watches it, from the metadata that every node has: each shows the same, but for who is the controller. Names are those of
-//! Kafka's JMX exporter.
+//! Cluster-wide totals, under the names that the JMX exporter gives to those of Kafka's controllers.
+//! Every node reports them from its own copy of the metadata, as every Kafka controller does.
 
 use ottla_machine::Inspect;
 use ottla_metadata::Image;
 
-/// Shows brokers and partitions.
+/// Reports the numbers of brokers, topics and partitions.
 pub(crate) fn inspect(image: &Image, is_controller: bool, out: &mut dyn Inspect) {
     let fenced = image.brokers().filter(|broker| broker.fenced).count();
     let (mut partitions, mut offline, mut displaced) = (0, 0, 0);

@@ -1,0 +1,5 @@
+//! Metrics that need the cluster's metadata. They are computed during a scrape and cost nothing
+//! between scrapes. `docs/metrics.md` lists them.
+
+pub(crate) mod cluster;
+pub(crate) mod partitions;
