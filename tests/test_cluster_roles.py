@@ -1,6 +1,8 @@
 """Nodes that only vote, and nodes that only serve clients, by Kafka's own sample files: what differs from node to node is overridden."""
 
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -176,3 +178,44 @@ def test_three_controllers_elect_and_replace_one_another(nodes: Nodes) -> None:
         nodes.start(node)
     write(servers, "without-3", range(100))
     assert read(servers, "without-3", 100) == list(range(100))
+
+
+def http_get(node: Ottla, path: str) -> str:
+    """The body of a response from the node's metrics port, whatever its status."""
+    address = node.stdout().split("metrics on http://")[1].split("/")[0]
+    with closing(HTTPConnection(address, timeout=30)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().read().decode()
+
+
+def test_monitoring_with_a_dedicated_controller(nodes: Nodes) -> None:
+    # These timeouts make a node give up on the quorum after two seconds.
+    timeouts = {"controller_quorum_fetch_timeout_ms": "800", "controller_quorum_election_timeout_ms": "100"}
+    controller, coordinator, leader = (
+        nodes.add(node, roles, **timeouts) for node, roles in ((1, "controller"), (2, "broker"), (3, "broker")))
+    for node in (controller, coordinator, leader):
+        node.arguments += ["--metrics", "127.0.0.1:0"]
+    nodes.start(1, 2)
+    servers = nodes.servers(2)
+    consumer = confluent_kafka.Consumer({**servers, "group.id": "readers"})
+    consumer.committed([TopicPartition("letters", 0)], 30)  # creates __consumer_offsets on broker 2
+    nodes.start(3)
+    admin = AdminClient(servers)
+    admin.create_topics([NewTopic("letters", 1, replica_assignment=[[3]])])["letters"].result(30)
+    write(servers, "letters", range(10))
+    consumer.commit(offsets=[TopicPartition("letters", 0, 4)], asynchronous=False)
+    consumer.close()
+    lag = 'kafka_consumergroup_lag_sum{consumergroup="readers",topic="letters"} 6\n'
+    assert lag in http_get(coordinator, "/metrics")
+
+    leader.kill()
+    offline = 'ottla_partition_offline{topic="letters",partition="0"} 1\n'
+    wait_until(lambda: offline in http_get(coordinator, "/metrics"), "the offline partition", pause=0.1)
+    assert lag in http_get(coordinator, "/metrics")
+    assert offline not in http_get(controller, "/metrics")
+
+    assert http_get(controller, "/readyz") == "ready\n"
+    controller.kill()
+    wait_until(lambda: "quorum" in http_get(coordinator, "/readyz"), "the broker to be unready", pause=0.1)
+    controller.start()
+    wait_until(lambda: http_get(coordinator, "/readyz") == "ready\n", "the broker to recover", pause=0.1)

@@ -1,17 +1,18 @@
-//! A running node as the rest of the process sees it. In: nothing. Out: what [`crate::door`] and [`crate::metrics_page`] ask for.
+//! The running node as [`crate::door`] and [`crate::metrics_page`] use it.
 
 use ottla::node::NodeHandle;
+use ottla_broker::Broker;
 use ottla_machine::Machine;
 
 use crate::metrics::Snapshot;
 
-/// The node, as far as the door needs it. Any thread may ask.
+/// The operations on a running node. Any thread may call them.
 pub trait Inside: Send + Sync + 'static {
-    /// Stop, cleanly.
+    /// Starts a clean shutdown.
     fn stop(&self);
-    /// Why clients are better sent elsewhere, if they are; waits for the node.
+    /// Why the node is not ready, or `None` if it is. Blocks until the node responds.
     fn unready(&self) -> Option<String>;
-    /// What it shows of itself; waits for the node. `None` when it is gone.
+    /// The node's metrics, or `None` if it has stopped. Blocks until the node responds.
     fn snapshot(&self) -> Option<Snapshot>;
 }
 
@@ -22,15 +23,16 @@ impl Inside for NodeHandle {
 
     fn unready(&self) -> Option<String> {
         if !self.is_ready() {
-            return Some("it starts or stops".to_owned());
+            return Some("the node is starting or stopping".to_owned());
         }
-        match self.inspect(|broker| broker.trouble()) {
-            Some(trouble) => trouble.map(str::to_owned),
-            None => Some("the node is no more".to_owned()),
-        }
+        let reason = self.inspect(Broker::unready_reason);
+        reason
+            .unwrap_or(Some("the node has stopped"))
+            .map(str::to_owned)
     }
 
     fn snapshot(&self) -> Option<Snapshot> {
+        self.refresh_end_offsets();
         self.inspect(|broker| {
             let mut snapshot = Snapshot::default();
             broker.inspect(&mut snapshot);

@@ -6,7 +6,7 @@
 //! | what was said | [`command_line`], [`arguments`], [`environment`], [`encoding`], [`properties`], [`toml_file`], [`settings`] |
 //! | what is meant by it, and a node of it | the crate [`ottla`] |
 //! | that node as a process | [`serve`], [`door`], [`inside`] |
-//! | what is shown of it | [`logging`], [`metrics`], [`metrics_page`] |
+//! | what is shown of it | [`logging`], [`metrics`], [`metrics_help`], [`metrics_page`] |
 //! | a directory without a node | [`check`], [`dump`], [`segment`] |
 //!
 //! Only this crate touches what belongs to the whole process: signals, the log, entropy, the environment.
@@ -22,6 +22,7 @@ pub mod environment;
 pub mod inside;
 pub mod logging;
 pub mod metrics;
+pub mod metrics_help;
 pub mod metrics_page;
 pub mod properties;
 pub mod segment;

@@ -1,9 +1,10 @@
-//! What a machine shows of itself, as Prometheus' text. In: [`Inspect`] calls of the machine, `/proc` for the process. Out: a page.
+//! Encodes what a machine reports through [`Inspect`], and the process metrics from `/proc`, in the
+//! Prometheus text format.
 //!
-//! M1: a series is shown once: the last value said for a name and its labels.
+//! M1: each series appears once, with the last value reported for its name and labels.
 
 use std::collections::BTreeMap;
-use std::fmt::{Error, Write};
+use std::fmt::Error;
 use std::fs;
 
 use ottla_machine::Inspect;
@@ -16,9 +17,11 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
+use crate::metrics_help::help;
+
 type Labels = Vec<(&'static str, String)>;
 
-/// All series of one moment, as they were said: the node waits while it is looked at, and sorting can wait.
+/// All series of one scrape. They are sorted later, because the node is paused while it reports.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     series: Vec<(&'static str, Labels, Value)>,
@@ -55,7 +58,7 @@ impl Inspect for Snapshot {
 }
 
 impl Snapshot {
-    /// Adds what the kernel knows of this process; nothing where there is no `/proc`.
+    /// Adds the process metrics, on systems that have `/proc`.
     pub fn add_process(&mut self) {
         let kib = |status: &str| {
             let line = status
@@ -84,13 +87,13 @@ impl Snapshot {
         }
     }
 
-    /// The page.
+    /// The body of `/metrics`.
     pub fn into_text(self) -> String {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(self));
         let mut page = String::new();
         let written = text::encode(&mut page, &registry);
-        assert!(written.is_ok(), "a page in memory has room");
+        assert!(written.is_ok(), "writing to a String cannot fail");
         page
     }
 }
@@ -105,10 +108,10 @@ impl Collector for Snapshot {
             let Some(first) = series.values().next() else {
                 continue;
             };
-            // The encoder writes the ending of a counter itself.
+            let help = help(name).unwrap_or(name);
+            // The encoder appends the suffix of a counter itself.
             let name = name.strip_suffix("_total").unwrap_or(name);
-            let mut family =
-                encoder.encode_descriptor(name, &words(name)?, None, first.metric_type())?;
+            let mut family = encoder.encode_descriptor(name, help, None, first.metric_type())?;
             // A single series without labels is written without braces.
             if series.len() == 1 && series.contains_key(&Labels::new()) {
                 first.encode(family)?;
@@ -150,20 +153,6 @@ fn owned(labels: &[(&'static str, &str)]) -> Labels {
         .collect()
 }
 
-/// A name in words, for the line that people read.
-fn words(name: &str) -> Result<String, Error> {
-    let mut text = String::with_capacity(name.len());
-    for (at, part) in name
-        .strip_prefix("ottla_")
-        .unwrap_or(name)
-        .split('_')
-        .enumerate()
-    {
-        write!(text, "{}{part}", if at == 0 { "" } else { " " })?;
-    }
-    Ok(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -182,7 +171,7 @@ mod tests {
             "# TYPE ottla_requests counter",
             "ottla_requests_total{api=\"Fetch\"} 2",
             "ottla_requests_total{api=\"a\\\"b\\\\\\n\"} 3",
-            "# HELP ottla_connections connections",
+            "# HELP ottla_connections Open incoming connections",
             "# TYPE ottla_connections gauge",
             "ottla_connections -4",
             "# TYPE ottla_seconds histogram",
@@ -201,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_is_shown() {
+    fn process_metrics_are_reported() {
         let mut snapshot = Snapshot::default();
         snapshot.add_process();
         let page = snapshot.into_text();

@@ -1,7 +1,8 @@
-//! The pages of `--metrics`: `/metrics`, `/healthz`, `/readyz`. In: HTTP/1 requests, and the node to look at. Out: answers.
+//! The HTTP endpoints of `--metrics`: `/metrics`, `/healthz` and `/readyz`.
 //!
-//! H1: `/healthz` asks nobody: it says that the process lives. `/readyz` says whether clients are served, and why not.
-//! H2: at most [`CONNECTIONS`] are open, each gone after [`PATIENCE`].
+//! H1: `/healthz` does not query the node; it only shows that the process runs. `/readyz` reports
+//! whether clients should use the node, and why not.
+//! H2: at most [`CONNECTIONS`] connections are open, each for at most [`CONNECTION_TIMEOUT`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,66 +20,70 @@ use tokio::sync::Semaphore;
 use crate::inside::Inside;
 use crate::metrics::Snapshot;
 
-/// Connections at a time: a scraper or two, and a probe.
+/// The most concurrent connections: enough for a few scrapers and probes.
 pub const CONNECTIONS: usize = 16;
-/// How long one may last.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a connection may stay open.
+pub const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves the pages until the listener's task is dropped.
+/// Serves the endpoints until the listener's task is dropped.
 pub async fn serve(listener: TcpListener, inside: Arc<dyn Inside>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else {
+        let Ok(permit) = permits.clone().acquire_owned().await else {
             return;
         };
         match listener.accept().await {
             Ok((stream, _)) => {
                 let inside = inside.clone();
                 tokio::task::spawn_local(async move {
-                    converse(stream, inside).await;
-                    drop(place);
+                    serve_connection(stream, inside).await;
+                    drop(permit);
                 });
             }
             Err(why) => {
-                // Out of descriptors, usually: they come back, and looking again at once would only burn the core.
-                tracing::warn!("metrics: a connection was not accepted: {why}");
+                // Usually the process is out of file descriptors; an immediate retry would spin.
+                tracing::warn!("metrics: cannot accept a connection: {why}");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
     }
 }
 
-async fn converse(stream: TcpStream, inside: Arc<dyn Inside>) {
-    let pages = service_fn(move |request| answer(request, inside.clone()));
-    let talk =
+async fn serve_connection(stream: TcpStream, inside: Arc<dyn Inside>) {
+    let pages = service_fn(move |request| respond(request, inside.clone()));
+    let connection =
         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), pages);
-    if let Ok(Err(why)) = tokio::time::timeout(PATIENCE, talk).await {
-        tracing::debug!("metrics: a connection broke: {why}");
+    if let Ok(Err(why)) = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await {
+        tracing::debug!("metrics: connection failed: {why}");
     }
 }
 
-async fn answer(
+async fn respond(
     request: Request<Incoming>,
     inside: Arc<dyn Inside>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        let mut refusal = page(
+        let mut rejection = page(
             StatusCode::METHOD_NOT_ALLOWED,
             PLAIN,
-            "GET only\n".to_owned(),
+            "method not allowed; use GET or HEAD\n".to_owned(),
         );
-        refusal
+        rejection
             .headers_mut()
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-        return Ok(refusal);
+        return Ok(rejection);
     }
     Ok(match request.uri().path() {
-        "/metrics" => match look(inside).await {
-            Some(snapshot) => page(StatusCode::OK, kind_for(&request), snapshot.into_text()),
+        "/metrics" => match scrape(inside).await {
+            Some(snapshot) => page(
+                StatusCode::OK,
+                content_type_for(&request),
+                snapshot.into_text(),
+            ),
             None => page(
                 StatusCode::SERVICE_UNAVAILABLE,
                 PLAIN,
-                "the node is no more\n".to_owned(),
+                "the node has stopped\n".to_owned(),
             ),
         },
         "/healthz" => page(StatusCode::OK, PLAIN, "alive\n".to_owned()),
@@ -91,19 +96,19 @@ async fn answer(
             Err(_) => page(
                 StatusCode::SERVICE_UNAVAILABLE,
                 PLAIN,
-                "not ready\n".to_owned(),
+                "not ready: the readiness check failed\n".to_owned(),
             ),
         },
         _ => page(
             StatusCode::NOT_FOUND,
             PLAIN,
-            "there are /metrics, /healthz and /readyz\n".to_owned(),
+            "not found; use /metrics, /healthz or /readyz\n".to_owned(),
         ),
     })
 }
 
-/// Looks at the node, which may take a turn of it: not where signals are waited for.
-async fn look(inside: Arc<dyn Inside>) -> Option<Snapshot> {
+/// Collects the metrics on another thread: that blocks, and this thread also handles signals.
+async fn scrape(inside: Arc<dyn Inside>) -> Option<Snapshot> {
     let mut snapshot = tokio::task::spawn_blocking(move || inside.snapshot())
         .await
         .ok()??;
@@ -115,8 +120,8 @@ const PLAIN: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The text is OpenMetrics; for whoever does not ask for that it is Prometheus' older format, of which it is a part.
-fn kind_for(request: &Request<Incoming>) -> &'static str {
+/// The body is valid in both formats, so only the content type depends on the `Accept` header.
+fn content_type_for(request: &Request<Incoming>) -> &'static str {
     let accept = request
         .headers()
         .get(hyper::header::ACCEPT)

@@ -16,6 +16,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use ottla_broker::config::ListenerAddress;
+use ottla_broker::limits::END_OFFSETS_WAIT_MS;
 use ottla_broker::{Broker, BrokerCommand, BrokerReply, Cause, StartBroker};
 use ottla_io::{
     CommandSender, DiskFaults, Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles,
@@ -209,6 +210,22 @@ impl NodeHandle {
     /// Lets the node stand still, or go on.
     pub(crate) fn pause(&self, paused: bool) {
         self.commands.pause(paused);
+    }
+
+    /// Updates the end offsets that consumer lag is computed from. Blocks until the other brokers
+    /// have responded, but not much longer than [`END_OFFSETS_WAIT_MS`].
+    pub fn refresh_end_offsets(&self) {
+        let Some(before) = self.inspect(Broker::end_offset_refreshes) else {
+            return;
+        };
+        self.command(BrokerCommand::RefreshEndOffsets);
+        let deadline = Instant::now() + Duration::from_millis(END_OFFSETS_WAIT_MS.into());
+        let mut pause = Duration::from_millis(1);
+        let is_done = move |broker: &Broker| broker.has_refreshed_end_offsets(before);
+        while self.inspect(is_done) == Some(false) && Instant::now() < deadline {
+            std::thread::sleep(pause);
+            pause = (2 * pause).min(Duration::from_millis(50));
+        }
     }
 
     /// Whether clients are served.

@@ -34,6 +34,7 @@ mod partial_refusal;
 mod peers;
 mod pending_request;
 mod producer_ids;
+mod quorum_contact;
 mod quorum_view;
 mod reconfiguration;
 mod repeated_notes;

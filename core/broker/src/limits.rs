@@ -149,6 +149,16 @@ pub const CLIENT_NAME_BYTES: usize = 128;
 /// How long another node of the quorum may take to answer, beside what a fetch waits for news (`controller.quorum.request.timeout.ms`).
 pub const RAFT_PATIENCE_MS: i64 = 2_000;
 
+/// The most groups, and pairs of group and topic, that a scrape reports.
+pub const SHOWN_GROUPS: usize = 1000;
+
+/// The most committed offsets that a scrape computes a lag for. This takes about 10 ms.
+pub const SCRAPED_COMMITS: usize = 100_000;
+
+/// How long a scrape waits for end offsets from other brokers, in milliseconds. An end offset that
+/// arrived more than this long before the scrape counts as stale.
+pub const END_OFFSETS_WAIT_MS: u32 = 1_000;
+
 /// How long the controller may take to answer another node.
 pub const CONTROLLER_PATIENCE_MS: i64 = 5_000;
 

@@ -22,6 +22,9 @@ pub enum BrokerCommand {
     },
     /// Do now what retention and the expiry of commits would do at their next look.
     Upkeep,
+    /// Query other brokers for the end offsets that consumer lag needs. A scrape sends this first,
+    /// and waits for [`Broker::has_refreshed_end_offsets`](crate::Broker::has_refreshed_end_offsets).
+    RefreshEndOffsets,
     /// From now on, some requests fail.
     Fail(Box<RequestFault>),
     /// No request fails any more.

@@ -45,8 +45,10 @@ use crate::boot::{BOOT, Boot};
 use crate::front::Front;
 use crate::messages::{BrokerCommand, BrokerReply, Cause, StartBroker};
 use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
+use crate::metrics::end_offsets::EndOffsets;
 use crate::peers::Peers;
 use crate::peers::replicas::FetchSettings;
+use crate::quorum_contact::QuorumContact;
 use absences::Absences;
 use keeping::Keeping;
 
@@ -92,6 +94,8 @@ pub struct Broker {
     names: Names,
     keeping: Keeping,
     absences: Absences,
+    quorum_contact: QuorumContact,
+    end_offsets: EndOffsets,
     stop_by: Option<Time>,
 }
 
@@ -116,6 +120,8 @@ impl Default for Broker {
             names: Names::new(BROKER_FILES),
             keeping: Keeping::default(),
             absences: Absences::default(),
+            quorum_contact: QuorumContact::default(),
+            end_offsets: EndOffsets::default(),
             stop_by: None,
         }
     }
@@ -132,6 +138,7 @@ impl Broker {
             BrokerCommand::Start(start) => self.on_start(start, fx),
             BrokerCommand::Stop { by } => self.on_stop(now, by, fx),
             BrokerCommand::Upkeep => self.ask_shard(now, ShardCommand::Upkeep),
+            BrokerCommand::RefreshEndOffsets => self.refresh_end_offsets(now),
             BrokerCommand::Fail(fault) => self.front_mut().fail(*fault),
             BrokerCommand::Heal => self.front_mut().heal(),
             BrokerCommand::Disconnect { client_id } => self.front_mut().disconnect(&client_id, fx),
@@ -435,6 +442,7 @@ impl Machine for Broker {
         if let Some(metadata_node) = &mut self.metadata_node {
             metadata_node.settle(now, fx);
             let elsewhere = !metadata_node.leads();
+            self.quorum_contact.settle(now.mono, !elsewhere);
             let moved = metadata_node.quorum_moved(now);
             let context = &mut self.front_mut().context;
             context.controller_is_elsewhere = elsewhere;
@@ -464,6 +472,7 @@ impl Machine for Broker {
             self.metadata_node.as_ref().and_then(MetadataNode::deadline),
             self.peers.as_ref().and_then(Peers::deadline),
             self.founding.as_ref().and_then(Founding::deadline),
+            self.quorum_contact.deadline(),
             self.stop_by,
             match self.life {
                 Life::HandingOver(until)

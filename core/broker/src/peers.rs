@@ -8,6 +8,7 @@
 pub(crate) mod bounds;
 pub(crate) mod clusters;
 pub(crate) mod controller;
+pub(crate) mod end_offsets;
 mod lane;
 pub(crate) mod raft;
 mod replica_session;
@@ -22,13 +23,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings};
 use ottla_controller::{Request, Response};
-use ottla_machine::{Conn, Effects, Endpoint, NodeId, Now, Rng, Ticket, Time, Why};
+use ottla_machine::{Conn, Effects, Endpoint, NodeId, Now, Offset, Rng, Ticket, Time, Why};
 use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
-use ottla_shard::{CallId, FetchRound, Fetched, Follower};
+use ottla_shard::{CallId, FetchRound, Fetched, Follower, PartitionId};
 
 use self::bounds::Bounds;
+use self::end_offsets::EndOffsetsRequest;
 use self::lane::Lane;
 use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
@@ -57,6 +59,8 @@ pub(crate) enum PeerCall {
     Replicate(ReplicaFetch, Follower),
     /// Where the log of the other node begins and ends.
     Bounds(Box<Bounds>),
+    /// The high watermarks of partitions that the other node leads, for consumer lag.
+    EndOffsets(EndOffsetsRequest),
 }
 
 /// How it ended.
@@ -72,6 +76,8 @@ pub(crate) enum PeerAnswered {
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
     /// Some of a fetch was out of range: the next question about that, or what came of it.
     Bounds(Result<Box<Bounds>, (NodeId, u64, Vec<Fetched>)>),
+    /// The high watermarks that a leader has reported; none if the request failed.
+    EndOffsets(NodeId, Vec<(PartitionId, Offset)>),
     /// The version and the body of the response.
     Called(CallId, Option<(i16, Bytes)>),
     /// What it says of its cluster, if it says anything.
@@ -99,7 +105,7 @@ impl Call for Said {
             PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
             PeerCall::Cluster(_) => ApiKey::DescribeCluster,
-            PeerCall::Bounds(_) => ApiKey::ListOffsets,
+            PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => ApiKey::ListOffsets,
             PeerCall::Probe(_) => ApiKey::ApiVersions,
         }
     }
@@ -113,6 +119,7 @@ impl Call for Said {
             PeerCall::Replicate(..) => replicas::VERSIONS,
             PeerCall::Cluster(_) => clusters::VERSIONS,
             PeerCall::Bounds(_) => bounds::VERSIONS,
+            PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
             PeerCall::Probe(_) => 0..=0,
         }
     }
@@ -135,6 +142,7 @@ impl Call for Said {
             }
             PeerCall::Cluster(_) => clusters::write_request(w, version),
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
+            PeerCall::EndOffsets(request) => request.encode(w, version),
             PeerCall::Probe(_) => ApiVersionsRequest::default().encode(w, version),
         }
     }
@@ -153,7 +161,9 @@ impl Call for Said {
             PeerCall::Controller(..) => limits::CONTROLLER_PATIENCE_MS,
             PeerCall::Forwarded(_) => limits::FORWARDED_PATIENCE_MS,
             PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
-            PeerCall::Called(..) | PeerCall::Bounds(_) => limits::CONTROLLER_PATIENCE_MS,
+            PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
+                limits::CONTROLLER_PATIENCE_MS
+            }
             PeerCall::Replicate(..) => {
                 limits::FORWARDED_PATIENCE_MS + i64::from(self.fetches.wait_max_ms)
             }
@@ -310,6 +320,12 @@ impl Peers {
                 let read = result.ok();
                 let read = read.and_then(|(version, body)| clusters::read_response(version, &body));
                 PeerAnswered::Cluster(at, read)
+            }
+            (PeerCall::EndOffsets(request), result) => {
+                let offsets = result
+                    .ok()
+                    .and_then(|(version, body)| request.decode(version, &body));
+                PeerAnswered::EndOffsets(request.leader, offsets.unwrap_or_default())
             }
             (PeerCall::Bounds(bounds), result) => {
                 let (leader, number) = (bounds.leader, bounds.number);

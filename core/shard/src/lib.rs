@@ -509,6 +509,5 @@ impl Machine for Shard {
         out.counter("ottla_syncs_total", &[], self.counts.syncs);
         self.inspect_health(out);
         self.inspect_topics(out);
-        self.inspect_groups(out);
     }
 }

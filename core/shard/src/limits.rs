@@ -108,15 +108,8 @@ pub const RELOCATION_PAUSE_MS: i64 = 500;
 /// How long the metadata have to say where a copy lies, before they are told again.
 pub const PLACE_AGAIN_MS: i64 = 1000;
 
-/// Topics that metrics show by name, the largest ones: six series each.
+/// The most topics that a scrape reports traffic and sizes for. The largest ones are chosen.
 pub const SHOWN_TOPICS: usize = 500;
 
-/// Partitions that metrics show one by one, in the order of their topics' names: three series each; and of those that groups read, those of
-/// the largest lags: two.
+/// The most series that a scrape reports for a metric with a `partition` label.
 pub const SHOWN_PARTITIONS: usize = 1000;
-
-/// Groups with their topics whose lag metrics show, the largest lags: two series each.
-pub const SHOWN_LAGS: usize = 1000;
-
-/// Commits that one look at the lags goes through: some 10 ms.
-pub const COMMITS_LOOKED_AT: usize = 100_000;

@@ -8,11 +8,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ottla_coordinator::Groups;
 use ottla_machine::Inspect;
 
 use crate::partition::Partition;
-use crate::traffic::{Traffic, distance};
+use crate::traffic::Traffic;
 use crate::{Shard, limits};
 
 /// The replicas of one topic on this node, with their totals.
@@ -74,81 +73,6 @@ impl Shard {
             out.gauge("ottla_topic_log_size_bytes", &labels, topic.size as i64);
         }
     }
-
-    /// Shows how far groups are behind.
-    pub(crate) fn inspect_groups(&self, out: &mut dyn Inspect) {
-        let ends: BTreeMap<(&str, i32), i64> = self
-            .partitions
-            .iter()
-            .filter_map(|(_, partition)| {
-                let end = partition.replica()?.high_watermark();
-                Some(((&*partition.topic, partition.id.index), end.0))
-            })
-            .collect();
-        let mut lags: Vec<Lag<'_>> = Vec::new();
-        let (mut groups, mut commits) = (0, 0);
-        for groups_here in self
-            .partitions
-            .iter()
-            .filter_map(|(_, partition)| loaded(partition))
-        {
-            for (name, group) in groups_here.groups() {
-                groups += 1;
-                if commits >= limits::COMMITS_LOOKED_AT {
-                    continue;
-                }
-                let members = group.metadata.as_ref().map_or(0, |it| it.members.len());
-                for (topic, partitions) in &group.topics {
-                    commits += partitions.len();
-                    let partitions = partitions.iter().filter_map(|(index, commit)| {
-                        let end = ends.get(&(&**topic, *index))?;
-                        Some((*index, commit.offset, distance(commit.offset, *end)))
-                    });
-                    let partitions: Vec<(i32, i64, u64)> = partitions.collect();
-                    lags.push(Lag {
-                        group: name,
-                        topic,
-                        members,
-                        sum: partitions.iter().map(|(_, _, lag)| lag).sum(),
-                        partitions,
-                    });
-                }
-            }
-        }
-        out.gauge("ottla_groups", &[], groups);
-        report_omitted("lags", lags.len(), limits::SHOWN_LAGS, out);
-        lags.sort_by_key(|lag| Reverse(lag.sum));
-        let mut left = limits::SHOWN_PARTITIONS;
-        for lag in lags.iter().take(limits::SHOWN_LAGS) {
-            lag.inspect(left, out);
-            left = left.saturating_sub(lag.partitions.len());
-        }
-    }
-}
-
-/// How far a group is behind in one topic.
-struct Lag<'a> {
-    group: &'a str,
-    topic: &'a str,
-    members: usize,
-    sum: u64,
-    /// Index, committed offset, lag.
-    partitions: Vec<(i32, i64, u64)>,
-}
-
-impl Lag<'_> {
-    fn inspect(&self, partitions: usize, out: &mut dyn Inspect) {
-        let labels = [("consumergroup", self.group), ("topic", self.topic)];
-        out.gauge("kafka_consumergroup_lag_sum", &labels, self.sum as i64);
-        let members = self.members as i64;
-        out.gauge("kafka_consumergroup_members", &labels[..1], members);
-        for (index, committed, lag) in self.partitions.iter().take(partitions) {
-            let index = index.to_string();
-            let labels = [labels[0], labels[1], ("partition", index.as_str())];
-            out.gauge("kafka_consumergroup_current_offset", &labels, *committed);
-            out.gauge("kafka_consumergroup_lag", &labels, *lag as i64);
-        }
-    }
 }
 
 fn inspect_replicas(partitions: &[&Partition], out: &mut dyn Inspect) {
@@ -175,12 +99,6 @@ fn inspect_replicas(partitions: &[&Partition], out: &mut dyn Inspect) {
         out.gauge("kafka_topic_partition_current_offset", &labels, end.0);
         out.gauge("kafka_topic_partition_oldest_offset", &labels, start.0);
     }
-}
-
-/// The groups that an active coordinator has.
-fn loaded(partition: &Partition) -> Option<&Groups> {
-    let coordinator = partition.coordinator.as_ref();
-    coordinator.filter(|it| it.is_active())?.hosted.groups()
 }
 
 /// Reports how many of `total` items a scrape omits because it shows at most `limit` (M1).

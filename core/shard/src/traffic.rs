@@ -61,6 +61,6 @@ impl Shard {
 }
 
 /// The number of offsets from `from` up to `to`; 0 if `to` is smaller.
-pub(crate) fn distance(from: i64, to: i64) -> u64 {
+fn distance(from: i64, to: i64) -> u64 {
     u64::try_from(to.saturating_sub(from)).unwrap_or(0)
 }

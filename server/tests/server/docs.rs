@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use ottla::configuration::Configuration;
 use ottla::settings::{Settings, Source};
 use ottla_metadata::config::{Definition, Mode, Scope, StaticConfig, definitions};
+use ottla_server::metrics_help::HELP;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -105,7 +106,7 @@ fn configuration_page_matches_the_catalog() {
 }
 
 #[test]
-fn the_page_of_metrics_names_those_that_there_are() {
+fn every_metric_has_a_help_text_that_matches_the_manual() {
     let dir = TempDir::new().unwrap();
     let arguments = [
         "serve",
@@ -133,18 +134,29 @@ fn the_page_of_metrics_names_those_that_there_are() {
     ] {
         assert!(shown.lines().any(|found| found == line), "{line}\n{shown}");
     }
-    let shown: BTreeSet<&str> = shown
+    let reported: BTreeSet<(&str, &str)> = shown
         .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
+        .filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '))
         .collect();
+    let family = |name: &'static str| name.strip_suffix("_total").unwrap_or(name);
+    let described: BTreeSet<_> = HELP
+        .iter()
+        .map(|(name, help)| (family(name), *help))
+        .collect();
+    let missing: Vec<_> = reported.difference(&described).collect();
+    assert!(missing.is_empty(), "add to metrics_help.rs: {missing:?}");
+    // These appear only when there are more clients than are listed by name.
+    let mut unused = described.difference(&reported);
+    let unused = unused.find(|(name, _)| !name.starts_with("ottla_other_clients"));
+    assert_eq!(unused, None, "no node reports this metric");
+
     let (path, text) = page("metrics.md");
-    let named: BTreeSet<&str> = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `")?.split(['`', '{']).next())
-        .map(|name| name.strip_suffix("_total").unwrap_or(name))
-        .collect();
-    let missing: Vec<_> = shown.difference(&named).collect();
-    assert!(missing.is_empty(), "{path:?} does not have {missing:?}");
-    let gone: Vec<_> = named.difference(&shown).collect();
-    assert!(gone.is_empty(), "{path:?} has {gone:?}, which nobody shows");
+    let rows = text.lines().filter_map(|line| {
+        let (series, help) = line
+            .strip_prefix("| `")?
+            .strip_suffix(" |")?
+            .split_once("` | ")?;
+        Some((series.split('{').next()?, help))
+    });
+    assert_eq!(rows.collect::<Vec<_>>(), HELP, "{path:?} is out of date");
 }

@@ -2,4 +2,6 @@
 //! between scrapes. `docs/metrics.md` lists them.
 
 pub(crate) mod cluster;
+pub(crate) mod end_offsets;
+pub(crate) mod lag;
 pub(crate) mod partitions;

@@ -64,12 +64,6 @@ impl Broker {
         }
     }
 
-    /// Why clients are better sent elsewhere for now, for a probe.
-    pub fn trouble(&self) -> Option<&'static str> {
-        let full = self.shard.is_full();
-        full.then_some("the disk is full: appends are refused until there is room")
-    }
-
     /// Panics when an invariant does not hold.
     pub fn check(&self) {
         self.check_clients();

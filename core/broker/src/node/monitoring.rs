@@ -1,13 +1,68 @@
 //! The node's side of `/metrics` and `/readyz`.
 
-use ottla_machine::Inspect;
+use std::sync::Arc;
+
+use ottla_machine::{Inspect, Now};
 
 use super::Life;
 use crate::Broker;
+use crate::cluster::between_brokers;
 use crate::metrics::partitions::Reporter;
-use crate::metrics::{cluster, partitions};
+use crate::metrics::{cluster, lag, partitions};
+use crate::peers::PeerCall;
 
 impl Broker {
+    /// Why clients should use other nodes for now, or `None` if this node is ready.
+    pub fn unready_reason(&self) -> Option<&'static str> {
+        let (Life::Serving, Some(front)) = (&self.life, &self.front) else {
+            return Some("the node is starting or stopping");
+        };
+        let config = &front.context.config;
+        let is_broker = !config.listeners.is_empty();
+        if !self.quorum_contact.is_connected() {
+            Some(
+                "the node has lost contact with the controller quorum; check that a majority of the controllers is running and reachable",
+            )
+        } else if is_broker && self.image.broker(config.node_id).is_none_or(|it| it.fenced) {
+            Some("the broker is fenced; check that its heartbeats reach the active controller")
+        } else if self.shard.is_full() {
+            Some("a log directory is full; free disk space to resume writes")
+        } else {
+            None
+        }
+    }
+
+    /// How many [`RefreshEndOffsets`](crate::BrokerCommand::RefreshEndOffsets) commands the node has
+    /// received.
+    pub fn end_offset_refreshes(&self) -> u64 {
+        self.end_offsets.refreshes()
+    }
+
+    /// Whether a refresh has started and ended since [`Broker::end_offset_refreshes`] returned
+    /// `before`.
+    pub fn has_refreshed_end_offsets(&self, before: u64) -> bool {
+        self.end_offsets.refreshes() > before && !self.end_offsets.is_waiting()
+    }
+
+    pub(super) fn refresh_end_offsets(&mut self, now: Now) {
+        let Some(front) = &self.front else { return };
+        let config = Arc::clone(&front.context.config);
+        let wanted = lag::consumed_partitions(&self.shard, &self.image);
+        for request in self
+            .end_offsets
+            .refresh(now.mono, config.node_id, &self.image, &wanted)
+        {
+            match between_brokers(&config, &self.image, request.leader) {
+                Some(at) => self
+                    .peers_mut()
+                    .ask(now, &at, PeerCall::EndOffsets(request)),
+                None => self
+                    .end_offsets
+                    .on_response(now.mono, request.leader, Vec::new()),
+            }
+        }
+    }
+
     /// Reports the metrics that neither the front nor the shard can compute alone.
     pub(super) fn inspect_cluster(&self, out: &mut dyn Inspect) {
         let (Some(metadata), Some(front)) = (&self.metadata_node, &self.front) else {
@@ -15,6 +70,9 @@ impl Broker {
         };
         let is_active_controller = metadata.leads();
         cluster::inspect(metadata.committed(), is_active_controller, out);
+        let connected = self.quorum_contact.is_connected();
+        out.gauge("ottla_quorum_connected", &[], i64::from(connected));
+        lag::inspect(&self.shard, &self.image, &self.end_offsets, out);
         // This includes directories that failed at startup, which the shard never sees.
         let offline = front.context.log_dirs.len().saturating_sub(self.dirs.len());
         out.gauge("ottla_log_dirs_offline", &[], offline as i64);

@@ -76,9 +76,13 @@ impl Broker {
         }
         while let Some(answered) = self.peers.as_mut().and_then(Peers::answered) {
             match answered {
-                PeerAnswered::Raft(number, response) => self
-                    .metadata_node_mut()
-                    .on_raft_response(now, number, response, fx),
+                PeerAnswered::Raft(number, response) => {
+                    if let Ok(response) = &response {
+                        self.quorum_contact.on_response(now.mono, response);
+                    }
+                    self.metadata_node_mut()
+                        .on_raft_response(now, number, response, fx);
+                }
                 PeerAnswered::LeaderGone(number) => {
                     self.metadata_node_mut().on_leader_gone(now, number, fx);
                 }
@@ -96,6 +100,9 @@ impl Broker {
                 }
                 PeerAnswered::Replicated(leader, number, fetched) => {
                     self.on_replicated(now, (leader, number), fetched);
+                }
+                PeerAnswered::EndOffsets(leader, offsets) => {
+                    self.end_offsets.on_response(now.mono, leader, offsets);
                 }
                 PeerAnswered::Bounds(Ok(next)) => self.ask_bounds(now, next),
                 PeerAnswered::Bounds(Err((leader, number, fetched))) => {

@@ -15,6 +15,7 @@ use crate::config::{BrokerConfig, ListenerAddress};
 use crate::front::Front;
 use crate::messages::{BrokerReply, Cause, StartBroker};
 use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
+use crate::quorum_contact::QuorumContact;
 
 /// Stands for every log directory that could not be opened.
 const UNOPENED: Dir = Dir(u64::MAX);
@@ -24,6 +25,7 @@ impl Broker {
         assert!(matches!(self.life, Life::New), "a broker starts once");
         self.shard_fx = fx.inner();
         self.spare_fx = fx.inner();
+        self.quorum_contact = QuorumContact::new(&start.quorum);
         let Some(root) = start.dirs.first().copied() else {
             let why = "no log directory is configured: name one in log.dirs";
             return self.end(Cause::Refused(why.to_owned()), fx);

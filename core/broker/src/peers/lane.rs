@@ -35,6 +35,8 @@ pub(super) enum Lane {
     Verifications,
     /// Checks whether a broker is listening.
     Probes,
+    /// End offset lookups for consumer lag, which can wait for a flush.
+    Metrics,
 }
 
 impl Lane {
@@ -64,6 +66,7 @@ impl Lane {
             PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, TransactionRequest::AddPartition(_)) => Lane::Verifications,
             PeerCall::Probe(_) => Lane::Probes,
+            PeerCall::EndOffsets(_) => Lane::Metrics,
         }
     }
 

@@ -1,13 +1,15 @@
-//! Which node reports a partition, and which fetches count as consumer traffic.
+//! Which node reports a partition, which end offset a lag uses, and what counts as consumer traffic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Inspect, NodeId};
+use ottla_machine::{Inspect, NodeId, Offset, Time};
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, Records, Uuid};
+use ottla_shard::PartitionId;
 use ottla_shard::limits::SHOWN_PARTITIONS;
 
 use super::harness::{Harness, batch, opened, request};
+use crate::metrics::end_offsets::{EndOffset, EndOffsets};
 use crate::metrics::partitions::{self, Reporter};
 
 /// Samples by metric name and label values, separated by spaces.
@@ -123,6 +125,45 @@ fn unhealthy_partitions_are_named_when_others_are_omitted() {
     assert_eq!(reported(&harness, series), [(1, 1)]);
     let omitted = reported(&harness, "ottla_metrics_left_out partition_states");
     assert_eq!(omitted[0], (1, 1));
+}
+
+#[test]
+fn end_offsets_come_from_the_leader_and_turn_stale_without_it() {
+    let mut harness = Harness::new();
+    let first = |topic_id| PartitionId { topic_id, index: 0 };
+    let followed = first(harness.topic_on(&[2, 1], "followed", 1));
+    let wanted = BTreeSet::from([followed, first(harness.topic("led", 1))]);
+    let image = &harness.front.context.image;
+    let at = |seconds: i64| Time::ZERO.after_ms(1000 * seconds);
+    let refresh = |ends: &mut EndOffsets, seconds| -> Vec<i32> {
+        let requests = ends.refresh(at(seconds), NodeId(1), image, &wanted);
+        requests.iter().map(|request| request.leader.0).collect()
+    };
+    let end = |offset, is_current| {
+        Some(EndOffset {
+            offset: Offset(offset),
+            is_current,
+        })
+    };
+    let mut ends = EndOffsets::default();
+
+    assert_eq!(refresh(&mut ends, 10), [2]);
+    assert!(
+        refresh(&mut ends, 11).is_empty(),
+        "one request is in flight"
+    );
+    assert_eq!(ends.get(followed, None), None);
+    ends.on_response(at(11), NodeId(2), vec![(followed, Offset(50))]);
+    assert!(!ends.is_waiting());
+    assert_eq!(ends.get(followed, end(20, false)), end(50, true));
+
+    assert_eq!(refresh(&mut ends, 30), [2]);
+    ends.on_response(at(30), NodeId(2), Vec::new());
+    assert_eq!(ends.get(followed, None), end(50, false));
+    assert_eq!(ends.get(followed, end(60, false)), end(60, false));
+
+    ends.refresh(at(40), NodeId(1), image, &BTreeSet::new());
+    assert_eq!(ends.get(followed, None), None, "no group reads it any more");
 }
 
 fn produce(harness: &mut Harness, records: &[u8]) {

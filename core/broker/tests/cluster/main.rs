@@ -36,6 +36,26 @@ fn a_cluster_that_is_stopped_as_a_whole_waits_for_nobody() {
     none_fails(sample(1_000, 6), World::stop_together);
 }
 
+#[test]
+fn metrics_of_all_nodes_add_up() {
+    monitor(World::check_metrics);
+}
+
+#[test]
+fn readiness_survives_an_election_and_follows_the_quorum() {
+    monitor(World::check_readiness);
+}
+
+/// Runs `check` on the first clusters whose shape suits it.
+fn monitor(check: fn(&mut World) -> Result<(), String>) {
+    let suitable = (0..).filter(|seed| World::new(*seed, Effects::new()).suits_monitoring());
+    for seed in suitable.take(2) {
+        if let Some(why) = fails(seed, check) {
+            panic!("{why}");
+        }
+    }
+}
+
 fn none_fails(seeds: Vec<usize>, run: fn(&mut World) -> Result<(), String>) {
     let first = seed("brokers");
     let seeds = seeds.into_iter();

@@ -21,6 +21,8 @@ mod history;
 mod in_sync;
 mod links;
 mod member;
+#[allow(dead_code, reason = "the simulator compiles this file, too")]
+mod monitoring;
 mod network;
 mod node;
 mod operator;
