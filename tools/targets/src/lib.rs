@@ -14,6 +14,8 @@ mod messages;
 mod node;
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 mod recode;
+mod requests;
+mod session;
 
 use std::path::PathBuf;
 use std::sync::Once;
@@ -77,6 +79,11 @@ pub const TARGETS: &[Target] = &[
         name: "connection",
         run: node::connection,
         memory: |len| (1 << 20) + 1_024 * len as u64,
+    },
+    Target {
+        name: "session",
+        run: session::session,
+        memory: |_| 32 << 20,
     },
 ];
 

@@ -15,7 +15,7 @@ use ottla_machine::{
     Why,
 };
 use ottla_media::Media;
-use ottla_metadata::config::StaticConfig;
+use ottla_metadata::config::{Scope, StaticConfig, lookup};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest};
 use ottla_protocol::{ApiKey, Reader, RequestHeader};
@@ -29,6 +29,10 @@ const STAY_MS: i64 = 1_000;
 /// The most partitions that an input may ask for in one frame.
 const PARTITIONS: i64 = 64;
 
+/// The node's listeners, by index.
+pub(crate) const CLIENTS: u16 = 0;
+pub(crate) const CONTROLLER: u16 = 1;
+
 /// The other end of the connection.
 struct Client {
     conn: Conn,
@@ -40,28 +44,39 @@ struct Client {
 }
 
 /// A node and its world: everything that is asked for happens, in order, and at once.
-struct Node {
+pub(crate) struct Node {
     broker: Broker,
     disk: Disk,
     underway: Underway,
     jobs: VecDeque<(Op, LogJob)>,
     fx: Effects<Broker>,
     now: Now,
-    told: Option<BrokerReply>,
+    pub told: Option<BrokerReply>,
     client: Option<Client>,
     events: VecDeque<Event<Broker>>,
     connections: u64,
 }
 
 /// How a node starts; its life draws what no other does.
-fn start(life: u8) -> StartBroker {
+fn start(life: u8, overrides: &[(&str, i64)]) -> StartBroker {
     let mut settings = StaticConfig::new();
     for (name, value) in [
         ("node.id", "1"),
         ("log.segment.bytes", "1048576"),
         ("num.partitions", "1"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("log.retention.check.interval.ms", "30000"),
     ] {
         settings.set(name, value).expect("a setting of Kafka's");
+    }
+    for (name, value) in overrides {
+        let value = value.to_string();
+        let in_range = lookup(Scope::Broker, name).is_some_and(|it| it.check(&value).is_ok());
+        if in_range {
+            settings.set(name, &value).expect("a valid setting");
+        }
     }
     let at = |name: &str, port| ListenerAddress {
         name: name.to_owned(),
@@ -82,6 +97,10 @@ fn start(life: u8) -> StartBroker {
 
 impl Node {
     fn over(disk: Disk, life: u8) -> Node {
+        Node::started(disk, start(life, &[]))
+    }
+
+    fn started(disk: Disk, start: StartBroker) -> Node {
         let mut node = Node {
             broker: Broker::new(),
             disk,
@@ -94,7 +113,7 @@ impl Node {
             },
             told: None,
             client: None,
-            events: VecDeque::from([Event::Command(BrokerCommand::Start(Box::new(start(life))))]),
+            events: VecDeque::from([Event::Command(BrokerCommand::Start(Box::new(start)))]),
             connections: 0,
         };
         node.until_told();
@@ -102,7 +121,7 @@ impl Node {
     }
 
     /// The same once more. It must be at rest and without a client.
-    fn again(&self) -> Node {
+    pub fn again(&self) -> Node {
         assert!(self.client.is_none() && self.is_idle());
         Node {
             broker: self.broker.clone(),
@@ -116,6 +135,14 @@ impl Node {
             events: VecDeque::new(),
             connections: self.connections,
         }
+    }
+
+    pub fn killed_and_restarted(self, overrides: &[(&str, i64)]) -> Node {
+        Node::started(self.disk.killed(), start(2, overrides))
+    }
+
+    pub fn wall_ms(&self) -> i64 {
+        self.now.wall.0
     }
 
     fn is_idle(&self) -> bool {
@@ -174,7 +201,8 @@ impl Node {
                 self.client(conn).closed = true;
                 self.events.push_back(Event::Closed(conn, Why::Asked));
             }
-            other => panic!("{other:?}"),
+            // A request may have registered another node. It cannot be reached.
+            Effect::Connect(conn, _) => self.events.push_back(Event::Closed(conn, Why::Refused)),
         }
     }
 
@@ -215,7 +243,7 @@ impl Node {
         panic!("it never comes to rest");
     }
 
-    fn pass_ms(&mut self, ms: i64) {
+    pub fn pass_ms(&mut self, ms: i64) {
         let until = self.now.mono.after_ms(ms);
         loop {
             self.quiet();
@@ -241,6 +269,10 @@ impl Node {
 
     /// A client comes, sends this, stays a while and goes. What it was sent.
     fn visit(&mut self, input: &[u8]) -> Vec<u8> {
+        self.visit_listener(CLIENTS, input)
+    }
+
+    pub fn visit_listener(&mut self, listener: u16, input: &[u8]) -> Vec<u8> {
         self.connections += 1;
         let conn = Conn(2 * self.connections);
         self.client = Some(Client {
@@ -252,7 +284,7 @@ impl Node {
             closed: false,
         });
         let peer = Peer {
-            listener: 0,
+            listener,
             address: "a client".into(),
         };
         self.events.push_back(Event::Opened(conn, peer));
@@ -298,7 +330,7 @@ fn answers(node: &mut Node) {
 }
 
 /// A node that serves a topic `t` of one partition.
-static SERVING: LazyLock<Node> = LazyLock::new(|| {
+pub(crate) static SERVING: LazyLock<Node> = LazyLock::new(|| {
     let mut node = Node::over(Disk::over(Media::new(1 << 30)), 1);
     assert_eq!(node.told, Some(BrokerReply::Ready));
     let request = CreateTopicsRequest {

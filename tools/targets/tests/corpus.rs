@@ -1,8 +1,11 @@
 //! What a fuzzer found worth keeping, given again.
 
 use std::fs;
+use std::panic::catch_unwind;
 
+use ottla_machine::Rng;
 use ottla_targets::{TARGETS, Target, unhex};
+use ottla_testdisk::{sample, seed};
 
 #[test]
 fn every_input_that_was_kept_passes() {
@@ -29,4 +32,22 @@ fn what_failed_once_passes() {
         count += 1;
     }
     assert!(count > 0);
+}
+
+/// Needs no corpus: every input is a sequence of well-formed requests.
+#[test]
+fn extreme_request_values_trip_no_check() {
+    let target = Target::named("session").expect("a target");
+    let first = seed("session");
+    let failed = sample(3_000, 100).into_iter().filter(|nth| {
+        let mut rng = Rng::new([7; 32]).child(first).child(*nth as u64);
+        let input: Vec<u8> = (0..400).map(|_| rng.below(256) as u8).collect();
+        let failed = catch_unwind(|| target.check(&input)).is_err();
+        if failed {
+            let hex: String = input.iter().map(|byte| format!("{byte:02x}")).collect();
+            println!("for corpus/found.txt: session {hex}");
+        }
+        failed
+    });
+    assert_eq!(failed.count(), 0);
 }

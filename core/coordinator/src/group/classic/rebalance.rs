@@ -122,7 +122,8 @@ impl Membership {
     fn become_empty<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         let text = format!("group {} has no members any more", quoted(&self.group));
         turn.fx.note(Level::Info, text);
-        self.generation += 1;
+        // Negative generations mean "not a member", so the counter restarts at 1.
+        self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.protocol = None;
         self.leader = None;
         self.phase = Phase::Empty;
