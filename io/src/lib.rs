@@ -18,6 +18,7 @@ mod arena;
 mod bell;
 mod clock;
 mod descriptors;
+mod dial;
 mod disk_faults;
 mod driver;
 mod files;

@@ -12,6 +12,7 @@ use rustix::net::{SendAncillaryBuffer, Shutdown};
 use tokio::io::Interest;
 pub(crate) use tokio::net::{TcpListener, TcpStream};
 
+pub(crate) use crate::dial::Dialer;
 use crate::files::{Files, Range};
 use crate::perform::{errno, of_io};
 use crate::system;
@@ -34,6 +35,12 @@ pub(crate) fn disconnect(stream: &impl AsFd) {
 pub(crate) fn stop_listening(listener: &impl AsFd) {
     // Only Linux supports this. Elsewhere the socket listens until its last descriptor is closed.
     let _ = rustix::net::shutdown(listener, Shutdown::Read);
+}
+
+/// Makes the kernel end the connection when the peer's host has vanished, as Kafka does.
+pub(crate) fn keep_alive(stream: &TcpStream) {
+    // This fails only on a broken socket, which the next read reports.
+    let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);
 }
 
 /// `None`: nothing can be taken.

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_driver::{CallDone, CallId, Errno, Fd, NetCall};
-use ottla_machine::{Conn, Endpoint, Note};
+use ottla_machine::{Conn, Note};
 use tokio::io::Interest;
 use tokio::time::{Sleep, sleep};
 
@@ -32,7 +32,8 @@ use crate::listen::Listener;
 use crate::perform::of_io;
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 use crate::stream::{
-    TcpListener, TcpStream, disconnect, forget, quiet, send, send_range, stop_listening,
+    Dialer, TcpListener, TcpStream, disconnect, forget, keep_alive, quiet, send, send_range,
+    stop_listening,
 };
 
 /// How long a listener pauses when there are no descriptors.
@@ -136,6 +137,7 @@ struct TcpSockets {
     arena: Arena,
     sockets: ByConn<Socket>,
     connecting: ByConn<Connecting>,
+    dialer: Dialer,
     listeners: Vec<Listening>,
     accepted: VecDeque<Accepted>,
     unnamed: HashMap<u64, TcpStream>,
@@ -169,6 +171,7 @@ impl TcpSockets {
             arena: Arena::default(),
             sockets: ByConn::default(),
             connecting: ByConn::default(),
+            dialer: Dialer::default(),
             listeners: listening,
             accepted: VecDeque::new(),
             unnamed: HashMap::new(),
@@ -180,6 +183,7 @@ impl TcpSockets {
 
     fn keep(&mut self, conn: Conn, stream: TcpStream) {
         quiet(&stream);
+        keep_alive(&stream);
         let waker = self.ready.waker(Source::Conn(conn));
         let socket = Socket {
             stream,
@@ -329,7 +333,7 @@ impl Sockets for TcpSockets {
                 let connecting = Connecting {
                     id,
                     waker: self.ready.waker(Source::Connect(conn)),
-                    work: Box::pin(establish(to)),
+                    work: Box::pin(self.dialer.clone().connect(to)),
                 };
                 self.connecting.insert(conn, connecting);
                 self.connect(conn)
@@ -393,11 +397,6 @@ impl Sockets for TcpSockets {
 /// An address for people. A listener on `[::]` sees clients of IPv4 as `::ffff:172.17.0.3`.
 fn shown(address: SocketAddr) -> String {
     SocketAddr::new(address.ip().to_canonical(), address.port()).to_string()
-}
-
-/// Tries each address in turn; the last refusal is the answer.
-async fn establish(to: Endpoint) -> io::Result<TcpStream> {
-    TcpStream::connect((&*to.host, to.port)).await
 }
 
 /// Errors of a connection that ended before it was accepted.

@@ -14,6 +14,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ottla_driver::{Errno, Fd, SendfileErrno, SentFile};
+use ottla_machine::Endpoint;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
 use crate::files::{Files, Range};
@@ -43,10 +44,6 @@ impl TcpStream {
             read: RefCell::default(),
             end: Cell::new(None),
         }
-    }
-
-    pub(crate) async fn connect(to: (&str, u16)) -> io::Result<TcpStream> {
-        Stream::connect(to).await.map(TcpStream::new)
     }
 
     pub(crate) fn set_nodelay(&self, _: bool) -> io::Result<()> {
@@ -98,6 +95,17 @@ impl TcpStream {
     }
 }
 
+/// A simulated host has one address.
+#[derive(Clone, Default)]
+pub(crate) struct Dialer {}
+
+impl Dialer {
+    pub(crate) async fn connect(self, to: Endpoint) -> io::Result<TcpStream> {
+        let stream = Stream::connect((&*to.host, to.port)).await;
+        stream.map(TcpStream::new)
+    }
+}
+
 type Accepting = Pin<Box<dyn Future<Output = io::Result<(Stream, SocketAddr)>>>>;
 
 pub(crate) struct TcpListener {
@@ -146,6 +154,8 @@ impl TcpListener {
 }
 
 pub(crate) fn quiet(_: &TcpStream) {}
+
+pub(crate) fn keep_alive(_: &TcpStream) {}
 
 /// There is no readiness to forget.
 pub(crate) fn forget(_: &TcpStream, _: Interest) {}
