@@ -141,6 +141,8 @@ pub struct ProducerView {
 pub enum RefusalKind {
     /// CORRUPT_MESSAGE: checksum, magic or length.
     Corrupt,
+    /// UNSUPPORTED_FOR_MESSAGE_FORMAT: a leader has sent a message of format 0 or 1.
+    OldFormat,
     /// INVALID_RECORD.
     InvalidRecord,
     /// UNSUPPORTED_COMPRESSION_TYPE.

@@ -436,6 +436,10 @@ fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, Re
     let header = match Header::parse(bytes) {
         Ok(header) => header,
         Err(Malformed::Short) => return Ok(None),
+        Err(Malformed::OldMagic(magic)) => {
+            let why = format!("the log has messages of format {magic}");
+            return Err(Refusal::new(RefusalKind::OldFormat, why));
+        }
         Err(why) => return Err(Refusal::new(RefusalKind::Corrupt, why.to_string())),
     };
     // A Kafka leader that is deposed while it sends from a file may truncate and rewrite that file,

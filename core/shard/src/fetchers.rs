@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::{Log, Refusal};
+use ottla_log::{Log, Refusal, RefusalKind};
 use ottla_machine::{
     Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, planted, sometimes,
 };
@@ -301,16 +301,31 @@ impl Shard {
         self.mark_dirty(slot);
     }
 
-    /// What the leader has sent cannot be what it was given. It may have been damaged on the way: it is asked for again, though not at once.
+    /// The leader has sent a batch that cannot be appended. It is fetched again after a backoff,
+    /// because it may have been corrupted in transit, or may be deleted on the leader.
     fn on_bad_batch(&mut self, now: Now, slot: u32, refusal: &Refusal, fx: &mut Effects<Shard>) {
-        self.fetch_later(now, slot, limits::FETCH_PAUSE_MS);
+        let is_old_format = refusal.kind == RefusalKind::OldFormat;
+        let backoff_ms = match is_old_format {
+            true => limits::OLD_FORMAT_BACKOFF_MS,
+            false => limits::FETCH_PAUSE_MS,
+        };
+        self.fetch_later(now, slot, backoff_ms);
         let partition = &mut self.partitions[slot];
-        let leader = partition.metadata.leader;
-        let text = format!(
-            "{}: a batch of its leader's, node {leader}, is not taken: {}. It is asked for again; if this copy stays behind, that node's files are damaged: \
-             stop it, and look at them with ottla check",
-            partition.dir_name, refusal.message
+        let (name, leader, why) = (
+            &partition.dir_name,
+            partition.metadata.leader,
+            &refusal.message,
         );
+        let text = match is_old_format {
+            true => format!(
+                "{name}: cannot replicate from node {leader}: {why}, and Ottla supports only format 2 (Kafka 0.11 and later). \
+                 Delete the old records there (kafka-delete-records.sh), or cancel the reassignment and copy the topic to a new one"
+            ),
+            false => format!(
+                "{name}: rejected a batch from the leader, node {leader}: {why}. The batch will be fetched again. \
+                 If this replica stays behind, the leader's files are damaged: stop that node and run ottla check on them"
+            ),
+        };
         if partition.told != text {
             partition.told.clone_from(&text);
             fx.note(Level::Warn, text);

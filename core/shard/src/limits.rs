@@ -113,3 +113,7 @@ pub const SHOWN_TOPICS: usize = 500;
 
 /// The most series that a scrape reports for a metric with a `partition` label.
 pub const SHOWN_PARTITIONS: usize = 1000;
+
+/// The backoff after a leader has sent a message of format 0 or 1. Only an operator or retention can
+/// remove it, and each attempt transfers a full fetch.
+pub const OLD_FORMAT_BACKOFF_MS: i64 = 5_000;

@@ -365,6 +365,7 @@ pub(crate) fn refusal_of(refusal: Refusal, log_start_offset: Offset) -> Refused 
     let (error, from_log) = match refusal.kind {
         RefusalKind::Corrupt => (ErrorCode::CorruptMessage, false),
         RefusalKind::InvalidRecord => (ErrorCode::InvalidRecord, true),
+        RefusalKind::OldFormat => (ErrorCode::UnsupportedForMessageFormat, true),
         RefusalKind::UnknownCodec => (ErrorCode::UnsupportedCompressionType, true),
         RefusalKind::TooLarge => (ErrorCode::MessageTooLarge, false),
         RefusalKind::LargerThanSegment => (ErrorCode::RecordListTooLarge, false),

@@ -315,6 +315,30 @@ fn follower_reports_a_batch_with_a_negative_length() {
 }
 
 #[test]
+fn old_message_format_is_logged_once_without_blaming_the_leader() {
+    for magic in 0..=1 {
+        let mut world = following(16);
+        // Offset, length, checksum and magic. The message is shorter than a batch header.
+        let mut message = [0; 34];
+        (message[11], message[16]) = (22, magic);
+        for _ in 0..3 {
+            give(&mut world, 0, |it| it.records = message.to_vec().into());
+            world.pass(ottla_shard::limits::OLD_FORMAT_BACKOFF_MS);
+        }
+        let mut warnings = world
+            .notes
+            .iter()
+            .filter(|(level, _)| *level >= Level::Warn);
+        let (_, text) = warnings.next().expect("a warning");
+        assert!(text.contains(&format!("format {magic}")) && text.contains("delete-records"));
+        assert!(
+            !text.contains("damaged") && warnings.next().is_none(),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn a_damaged_batch_is_told_once_and_asked_for_again_after_a_pause() {
     let mut world = following(12);
     let whole = led(0, 1, &["a", "b"]);
