@@ -179,9 +179,10 @@ impl Controller {
             Request::UpdateFeatures {
                 updates,
                 kraft_version,
+                quorum,
                 ..
             } => {
-                let updated = update_features::decide(draft, at, &updates, kraft_version);
+                let updated = update_features::decide(draft, at, &updates, kraft_version, &quorum);
                 Response::UpdateFeatures(updated)
             }
             other => unreachable!("{other:?} is a node's"),

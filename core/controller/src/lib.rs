@@ -67,7 +67,7 @@ pub use internal_topics::internal_topic;
 pub use messages::{
     ConfigAlteration, ConfigChange, Created, Deleted, Elected, Election, FeatureChange,
     FeatureUpdate, Heartbeat, HeartbeatAnswer, IsrChange, IsrState, MorePartitions, NewTopic,
-    Reassignment, Refusal, Registration, Request, Response, refusal,
+    QuorumMembers, Reassignment, Refusal, Registration, Request, Response, refusal,
 };
 pub use soft::Soft;
 pub use topic_name::check_topic_name;

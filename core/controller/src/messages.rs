@@ -57,6 +57,8 @@ pub enum Request {
         updates: Vec<FeatureUpdate>,
         /// The quorum's own level, which no record of the image has.
         kraft_version: i16,
+        /// The nodes that replicate the metadata log.
+        quorum: QuorumMembers,
         /// Only say what would happen.
         validate_only: bool,
     },
@@ -147,6 +149,15 @@ impl Request {
             _ => false,
         }
     }
+}
+
+/// The nodes that replicate the metadata log, and so must understand its records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QuorumMembers {
+    /// The voters, running or not.
+    pub voters: Vec<NodeId>,
+    /// The observers that are running.
+    pub observers: Vec<NodeId>,
 }
 
 /// Which leader an administrator wants.

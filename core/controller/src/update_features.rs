@@ -11,7 +11,7 @@ use ottla_protocol::messages::{ConfigRecord, FeatureLevelRecord, MetadataRecord}
 use crate::draft::Draft;
 use crate::features::{ELR_VERSION, READABLE_FEATURES, unsupported};
 use crate::view::At;
-use crate::{FeatureChange, FeatureUpdate, Refusal};
+use crate::{FeatureChange, FeatureUpdate, QuorumMembers, Refusal};
 
 /// The quorum's own: its level lies in the log's control records, where the quorum writes it once this has been judged.
 const KRAFT_VERSION: &str = "kraft.version";
@@ -22,15 +22,20 @@ const RICHER: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 /// The levels of metadata.version without which these features cannot be raised.
 const NEEDED: [(&str, i16); 2] = [(ELR_VERSION, 23), (KRAFT_VERSION, 21)];
 
+/// The level of metadata.version from which Kafka's controllers register.
+const CONTROLLER_REGISTRATION: i16 = 15;
+
 /// Updates all of them, or none.
 pub(crate) fn decide(
     draft: &mut Draft,
     at: &At<'_>,
     updates: &[FeatureUpdate],
     kraft_version: i16,
+    quorum: &QuorumMembers,
 ) -> Result<(), Refusal> {
     for update in updates {
-        judge(draft, at, updates, update, kraft_version).map_err(|why| {
+        let valid = judge(draft, at, updates, update, kraft_version);
+        valid.and_then(|()| check_controllers(draft, at, update, quorum)).map_err(|why| {
             let text = format!(
                 "The update failed for all features since the following feature had an error: {why}"
             );
@@ -123,6 +128,38 @@ fn judge(
             invalid("Can't downgrade to a newer version.".to_owned())
         }
     }
+}
+
+/// Checks that the controllers support a level. Kafka's controller exits at one that it does not.
+///
+/// A registration outlives its controller, so only members of the quorum count. Otherwise the
+/// controllers that a migration has removed would block upgrades forever.
+fn check_controllers(
+    draft: &Draft,
+    at: &At<'_>,
+    update: &FeatureUpdate,
+    quorum: &QuorumMembers,
+) -> Result<(), String> {
+    let (image, name, level) = (draft.image(), update.name.as_str(), update.level);
+    // The quorum checks its own feature.
+    if name == KRAFT_VERSION || level == image.feature(name) {
+        return Ok(());
+    }
+    let must_register = image.feature(METADATA_VERSION) >= CONTROLLER_REGISTRATION;
+    for id in quorum.voters.iter().chain(&quorum.observers) {
+        let why = match image.controllers().find(|it| it.id == *id) {
+            Some(controller) => unsupported(&controller.features, name, level),
+            None => (must_register && *id != at.view.node && quorum.voters.contains(id)).then(|| {
+                "has not registered, and may not support this feature. Start it, or remove it from the voters.".to_owned()
+            }),
+        };
+        if let Some(why) = why {
+            return Err(format!(
+                "Invalid update version {level} for feature {name}. Controller {id} {why}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn lower_metadata_version(from: i16, to: i16, change: FeatureChange) -> Result<(), String> {

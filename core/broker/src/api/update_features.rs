@@ -5,9 +5,9 @@
 //! Version notes: 0: whether a level may go down. 1: how; only validated. 2: no answer for each feature.
 
 use ottla_controller::{
-    FeatureChange, FeatureUpdate, READABLE_FEATURES, Refusal, Request, Response,
+    FeatureChange, FeatureUpdate, QuorumMembers, READABLE_FEATURES, Refusal, Request, Response,
 };
-use ottla_machine::{Level, Now};
+use ottla_machine::{Level, NodeId, Now};
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_response::{
     UpdatableFeatureResult, UpdateFeaturesResponse,
@@ -39,12 +39,33 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             let request = Request::UpdateFeatures {
                 updates,
                 kraft_version: context.quorum.kraft_version,
+                quorum: quorum_members(context, now),
                 validate_only: request.validate_only,
             };
             context.requests.push_back((ticket, request));
             Ok(when_complete(context, now, pending))
         }
         Err(refusal) => Ok(Outcome::Now(say(context, &call, &request, Err(refusal)))),
+    }
+}
+
+fn quorum_members(context: &RequestContext, now: Now) -> QuorumMembers {
+    // The quorum lists an observer for minutes after it has stopped.
+    let session_ms = context.config.statics.whole("broker.session.timeout.ms");
+    let since = now.wall.0.saturating_sub(session_ms);
+    let running = context
+        .quorum
+        .observers
+        .iter()
+        .filter(|it| it.last_fetch_ms >= since);
+    QuorumMembers {
+        voters: context
+            .quorum
+            .voters
+            .iter()
+            .map(|it| NodeId(it.id))
+            .collect(),
+        observers: running.map(|it| NodeId(it.id)).collect(),
     }
 }
 

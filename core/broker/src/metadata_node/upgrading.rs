@@ -38,6 +38,7 @@ impl MetadataNode {
             updates,
             kraft_version,
             validate_only,
+            ..
         } = request
         else {
             return Ok(());

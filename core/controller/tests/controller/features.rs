@@ -1,8 +1,11 @@
 //! The levels of features go up, and down where nothing is lost.
 
-use ottla_controller::{FeatureChange, FeatureUpdate, Registration, Request, Response};
-use ottla_metadata::{FeatureRange, Resource};
-use ottla_protocol::ErrorCode;
+use ottla_controller::{
+    FeatureChange, FeatureUpdate, QuorumMembers, Registration, Request, Response,
+};
+use ottla_machine::NodeId;
+use ottla_metadata::{ControllerNode, FeatureRange, Resource};
+use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::world::{ONE, TWO, World, code, registration};
 
@@ -10,6 +13,14 @@ const ELR: &str = "eligible.leader.replicas.version";
 const METADATA: &str = "metadata.version";
 
 fn update(world: &mut World, updates: &[(&str, i16, FeatureChange)]) -> (ErrorCode, String) {
+    update_among(world, updates, QuorumMembers::default())
+}
+
+fn update_among(
+    world: &mut World,
+    updates: &[(&str, i16, FeatureChange)],
+    quorum: QuorumMembers,
+) -> (ErrorCode, String) {
     let updates = updates.iter().map(|(name, level, change)| FeatureUpdate {
         name: (*name).to_owned(),
         level: *level,
@@ -18,6 +29,7 @@ fn update(world: &mut World, updates: &[(&str, i16, FeatureChange)]) -> (ErrorCo
     let request = Request::UpdateFeatures {
         updates: updates.collect(),
         kraft_version: 1,
+        quorum,
         validate_only: false,
     };
     match world.ask(request) {
@@ -91,6 +103,7 @@ fn the_quorums_own_version_needs_metadata_that_knows_of_it() {
         let request = Request::UpdateFeatures {
             updates: [kraft].into_iter().chain(metadata).collect(),
             kraft_version: 0,
+            quorum: QuorumMembers::default(),
             validate_only: false,
         };
         world.ask(request)
@@ -101,6 +114,46 @@ fn the_quorums_own_version_needs_metadata_that_knows_of_it() {
     };
     assert!(why.contains("metadata.version level 21"), "{why}");
     assert_eq!(world.log.batches.len(), 0);
+}
+
+#[test]
+fn level_must_be_supported_by_every_controller_in_the_quorum() {
+    let mut world = World::one_broker(&[]);
+    let (older, unregistered) = (NodeId(7), NodeId(8));
+    world.ask(Request::RegisterController(ControllerNode {
+        id: older,
+        incarnation: Uuid([7; 16]),
+        endpoints: Vec::new(),
+        features: vec![FeatureRange {
+            name: METADATA.to_owned(),
+            min: 7,
+            max: 30,
+        }],
+    }));
+    for (voters, observers, error) in [
+        (
+            vec![ONE, older],
+            vec![],
+            "Controller 7 only supports versions 7-30",
+        ),
+        (
+            vec![ONE],
+            vec![older],
+            "Controller 7 only supports versions 7-30",
+        ),
+        (
+            vec![ONE, unregistered],
+            vec![],
+            "Controller 8 has not registered",
+        ),
+        // The older controller has left, and the observer is a broker.
+        (vec![ONE], vec![unregistered], ""),
+    ] {
+        let raise = [(METADATA, 32, FeatureChange::Upgrade)];
+        let (code, why) = update_among(&mut world, &raise, QuorumMembers { voters, observers });
+        assert_eq!(code == ErrorCode::None, error.is_empty(), "{why}");
+        assert!(why.contains(error), "{why}");
+    }
 }
 
 #[test]
