@@ -3,7 +3,10 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+use ottla_controller::Refusal;
 use ottla_machine::{Now, Time};
+use ottla_metadata::Resource;
 use ottla_protocol::messages::{
     AddRaftVoterResponse, AlterConfigsResponse, AlterPartitionReassignmentsResponse,
     CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse, DescribeQuorumResponse,
@@ -14,6 +17,37 @@ use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::limits;
 use crate::pending_request::Call;
+
+/// A client's request on its way to the controller.
+#[derive(Clone, Debug)]
+pub(crate) struct Forwarded {
+    /// The request as the client sent it.
+    pub call: Call,
+    /// The body that the controller gets.
+    pub body: Bytes,
+    /// The config resources that were left out of `body`, in the order of the request.
+    pub rejected: Vec<Rejected>,
+}
+
+impl Forwarded {
+    /// Forwards a request unchanged.
+    pub fn whole(call: Call) -> Forwarded {
+        Forwarded {
+            body: call.body.clone(),
+            call,
+            rejected: Vec::new(),
+        }
+    }
+}
+
+/// A config resource that this broker rejects without the controller.
+#[derive(Clone, Debug)]
+pub(crate) struct Rejected {
+    /// Its position in the request.
+    pub index: usize,
+    pub resource: Resource,
+    pub refusal: Refusal,
+}
 
 /// The requests.
 #[derive(Clone, Debug, Default)]
@@ -106,7 +140,6 @@ pub(crate) fn is_of_another(call: &Call, body: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use ottla_protocol::Writer;
     use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 

@@ -161,7 +161,6 @@ impl Front {
         if let Some(broker) = connection.and_then(|it| it.broker) {
             let now = self.context.counters.now;
             self.context.departures.miss(now, broker);
-            self.context.silent.push(broker);
         }
         for waiting in self.context.connections.on_closed(conn) {
             match waiting {
@@ -221,10 +220,7 @@ impl Front {
         };
         let home = call.home;
         let reply = match body {
-            Some(body) => self.context.encode(&call, |w, _| {
-                w.raw(&body);
-                Ok(())
-            }),
+            Some(body) => api::forwarded::relay(&mut self.context, &call, &body),
             None => api::forwarded::refuse(&mut self.context, &call),
         };
         self.context.reply(home, reply);

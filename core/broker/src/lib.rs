@@ -21,6 +21,7 @@ mod counters;
 mod creating;
 mod departures;
 mod envelope;
+mod failure_detector;
 mod fetch_session;
 mod foreign;
 mod forwarding;

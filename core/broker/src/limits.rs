@@ -159,6 +159,9 @@ pub const SCRAPED_COMMITS: usize = 100_000;
 /// arrived more than this long before the scrape counts as stale.
 pub const END_OFFSETS_WAIT_MS: u32 = 1_000;
 
+/// How long a channel to another node is retained without a connection or a request.
+pub const UNUSED_CHANNEL_MS: i64 = 300_000;
+
 /// How long the controller may take to answer another node.
 pub const CONTROLLER_PATIENCE_MS: i64 = 5_000;
 

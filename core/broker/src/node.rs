@@ -31,8 +31,8 @@ use ottla_channel::Connections;
 use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
-    Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, NodeId, Now, Op,
-    Output, Time, planted, sometimes,
+    Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op, Output,
+    Time, planted, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
@@ -42,6 +42,7 @@ use ottla_shard::{Shard, ShardCommand, ShardReply};
 
 use crate::boot::founding::Founding;
 use crate::boot::{BOOT, Boot};
+use crate::failure_detector::FailureDetector;
 use crate::front::Front;
 use crate::messages::{BrokerCommand, BrokerReply, Cause, StartBroker};
 use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
@@ -83,6 +84,7 @@ pub struct Broker {
     spare_fx: Effects<Shard>,
     metadata_node: Option<MetadataNode>,
     peers: Option<Peers>,
+    detector: FailureDetector,
     /// Which cluster is this node's?
     founding: Option<Founding>,
     image: Arc<Image>,
@@ -111,6 +113,7 @@ impl Default for Broker {
             spare_fx: Effects::new(),
             metadata_node: None,
             peers: None,
+            detector: FailureDetector::default(),
             founding: None,
             image: Arc::new(Image::new()),
             dirs: Vec::new(),
@@ -149,6 +152,8 @@ impl Broker {
         self.image = Arc::clone(&image);
         if !matches!(self.life, Life::New | Life::Booting(_) | Life::Opening) {
             self.ask_shard(now, ShardCommand::Image(Arc::clone(&image)));
+            self.peers_mut().on_image(&image);
+            self.monitor_brokers(now);
             self.front_mut().on_image(now, image);
         }
     }
@@ -178,14 +183,8 @@ impl Broker {
             MetadataNodeEvent::Offline(why) => self.end(Cause::Offline(why), fx),
             MetadataNodeEvent::Ask(to, call) => self.peers_mut().ask(now, &to, call),
             MetadataNodeEvent::Leading => {
-                let brokers = self.image.brokers().filter(|it| !it.fenced);
-                let others: Vec<NodeId> = brokers.map(|it| it.id).collect();
-                let context = &mut self.front_mut().context;
-                context.controller_is_elsewhere = false;
-                let own = context.config.node_id;
-                context
-                    .silent
-                    .extend(others.iter().filter(|node| **node != own));
+                self.front_mut().context.controller_is_elsewhere = false;
+                self.detector.on_leading(now.mono);
             }
             MetadataNodeEvent::Altered((partition, epoch, answer)) => {
                 self.ask_shard(now, ShardCommand::Altered(partition, epoch, answer));
@@ -258,7 +257,10 @@ impl Broker {
             Event::Opened(conn, peer) => front.on_opened(now, conn, peer, fx),
             Event::Received(conn, bytes) => front.on_received(now, conn, bytes),
             Event::Sent(conn, to) => front.on_sent(now, conn, to),
-            Event::Closed(conn, _) => front.on_closed(conn),
+            Event::Closed(conn, _) => {
+                front.on_closed(conn);
+                self.detector.on_closed(now.mono, conn);
+            }
             Event::Command(_) | Event::Done(..) => {}
         }
     }
@@ -471,6 +473,7 @@ impl Machine for Broker {
             self.shard.deadline(),
             self.metadata_node.as_ref().and_then(MetadataNode::deadline),
             self.peers.as_ref().and_then(Peers::deadline),
+            self.detector.deadline(),
             self.founding.as_ref().and_then(Founding::deadline),
             self.quorum_contact.deadline(),
             self.stop_by,
@@ -521,6 +524,7 @@ fn is_peers(event: &Event<Broker>) -> bool {
 const BROKER_FILES: u16 = 6;
 
 mod absences;
+mod failover;
 mod joining;
 mod keeping;
 mod look;

@@ -10,21 +10,26 @@ pub(crate) mod clusters;
 pub(crate) mod controller;
 pub(crate) mod end_offsets;
 mod lane;
+mod probes;
 pub(crate) mod raft;
 mod replica_session;
 pub(crate) mod replicas;
+#[cfg(test)]
+mod tests;
 pub(crate) mod transactions;
 mod voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings};
+use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings, Versions};
 use ottla_controller::{Request, Response};
-use ottla_machine::{Conn, Effects, Endpoint, NodeId, Now, Offset, Rng, Ticket, Time, Why};
-use ottla_protocol::messages::ApiVersionsRequest;
+use ottla_machine::{
+    Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Ticket, Time, Why,
+};
+use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_shard::{CallId, FetchRound, Fetched, Follower, PartitionId};
@@ -37,8 +42,10 @@ use self::replicas::FetchSettings;
 use self::transactions::TransactionRequest;
 use crate::Broker;
 use crate::boot::founding::Belongs;
+use crate::failure_detector::{Probe, ProbeResult};
+use crate::forwarding::Forwarded;
 use crate::limits;
-use crate::pending_request;
+use crate::request_faults::PROBE_CLIENT;
 
 /// What is asked of another node.
 #[derive(Clone, Debug)]
@@ -47,14 +54,14 @@ pub(crate) enum PeerCall {
     Raft(u64, PeerRequest),
     /// What this node wants of the controller.
     Controller(Ticket, Request),
-    /// A client's request, as it came.
-    Forwarded(pending_request::Call),
+    /// A client's request, in the client's version.
+    Forwarded(Forwarded),
     /// What a partition of this node wants done there.
     Called(CallId, TransactionRequest),
     /// To which cluster does whoever listens there belong?
     Cluster(Endpoint),
-    /// Is this broker there? The question is only whether somebody listens.
-    Probe(NodeId),
+    /// Checks whether a broker is listening at an address.
+    Probe(Probe),
     /// What partitions of this node lack that the other node leads.
     Replicate(ReplicaFetch, Follower),
     /// Where the log of the other node begins and ends.
@@ -67,12 +74,12 @@ pub(crate) enum PeerCall {
 #[derive(Clone, Debug)]
 pub(crate) enum PeerAnswered {
     Raft(u64, Result<PeerResponse, Unreachable>),
-    /// Nobody listens where this was fetched from: the leader's process is gone.
-    LeaderGone(u64),
+    /// The quorum's leader refused the connection for this fetch.
+    LeaderRefused(u64),
     /// Without an answer the controller may be another one by now.
     Controller(Ticket, Option<Response>),
     /// The body of the answer, for the client's version.
-    Forwarded(pending_request::Call, Option<Bytes>),
+    Forwarded(Forwarded, Result<Bytes, Failure>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
     /// Some of a fetch was out of range: the next question about that, or what came of it.
     Bounds(Result<Box<Bounds>, (NodeId, u64, Vec<Fetched>)>),
@@ -82,16 +89,14 @@ pub(crate) enum PeerAnswered {
     Called(CallId, Option<(i16, Bytes)>),
     /// What it says of its cluster, if it says anything.
     Cluster(Endpoint, Option<Belongs>),
-    /// Nobody listens where this broker did: its process is gone.
-    Gone(NodeId),
-    /// It is there, or cannot be reached: its session will tell. Some are worth another look.
-    Unclear(Option<NodeId>),
+    Probed(Probe, ProbeResult),
 }
 
 /// A call with what every message of the cluster bears.
 #[derive(Clone, Debug)]
 struct Said {
     what: PeerCall,
+    to: Endpoint,
     cluster_id: Arc<str>,
     fetches: FetchSettings,
 }
@@ -101,12 +106,12 @@ impl Call for Said {
         match &self.what {
             PeerCall::Raft(_, request) => raft::key(request),
             PeerCall::Controller(_, request) => controller::key(request),
-            PeerCall::Forwarded(call) => call.key,
+            PeerCall::Forwarded(it) => it.call.key,
             PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
             PeerCall::Cluster(_) => ApiKey::DescribeCluster,
             PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => ApiKey::ListOffsets,
-            PeerCall::Probe(_) => ApiKey::ApiVersions,
+            PeerCall::Probe(_) => ApiKey::DescribeConfigs,
         }
     }
 
@@ -114,13 +119,13 @@ impl Call for Said {
         match &self.what {
             PeerCall::Raft(_, request) => raft::versions(request),
             PeerCall::Controller(_, request) => controller::versions(request),
-            PeerCall::Forwarded(call) => call.version..=call.version,
+            PeerCall::Forwarded(it) => it.call.version..=it.call.version,
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
             PeerCall::Cluster(_) => clusters::VERSIONS,
             PeerCall::Bounds(_) => bounds::VERSIONS,
             PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
-            PeerCall::Probe(_) => 0..=0,
+            PeerCall::Probe(_) => probes::VERSIONS,
         }
     }
 
@@ -133,8 +138,8 @@ impl Call for Said {
                 controller::write_request(request, &self.cluster_id, w, version)
             }
             PeerCall::Called(_, request) => request.encode(w, version),
-            PeerCall::Forwarded(call) => {
-                w.raw(&call.body);
+            PeerCall::Forwarded(forwarded) => {
+                w.raw(&forwarded.body);
                 Ok(())
             }
             PeerCall::Replicate(fetch, by) => {
@@ -143,7 +148,7 @@ impl Call for Said {
             PeerCall::Cluster(_) => clusters::write_request(w, version),
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
             PeerCall::EndOffsets(request) => request.encode(w, version),
-            PeerCall::Probe(_) => ApiVersionsRequest::default().encode(w, version),
+            PeerCall::Probe(probe) => probes::write_request(probe, w, version),
         }
     }
 
@@ -183,6 +188,10 @@ pub(crate) struct Peers {
     sessions: BTreeMap<NodeId, ReplicaSession>,
     channels: BTreeMap<Key, Channel<Said>>,
     by_conn: BTreeMap<Conn, Key>,
+    /// The APIs of each peer whose lack of a common version has been logged.
+    unsupported: BTreeSet<(Endpoint, i16)>,
+    /// The number of channels that have been created.
+    created: u64,
     names: Connections,
     ended: Vec<Ended<Said>>,
     rng: Rng,
@@ -205,6 +214,8 @@ impl Peers {
             sessions: BTreeMap::new(),
             channels: BTreeMap::new(),
             by_conn: BTreeMap::new(),
+            unsupported: BTreeSet::new(),
+            created: 0,
             names: Connections::default(),
             ended: Vec::new(),
             rng,
@@ -222,17 +233,20 @@ impl Peers {
         let lane = Lane::of(&what);
         let settings = || Settings {
             to: to.clone(),
-            client_id: Arc::clone(&self.client_id),
+            client_id: match lane {
+                Lane::Probes => PROBE_CLIENT.into(),
+                _ => Arc::clone(&self.client_id),
+            },
             software_version: env!("CARGO_PKG_VERSION").into(),
             pipelined: lane.is_pipelined(),
         };
-        let label = self.channels.len() as u64;
-        let channel = self
-            .channels
-            .entry((to.clone(), lane))
-            .or_insert_with(|| Channel::new(settings(), self.rng.child(label)));
+        let channel = self.channels.entry((to.clone(), lane)).or_insert_with(|| {
+            self.created += 1;
+            Channel::new(settings(), self.rng.child(self.created))
+        });
         let said = Said {
             what,
+            to: to.clone(),
             cluster_id: Arc::clone(&self.cluster_id),
             fetches: self.fetches,
         };
@@ -243,6 +257,17 @@ impl Peers {
     /// The fetch for a round of the shard's, in the session with its leader. No round may be left out: each says only what has changed.
     pub fn fetch_for(&mut self, round: FetchRound) -> ReplicaFetch {
         self.sessions.entry(round.leader).or_default().next(round)
+    }
+
+    /// Drops the fetch sessions with brokers that have left the cluster.
+    pub fn on_image(&mut self, image: &Image) {
+        self.sessions.retain(|id, _| image.broker(*id).is_some());
+    }
+
+    /// The API versions of the controller at this address, while this node is connected to it.
+    pub fn controller_versions(&self, at: &Endpoint) -> Option<&Versions> {
+        let mut lanes = Lane::TO_CONTROLLER.into_iter();
+        lanes.find_map(|lane| self.channels.get(&(at.clone(), lane))?.versions())
     }
 
     /// A connection is there.
@@ -280,15 +305,19 @@ impl Peers {
     }
 
     /// The next call that has ended.
-    pub fn answered(&mut self) -> Option<PeerAnswered> {
+    pub fn answered(&mut self, fx: &mut impl Emit) -> Option<PeerAnswered> {
         let Ended { call, result } = self.ended.pop()?;
-        let unreachable = matches!(
-            result,
-            Err(Failure::Refused | Failure::Lost | Failure::Late)
-        );
+        if let Err(Failure::Unsupported { offered }) = result {
+            if let PeerCall::Raft(number, request) = &call.what
+                && let Some(response) = raft::without_pre_vote(request, offered)
+            {
+                return Some(PeerAnswered::Raft(*number, Ok(response)));
+            }
+            self.log_unsupported(&call, offered, fx);
+        }
         Some(match (call.what, result) {
             (PeerCall::Raft(number, PeerRequest::Fetch { .. }), Err(Failure::Refused)) => {
-                PeerAnswered::LeaderGone(number)
+                PeerAnswered::LeaderRefused(number)
             }
             (PeerCall::Raft(number, request), result) => {
                 let key = raft::key(&request);
@@ -302,10 +331,10 @@ impl Peers {
                 let read = read.and_then(|(version, body)| {
                     controller::read_response(&request, version, &body)
                 });
-                PeerAnswered::Controller(ticket, read.filter(|_| !unreachable))
+                PeerAnswered::Controller(ticket, read)
             }
-            (PeerCall::Forwarded(call), result) => {
-                PeerAnswered::Forwarded(call, result.ok().map(|(_, body)| body))
+            (PeerCall::Forwarded(forwarded), result) => {
+                PeerAnswered::Forwarded(forwarded, result.map(|(_, body)| body))
             }
             (PeerCall::Called(id, _), result) => PeerAnswered::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
@@ -332,11 +361,34 @@ impl Peers {
                 let read = bounds.read_response(result.ok());
                 PeerAnswered::Bounds(read.map(Box::new).map_err(|all| (leader, number, all)))
             }
-            (PeerCall::Probe(node), Err(Failure::Refused)) => PeerAnswered::Gone(node),
-            // A process that is just ending takes connections and drops them.
-            (PeerCall::Probe(node), Err(Failure::Lost)) => PeerAnswered::Unclear(Some(node)),
-            (PeerCall::Probe(_), _) => PeerAnswered::Unclear(None),
+            (PeerCall::Probe(probe), result) => {
+                PeerAnswered::Probed(probe, probes::read_result(result))
+            }
         })
+    }
+
+    /// Logs, once for each peer and API, that the two nodes have no version in common.
+    fn log_unsupported(&mut self, call: &Said, offered: Option<(i16, i16)>, fx: &mut impl Emit) {
+        let key = call.key();
+        if !self.unsupported.insert((call.to.clone(), key.code())) {
+            return;
+        }
+        let (first, last) = call.versions().into_inner();
+        let why = match (offered, &call.what) {
+            (_, PeerCall::Probe(_)) => return,
+            (None, _) => "it does not serve that API. Check that the address is that of the right listener, and that the node runs Ottla or Apache Kafka 3.9 or later".to_owned(),
+            (Some((low, high)), PeerCall::Forwarded(_)) => format!(
+                "it supports versions {low} to {high}, and a client used version {first}. The client is disconnected, so that it negotiates the version again"
+            ),
+            (Some((low, high)), _) => format!(
+                "it supports versions {low} to {high}, and this node needs {first} to {last}. Upgrade the older node; Ottla works with Apache Kafka 3.9 and later"
+            ),
+        };
+        let Endpoint { host, port } = &call.to;
+        fx.note(
+            Level::Warn,
+            format!("cannot send {key} to {host}:{port}: {why}"),
+        );
     }
 
     /// Ends a turn: connects, sends, and gives up what is late.
@@ -352,6 +404,21 @@ impl Peers {
                 self.by_conn.insert(conn, key.clone());
             }
         }
+        self.drop_unused_channels(now);
+    }
+
+    /// Advertised addresses can change with every restart of a broker, so channels must not pile up.
+    fn drop_unused_channels(&mut self, now: Now) {
+        let is_unused = |channel: &Channel<Said>| {
+            let since = channel.unused_since();
+            since.is_some_and(|it| it.after_ms(limits::UNUSED_CHANNEL_MS) <= now.mono)
+        };
+        if !self.channels.values().any(is_unused) {
+            return;
+        }
+        self.channels.retain(|_, channel| !is_unused(channel));
+        let is_used = |at: &Endpoint| self.channels.keys().any(|(it, _)| it == at);
+        self.unsupported.retain(|(at, _)| is_used(at));
     }
 
     /// Why the node there did not answer when it was asked last; `None`: it did, or was not asked.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use ottla_channel::Versions;
 use ottla_controller::{Request, Response};
 use ottla_machine::{Conn, Dir, Level, NodeId, Note, Now, Rng, Switch, Ticket, quoted};
 use ottla_metadata::Image;
@@ -66,8 +67,10 @@ pub(crate) struct RequestContext {
     pub forwarded: Forwarding,
     /// Whether it is another one, or nobody just now.
     pub controller_is_elsewhere: bool,
-    /// Brokers that have asked this node by a connection that has ended.
-    pub silent: Vec<NodeId>,
+    /// The API versions of the last other node that was the controller.
+    pub controller_versions: Option<Versions>,
+    /// The heartbeats that have arrived in this step, for the failure detector.
+    pub heartbeats: VecDeque<(NodeId, Conn)>,
     /// Requests that wait for answers from below.
     pub pending: PendingRequests<Answer>,
     /// The fetches.
@@ -116,7 +119,8 @@ impl RequestContext {
             raft: VecDeque::new(),
             forwarded: Forwarding::default(),
             controller_is_elsewhere: false,
-            silent: Vec::new(),
+            controller_versions: None,
+            heartbeats: VecDeque::new(),
             pending: PendingRequests::default(),
             producer_ids: ProducerIds::default(),
             creating: Creating::default(),

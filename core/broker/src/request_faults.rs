@@ -24,6 +24,9 @@ use crate::request_context::RequestContext;
 /// The client id whose requests never fail: the owner's own.
 pub const SPARED_CLIENT: &str = "ottla-embedded";
 
+/// The client id of controllers' probes. They must not use up faults that are meant for clients.
+pub(crate) const PROBE_CLIENT: &str = "ottla-controller-probe";
+
 /// Errors of a whole fetch, not of its partitions.
 const OF_SESSIONS: [ErrorCode; 3] = [
     ErrorCode::FetchSessionIdNotFound,
@@ -208,7 +211,7 @@ impl RequestFaults {
     /// A request has come.
     pub fn meet(&mut self, now: Now, context: &mut RequestContext, call: Call) -> Fate {
         let client_id = client_id(&call);
-        if client_id == SPARED_CLIENT {
+        if client_id == SPARED_CLIENT || client_id == PROBE_CLIENT {
             return Fate::Done(call);
         }
         if self.is_meant(&call, &client_id) && is_incremental(&call) {

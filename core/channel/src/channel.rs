@@ -115,14 +115,12 @@ impl<C: Call> Channel<C> {
         }
     }
 
-    /// Whether the channel has no connection, no calls and no backoff left, so that a new channel
-    /// would behave the same.
-    pub fn is_unused(&self, now: Now) -> bool {
-        self.is_empty() && self.has_forgotten_failures(now)
-    }
-
-    fn has_forgotten_failures(&self, now: Now) -> bool {
-        matches!(self.state, State::Resting(until) if until.after_ms(limits::MOST_PAUSE_MS) <= now.mono)
+    /// Since when the channel has had no connection, no calls and no backoff, if it has none now.
+    pub fn unused_since(&self) -> Option<Time> {
+        match self.state {
+            State::Resting(until) if self.is_empty() => Some(until),
+            _ => None,
+        }
     }
 
     /// Calls that are not over.
@@ -141,8 +139,10 @@ impl<C: Call> Channel<C> {
             let result = Err(Failure::Full);
             return ended.push(Ended { call, result });
         }
-        if self.has_forgotten_failures(now) {
-            self.failures = 0;
+        if let State::Resting(until) = self.state
+            && until.after_ms(limits::MOST_PAUSE_MS) <= now.mono
+        {
+            self.failures = 0; // old failures must not lengthen the next backoff
         }
         let until = now.mono.after_ms(call.patience_ms());
         self.waiting.push_back(Waiting { call, until });

@@ -30,7 +30,7 @@ pub(super) const API: Api = Api {
 };
 
 /// What is wanted, and whether it is only to be validated.
-fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
+pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
     let body = call.body.clone();
     let request = AlterConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let wanted = request.resources.iter().map(|it| {

@@ -18,7 +18,7 @@ use ottla_protocol::messages::api_versions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, advertised, never, table};
+use super::{Api, Outcome, advertised, forwarded, never, table};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::Call;
@@ -69,14 +69,17 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
         );
         context.name(call.home, &software);
     }
-    let served = table(context.config.is_controllers(call.listener));
-    let api_keys = served.iter().map(|api| {
-        let (min_version, max_version) = advertised(api);
-        ApiVersion {
+    let of_controller = context.config.is_controllers(call.listener);
+    let api_keys = table(of_controller).iter().filter_map(|api| {
+        let (min_version, max_version) = match of_controller {
+            true => advertised(api),
+            false => usable_versions(context, api)?,
+        };
+        Some(ApiVersion {
             api_key: api.key.code(),
             min_version,
             max_version,
-        }
+        })
     });
     let mut response = ApiVersionsResponse {
         api_keys: api_keys.collect(),
@@ -107,6 +110,22 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     Ok(Outcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
+}
+
+/// The versions of an API that a client can use. A forwarded request keeps the client's version, so
+/// the controller must support that version too.
+fn usable_versions(context: &RequestContext, api: &Api) -> Option<(i16, i16)> {
+    let (first, last) = advertised(api);
+    let is_forwarded = context.controller_is_elsewhere && forwarded::is_controllers(api.key);
+    let Some(controller) = context
+        .controller_versions
+        .as_ref()
+        .filter(|_| is_forwarded)
+    else {
+        return Some((first, last));
+    };
+    let (low, high) = controller.offered(api.key)?;
+    Some((first.max(low), last.min(high))).filter(|(first, last)| first <= last)
 }
 
 fn own() -> ApiVersion {

@@ -112,7 +112,10 @@ fn asked_broker(context: &RequestContext, call: &Call) -> Option<NodeId> {
 }
 
 /// What is refused without the controller, in the order of the request.
-fn judge(wanted: Vec<Wanted>, node: Option<NodeId>) -> Vec<Result<ConfigAlteration, Refusal>> {
+pub(super) fn judge(
+    wanted: Vec<Wanted>,
+    node: Option<NodeId>,
+) -> Vec<Result<ConfigAlteration, Refusal>> {
     let mut times: BTreeMap<Resource, usize> = BTreeMap::new();
     for it in &wanted {
         *times.entry(it.resource.clone()).or_default() += 1;

@@ -1,6 +1,9 @@
-//! Requests of clients that only the controller can serve. Where that is another node they are sent there as they came, and its answer goes back as it
-//! is, unless it was the controller no more. Not an API.
+//! Client requests that only the controller can serve. If the controller is another node, they are
+//! sent there in the client's version, and its response is passed back. Not an API.
 
+mod configs;
+
+use bytes::Bytes;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
@@ -10,6 +13,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Writer};
 
 use crate::connection::Reply;
+use crate::forwarding::Forwarded;
 use crate::pending_request::Call;
 use crate::request_context::RequestContext;
 
@@ -31,6 +35,57 @@ pub(crate) fn is_controllers(key: ApiKey) -> bool {
             | ApiKey::AddRaftVoter
             | ApiKey::RemoveRaftVoter
     )
+}
+
+/// Checks that a request can be decoded. The controller would close the connection on a malformed
+/// one, which fails the requests of other clients too.
+pub(super) fn check_syntax(call: &Call) -> Result<(), DecodeError> {
+    refusal(call.key, call.version, &call.body, 0, &mut Writer::new()).map(drop)
+}
+
+/// Decides what the controller gets of a request. `None`: nothing, and the client has its response.
+pub(crate) fn prepare(context: &mut RequestContext, call: Call) -> Option<Forwarded> {
+    let validated = configs::validate(&call, context.config.node_id);
+    let Some((rejected, valid)) = validated.filter(|(rejected, _)| !rejected.is_empty()) else {
+        return Some(Forwarded::whole(call));
+    };
+    for it in &rejected {
+        context.counters.error(call.key, it.refusal.0);
+    }
+    let Some(body) = configs::without(&call, &rejected) else {
+        context.reply(call.home, Reply::Close);
+        return None;
+    };
+    let forwarded = Forwarded {
+        call,
+        body,
+        rejected,
+    };
+    if valid > 0 {
+        return Some(forwarded);
+    }
+    let reply = match configs::merge(&forwarded, None) {
+        Some(body) => relay(context, &forwarded.call, &body),
+        None => Reply::Close,
+    };
+    context.reply(forwarded.call.home, reply);
+    None
+}
+
+/// The body for the client, given the controller's. `None` if the controller's is malformed.
+pub(crate) fn complete(forwarded: &Forwarded, body: Bytes) -> Option<Bytes> {
+    match forwarded.rejected.is_empty() {
+        true => Some(body),
+        false => configs::merge(forwarded, Some(&body)),
+    }
+}
+
+/// A response with a body that is already encoded.
+pub(crate) fn relay(context: &mut RequestContext, call: &Call, body: &[u8]) -> Reply {
+    context.encode(call, |w, _| {
+        w.raw(body);
+        Ok(())
+    })
 }
 
 /// No controller was found in time. That there was none is this node's business, not the client's: it can only ask again.

@@ -58,6 +58,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     if let (Some(conn), Some(Request::BrokerHeartbeat(beat))) = (call.home.conn(), requests.last())
     {
         context.connections.belongs_to(conn, beat.broker);
+        context.heartbeats.push_back((beat.broker, conn));
     }
     let pending = context.pending.open(call, None);
     let known = Some(&*context.cluster_id).filter(|id| !id.is_empty());

@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
 };
 
 /// What is wanted, and whether it is only to be validated.
-fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
+pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
     let request = IncrementalAlterConfigsRequest::decode(&mut reader, call.version)?;

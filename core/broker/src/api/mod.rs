@@ -166,6 +166,7 @@ static OF_CONTROLLER: &[Api] = &[
     delete_topics::API,
     create_acls::API,
     delete_acls::API,
+    describe_configs::API,
     alter_configs::API,
     create_partitions::API,
     elect_leaders::API,
@@ -229,6 +230,7 @@ pub(crate) fn start(
     let of_controller = context.config.is_controllers(call.listener);
     let is_client = !of_controller && call.home.conn().is_some();
     if is_client && context.controller_is_elsewhere && forwarded::is_controllers(call.key) {
+        forwarded::check_syntax(&call)?;
         context.forwarded.add(call);
         return Ok(Outcome::Parked);
     }

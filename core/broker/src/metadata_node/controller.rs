@@ -84,18 +84,23 @@ impl MetadataNode {
         self.runtime.leads()
     }
 
-    /// The process of a broker is gone: it is fenced at once, as if it had asked for that.
-    pub(crate) fn on_gone(&mut self, now: Now, node: NodeId, fx: &mut impl Emit) {
+    /// Fences a broker whose process has ended, as if it had requested that.
+    pub(crate) fn fence_dead_broker(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        epoch: i64,
+        fx: &mut impl Emit,
+    ) {
         let broker = self.runtime.state().image().broker(node);
-        let epoch = broker.filter(|it| !it.fenced).map(|it| it.epoch);
-        let Some(epoch) = epoch.filter(|_| self.runtime.leads()) else {
+        if !self.runtime.leads() || broker.is_none_or(|it| it.fenced || it.epoch != epoch) {
             return;
-        };
+        }
         self.due = Some(Time::ZERO);
-        fx.note(
-            Level::Info,
-            format!("broker {node} is gone: nobody listens where it did"),
+        let text = format!(
+            "fencing broker {node} before its session ends: it refuses connections (broker.fast.failover.enable)"
         );
+        fx.note(Level::Info, text);
         let beat = Request::BrokerHeartbeat(Heartbeat {
             broker: node,
             epoch,

@@ -183,6 +183,9 @@ fn word(why: Failure) -> &'static str {
         Failure::Refused => "nobody listens there",
         Failure::Lost => "no connection comes about: is the name right?",
         Failure::Late | Failure::Full => "no answer",
-        Failure::Unsupported { .. } | Failure::Garbled => "that is no controller's listener",
+        Failure::Unsupported { offered: Some(_) } => "its release is not supported",
+        Failure::Unsupported { offered: None } | Failure::Garbled => {
+            "that is no controller's listener"
+        }
     }
 }

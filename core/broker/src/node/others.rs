@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Effects, Event, NodeId, Now};
+use ottla_channel::Failure;
+use ottla_machine::{Effects, Event, Now};
 use ottla_protocol::ErrorCode;
-use ottla_quorum::PeerResponse;
+use ottla_quorum::{PeerResponse, Unreachable};
 use ottla_shard::ShardCommand;
 
 use crate::Broker;
+use crate::api::forwarded;
 use crate::cluster;
-use crate::peers::{PeerAnswered, PeerCall, Peers};
+use crate::connection::Reply;
+use crate::peers::{PeerAnswered, PeerCall};
 
 impl Broker {
     /// Of a connection that this node has asked for.
@@ -20,19 +23,6 @@ impl Broker {
             Event::Received(conn, bytes) => peers.on_received(now, conn, bytes, fx),
             Event::Closed(conn, why) => peers.on_closed(now, conn, why),
             Event::Sent(..) | Event::Command(_) | Event::Done(..) => {}
-        }
-    }
-
-    /// A broker's connection to this controller has ended. Where nobody listens any more, its process is gone, and its partitions need not wait until its
-    /// session ends; a broker that is only hard to reach keeps it.
-    pub(super) fn probe(&mut self, now: Now, node: NodeId) {
-        let context = &self.front_mut().context;
-        let (config, image) = (Arc::clone(&context.config), Arc::clone(&context.image));
-        let leads = !context.controller_is_elsewhere;
-        let expected = image.broker(node).is_some_and(|broker| !broker.fenced);
-        let at = cluster::between_brokers(&config, &image, node);
-        if let Some(at) = at.filter(|_| leads && expected) {
-            self.peers_mut().ask(now, &at, PeerCall::Probe(node));
         }
     }
 
@@ -51,7 +41,10 @@ impl Broker {
         }
         while let Some(call) = self.front_mut().context.forwarded.next(now) {
             match self.metadata_node_mut().elsewhere().cloned() {
-                Some(at) => self.peers_mut().ask(now, &at, PeerCall::Forwarded(call)),
+                Some(at) => match forwarded::prepare(&mut self.front_mut().context, call) {
+                    Some(it) => self.peers_mut().ask(now, &at, PeerCall::Forwarded(it)),
+                    None => moved = true,
+                },
                 None if self.metadata_node_mut().leads() => {
                     self.front_mut().context.controller_is_elsewhere = false;
                     self.front_mut().perform(now, call, fx);
@@ -71,46 +64,75 @@ impl Broker {
             }
             moved = true;
         }
-        while let Some(node) = self.front_mut().context.silent.pop() {
-            self.probe(now, node);
-        }
-        while let Some(answered) = self.peers.as_mut().and_then(Peers::answered) {
-            match answered {
-                PeerAnswered::Raft(number, response) => {
-                    if let Ok(response) = &response {
-                        self.quorum_contact.on_response(now.mono, response);
-                    }
-                    self.metadata_node_mut()
-                        .on_raft_response(now, number, response, fx);
-                }
-                PeerAnswered::LeaderGone(number) => {
-                    self.metadata_node_mut().on_leader_gone(now, number, fx);
-                }
-                PeerAnswered::Controller(ticket, response) => self
-                    .metadata_node_mut()
-                    .on_controller(now, ticket, response, fx),
-                PeerAnswered::Forwarded(call, body) => {
-                    self.front_mut().on_forwarded(now, call, body)
-                }
-                PeerAnswered::Called(id, body) => self.front_mut().on_called(now, id, body),
-                PeerAnswered::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),
-                PeerAnswered::Gone(node) => self.metadata_node_mut().on_gone(now, node, fx),
-                PeerAnswered::Unclear(again) => {
-                    again.into_iter().for_each(|node| self.probe(now, node));
-                }
-                PeerAnswered::Replicated(leader, number, fetched) => {
-                    self.on_replicated(now, (leader, number), fetched);
-                }
-                PeerAnswered::EndOffsets(leader, offsets) => {
-                    self.end_offsets.on_response(now.mono, leader, offsets);
-                }
-                PeerAnswered::Bounds(Ok(next)) => self.ask_bounds(now, next),
-                PeerAnswered::Bounds(Err((leader, number, fetched))) => {
-                    self.ask_shard(now, ShardCommand::Fetched(leader, number, Some(fetched)));
-                }
-            }
+        self.probe_brokers(now);
+        while let Some(answered) = self.peers.as_mut().and_then(|it| it.answered(fx)) {
+            self.on_answered(now, answered, fx);
             moved = true;
         }
         moved
+    }
+
+    fn on_answered(&mut self, now: Now, answered: PeerAnswered, fx: &mut Effects<Broker>) {
+        match answered {
+            PeerAnswered::Raft(number, response) => {
+                if let Ok(response) = &response {
+                    self.quorum_contact.on_response(now.mono, response);
+                }
+                self.metadata_node_mut()
+                    .on_raft_response(now, number, response, fx);
+                self.learn_controller_versions();
+            }
+            // A wrong refusal costs only a pre-vote, which fails while the others reach the leader.
+            PeerAnswered::LeaderRefused(number) if self.trusts_refusals() => {
+                self.metadata_node_mut().on_leader_gone(now, number, fx);
+            }
+            PeerAnswered::LeaderRefused(number) => {
+                self.metadata_node_mut()
+                    .on_raft_response(now, number, Err(Unreachable), fx);
+            }
+            PeerAnswered::Controller(ticket, response) => {
+                self.learn_controller_versions();
+                self.metadata_node_mut()
+                    .on_controller(now, ticket, response, fx);
+            }
+            // The controller has changed since the client negotiated. Like Kafka, make it reconnect.
+            PeerAnswered::Forwarded(it, Err(Failure::Unsupported { .. })) => {
+                self.learn_controller_versions();
+                self.front_mut().context.reply(it.call.home, Reply::Close);
+            }
+            PeerAnswered::Forwarded(it, result) => {
+                let body = result.ok().and_then(|body| forwarded::complete(&it, body));
+                self.front_mut().on_forwarded(now, it.call, body);
+            }
+            PeerAnswered::Called(id, body) => self.front_mut().on_called(now, id, body),
+            PeerAnswered::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),
+            PeerAnswered::Probed(probe, result) => self.on_probed(now, &probe, result, fx),
+            PeerAnswered::Replicated(leader, number, fetched) => {
+                self.on_replicated(now, (leader, number), fetched);
+            }
+            PeerAnswered::EndOffsets(leader, offsets) => {
+                self.end_offsets.on_response(now.mono, leader, offsets);
+            }
+            PeerAnswered::Bounds(Ok(next)) => self.ask_bounds(now, next),
+            PeerAnswered::Bounds(Err((leader, number, fetched))) => {
+                self.ask_shard(now, ShardCommand::Fetched(leader, number, Some(fetched)));
+            }
+        }
+    }
+
+    /// Records the controller's API versions, which limit the ones that clients are offered.
+    fn learn_controller_versions(&mut self) {
+        let (Some(node), Some(peers), Some(front)) =
+            (&self.metadata_node, &self.peers, &mut self.front)
+        else {
+            return;
+        };
+        let known = &mut front.context.controller_versions;
+        let versions = node
+            .elsewhere()
+            .and_then(|at| peers.controller_versions(at));
+        if versions.is_some() && versions != known.as_ref() {
+            *known = versions.cloned();
+        }
     }
 }

@@ -46,8 +46,33 @@ pub(super) fn versions(request: &PeerRequest) -> RangeInclusive<i16> {
         | PeerRequest::EndQuorumEpoch { .. }
         | PeerRequest::FetchSnapshot { .. } => 1..=1,
         PeerRequest::Fetch { .. } => 17..=18,
-        PeerRequest::AddVoter { .. } => 1..=1,
+        PeerRequest::AddVoter { .. } => 0..=1,
         PeerRequest::RemoveVoter { .. } | PeerRequest::UpdateVoter { .. } => 0..=0,
+    }
+}
+
+/// The response that stands in for a pre-vote to a voter that has only real votes (Kafka 3.9).
+///
+/// It counts as granted. Otherwise a node that needs that voter for a majority could never become a
+/// candidate. This is safe, because the real vote decides.
+pub(super) fn without_pre_vote(
+    request: &PeerRequest,
+    offered: Option<(i16, i16)>,
+) -> Option<PeerResponse> {
+    match (request, offered) {
+        (
+            PeerRequest::Vote {
+                pre_vote: true,
+                epoch,
+                ..
+            },
+            Some((_, 1)),
+        ) => Some(PeerResponse {
+            epoch: *epoch,
+            body: PeerAnswer::Vote { granted: true },
+            ..PeerResponse::refusal(ErrorCode::None)
+        }),
+        _ => None,
     }
 }
 

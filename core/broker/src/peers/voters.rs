@@ -43,7 +43,8 @@ pub(super) fn write_request(
                         port: at.port,
                     })
                     .collect(),
-                ack_when_committed: *when_committed,
+                // Version 0, the only one of Kafka 4.1 and older, always waits for the commit.
+                ack_when_committed: *when_committed || version == 0,
             };
             request.encode(w, version)
         }

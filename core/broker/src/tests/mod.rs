@@ -38,6 +38,7 @@ mod departures;
 mod descriptions;
 mod envelopes;
 mod fetches;
+mod forwarding;
 mod groups;
 mod harness;
 mod leaders;

@@ -56,6 +56,11 @@ fn monitor(check: fn(&mut World) -> Result<(), String>) {
     }
 }
 
+#[test]
+fn killed_broker_is_fenced_without_waiting_for_its_session() {
+    none_fails(sample(1_000, 6), World::fail_over);
+}
+
 fn none_fails(seeds: Vec<usize>, run: fn(&mut World) -> Result<(), String>) {
     let first = seed("brokers");
     let seeds = seeds.into_iter();

@@ -16,6 +16,7 @@ mod clock;
 mod commits;
 mod coordinator;
 mod disks;
+mod failover;
 mod faults;
 mod history;
 mod in_sync;
