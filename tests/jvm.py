@@ -9,6 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 SOURCES = ROOT / "tests" / "java"
 JARS = ROOT / ".cache" / "kafka-4.3.1"
+OLDEST_JARS = ROOT / ".cache" / "kafka-3.9.1"
 NEWEST_JARS = ROOT / ".cache" / "kafka-4.4.0"
 
 # Whoever measures gives the JVM other flags.

@@ -1,0 +1,136 @@
+"""Both procedures of docs/migration.md, from three nodes of the oldest supported Apache Kafka, with clients that keep running."""
+
+import base64
+import json
+import uuid
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import confluent_kafka
+import pytest
+from brokers import Apache, wait_until
+from clients import Tools
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+from test_cluster import PARTITIONS, Writer, hold
+from test_migration import Migration
+
+pytestmark = pytest.mark.ottla_only
+
+OLD, NEW = (1, 2, 3), (11, 12, 13)
+
+
+def random_id() -> str:
+    return base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=").replace("-", "A")
+
+
+def old_cluster(own: Callable[..., Any], static: bool) -> tuple[Migration, dict[int, Apache], dict[str, str]]:
+    """Three running Kafka nodes, and the setting that names their controllers."""
+    cluster, cluster_id = Migration(own, replicas=3), random_id()
+    nodes = {node: cluster.add_kafka(node) for node in OLD}
+    voters = [f"{node}@127.0.0.1:{kafka.controller_port}" for node, kafka in nodes.items()]
+    if static:
+        quorum, options = {"controller.quorum.voters": ",".join(voters)}, []
+    else:
+        quorum = {"controller.quorum.bootstrap.servers": ",".join(voter.split("@")[1] for voter in voters)}
+        options = ["--initial-controllers", ",".join(f"{voter}:{random_id()}" for voter in voters)]
+    for kafka in nodes.values():
+        kafka.cluster_id = cluster_id
+        kafka.settings.update(quorum)
+        kafka.format(*options)
+    cluster.start(*OLD)
+    return cluster, nodes, quorum
+
+
+class Clients:
+    """An idempotent producer, and a transactional one that also commits a group's offset."""
+
+    def __init__(self, cluster: Migration) -> None:
+        for topic in ("plain", "transactional"):
+            cluster.topic(topic, **{"min.insync.replicas": "2"})
+        self.cluster, self.writer, self.commits = cluster, Writer(cluster, "plain"), 0
+        self.group = confluent_kafka.Consumer({**cluster.servers, "group.id": "group"})
+        self.producer = confluent_kafka.Producer({**cluster.servers, "transactional.id": "producer"})
+        self.producer.init_transactions(60)
+        self.work()
+
+    def work(self) -> None:
+        self.writer.write(300)
+        self.producer.begin_transaction()
+        for partition in range(PARTITIONS):
+            self.producer.produce("transactional", str(self.commits), partition=partition)
+        self.commits += 1
+        self.producer.send_offsets_to_transaction([TopicPartition("plain", 0, self.commits)], self.group.consumer_group_metadata(), 60)
+        self.producer.commit_transaction(60)
+
+    def verify(self) -> None:
+        hold(self.cluster, self.writer)
+        expected = sorted(PARTITIONS * list(range(self.commits)))
+        wait_until(lambda: sorted(self.cluster.committed("transactional")) == expected, "every transaction to be stable")
+        assert self.group.committed([TopicPartition("plain", 0)], 60)[0].offset == self.commits
+        self.group.close()
+
+
+def all_partitions(cluster: Migration) -> dict[tuple[str, int], Any]:
+    topics = AdminClient(cluster.servers).list_topics(timeout=30).topics
+    return {(name, index): partition for name, topic in topics.items() for index, partition in topic.partitions.items()}
+
+
+def await_replicas(cluster: Migration, nodes: tuple[int, ...]) -> None:
+    wait_until(lambda: all(set(it.replicas) == set(it.isrs) == set(nodes) for it in all_partitions(cluster).values()),
+               f"every partition to be in sync on {nodes}", seconds=120, pause=0.2)
+
+
+def stop_together(cluster: Migration) -> None:
+    for node in cluster.nodes.values():
+        node.process.terminate()
+    for node in cluster.nodes.values():
+        assert node.stop() == node.CLEAN_EXIT, node.log()
+
+
+def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any], tools: Tools, tmp_path: Path) -> None:
+    cluster, old, quorum = old_cluster(own, static=False)
+    clients = Clients(cluster)
+    for node in NEW:
+        cluster.add_ottla(node, quorum)
+    cluster.start(*NEW)
+    wait_until(lambda: set(cluster.voters(tools, NEW[0])) == {*OLD, *NEW}, "the new nodes to become voters", seconds=60)
+
+    at, plan = ["--bootstrap-server", cluster.nodes[NEW[0]].address], tmp_path / "plan.json"
+    plan.write_text(json.dumps({"version": 1, "partitions": [
+        {"topic": topic, "partition": index, "replicas": NEW[index % 3:] + NEW[:index % 3]} for topic, index in all_partitions(cluster)]}))
+    tools("reassign.ReassignPartitionsCommand", *at, "--execute", "--reassignment-json-file", plan)
+    clients.writer.write(300)
+    await_replicas(cluster, NEW)
+    clients.work()
+
+    for node, kafka in old.items():
+        directory = cluster.voters(tools, NEW[0])[node]
+        assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()
+        del cluster.nodes[node]
+        tools("MetadataQuorumCommand", *at, "remove-controller", "--controller-id", node, "--controller-directory-id", directory)
+        tools("ClusterTool", "unregister", *at, "--id", node)
+        clients.work()
+    assert set(cluster.voters(tools, NEW[0])) == set(NEW)
+
+    # The registrations of the old controllers remain, and must not block this.
+    tools("FeatureCommand", *at, "upgrade", "--feature", "metadata.version=30")
+    clients.work()
+    clients.verify()
+    stop_together(cluster)
+
+
+def test_nodes_of_a_cluster_with_static_voters_are_replaced_in_place(own: Callable[..., Any]) -> None:
+    cluster, old, quorum = old_cluster(own, static=True)
+    clients = Clients(cluster)
+    for node, kafka in old.items():
+        assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()
+        clients.work()
+        ottla = cluster.add_ottla(node, quorum, (kafka.port, kafka.controller_port))
+        ottla.data = kafka.data
+        ottla.start()
+        await_replicas(cluster, OLD)
+        clients.work()
+    clients.verify()
+    stop_together(cluster)
