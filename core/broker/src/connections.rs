@@ -93,6 +93,11 @@ impl Connections {
         self.all.get(&conn)
     }
 
+    /// The connections that have not ended.
+    pub fn open(&self) -> impl Iterator<Item = &Connection> {
+        self.all.values().filter(|connection| !connection.ended)
+    }
+
     /// The client says what it calls itself.
     pub fn name(&mut self, conn: Conn, client: Client) {
         if let Some(connection) = self.all.get_mut(&conn) {

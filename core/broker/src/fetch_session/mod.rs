@@ -384,6 +384,15 @@ impl Sessions {
         oldest.unwrap_or(Time::NEVER)
     }
 
+    /// Each partition of each fetch that has not been answered yet.
+    pub fn waiting(&self) -> impl Iterator<Item = (&Call, &Wanted)> {
+        let sessions = self.lives.iter().filter_map(|life| life.session.as_ref());
+        sessions.flat_map(|session| {
+            let interests = session.interests.iter().flatten();
+            interests.filter_map(|it| Some((&session.round.as_ref()?.fetch.call, &it.wanted)))
+        })
+    }
+
     /// Cached sessions, their partitions, and how many were evicted.
     pub fn counts(&self) -> (usize, usize, u64) {
         (self.ids.len(), self.partitions, self.evicted)

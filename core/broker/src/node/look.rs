@@ -8,8 +8,8 @@ use ottla_machine::Offset;
 use ottla_metadata::Image;
 use ottla_shard::{Held, PartitionId};
 
-use crate::Broker;
 use crate::metadata_node::{MetadataLogView, MetadataNode};
+use crate::{Broker, cluster};
 
 impl Broker {
     /// The committed metadata that clients are served.
@@ -45,6 +45,27 @@ impl Broker {
     /// The transactions of every partition that is led here, with the end of what was replayed; not of those being loaded.
     pub fn transactions(&self) -> impl Iterator<Item = (PartitionId, &Transactions, Offset)> {
         self.shard.transactions()
+    }
+
+    /// The listener and the client id of every open connection.
+    pub fn connections(&self) -> impl Iterator<Item = (u16, &str)> {
+        let all = self
+            .front
+            .iter()
+            .flat_map(|it| it.context.connections.open());
+        all.map(|connection| (connection.listener, &*connection.client_id))
+    }
+
+    /// The client id, topic and partition of every fetch that has not been answered yet.
+    pub fn waiting_fetches(&self) -> impl Iterator<Item = (&str, &str, i32)> {
+        self.front.iter().flat_map(|front| {
+            let context = &front.context;
+            context.sessions.waiting().filter_map(|(call, wanted)| {
+                let connection = context.connections.get(call.home.conn()?)?;
+                let topic = cluster::topic_of(&context.image, &wanted.topic)?;
+                Some((&*connection.client_id, &*topic.name, wanted.partition))
+            })
+        })
     }
 
     /// The replicas that the last settle has visited or that were touched after it; one may be named twice.
