@@ -184,9 +184,10 @@ impl Files for FaultyFiles {
     fn reap(&mut self, into: &mut Vec<Finished>) {
         if !self.held.is_empty() {
             let now = Instant::now();
+            let healed = self.faults.slow_us.load(Ordering::Acquire) == 0;
             let held = std::mem::take(&mut self.held);
             for held in held {
-                if held.until > now {
+                if held.until > now && !healed {
                     self.held.push_back(held);
                     continue;
                 }
