@@ -1,4 +1,5 @@
-// Builds the native half with cargo and puts it beside index.js. It runs in a checkout only: the package that npm installs holds the result.
+// Builds the native module with cargo and puts it next to index.js. This runs only in a checkout: the
+// packed package contains the result.
 
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, renameSync } from 'node:fs'
@@ -10,9 +11,9 @@ const profile = process.argv.includes('--release') ? 'wheel' : 'dev'
 const build = ['build', '--locked', '--package', 'ottla-node', '--profile', profile, '--message-format', 'json-render-diagnostics']
 const built = spawnSync('cargo', build, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 30, stdio: ['ignore', 'pipe', 'inherit'] })
 if (built.error?.code === 'ENOENT') {
-  console.error('ottla is compiled where it is installed, and there is no cargo here: install Rust from https://rustup.rs, then do this again')
+  console.error('cannot build ottla because cargo is not installed: install Rust from https://rustup.rs and try again')
 }
-// What is wrong with the rest, cargo has said.
+// cargo has already reported any other failure.
 if (built.status !== 0) process.exit(1)
 const messages = built.stdout
 const artifacts = messages
@@ -21,6 +22,6 @@ const artifacts = messages
   .map((line) => JSON.parse(line))
 const library = artifacts.find((artifact) => artifact.target.name === 'ottla_node').filenames[0]
 const addon = join(root, 'node', `ottla.${process.platform}-${process.arch}.node`)
-// A process that runs may have the old one open.
+// A running process may have the old file mapped, so replace it atomically.
 copyFileSync(library, `${addon}.new`)
 renameSync(`${addon}.new`, addon)

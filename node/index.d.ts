@@ -1,19 +1,34 @@
-/** What keys, values and headers may be; text is stored as UTF-8. */
+/// <reference types="node" />
+
+/** A key, a value or a header value. A string is stored as UTF-8. */
 export type Data = string | Uint8Array
 
+/** Kafka broker settings or topic configs, by key. */
+export type Settings = Record<string, string | number | boolean>
+
+export interface TopicOptions {
+  /** The default is 1. */
+  partitions?: number
+  /** Topic configs, such as `cleanup.policy`. */
+  settings?: Settings
+}
+
+/** Topic names, or a partition count or options for each name. */
+export type Topics = readonly string[] | Record<string, number | TopicOptions>
+
 export interface BrokerOptions {
-  /** A directory for its data: Kafka's own files, the same that `ottla serve` keeps. Otherwise they are in memory. */
+  /** The data directory, in the format of `ottla serve`. By default, data stays in memory. */
   directory?: string
   /**
-   * So many brokers, which are one cluster, 1 to 9, instead of a single one. Their ids are 1, 2, .. Topics get three copies, as far as there are nodes,
-   * and `acks=all` waits for all of them but one. What is done to a broker is done to all nodes, unless one is named.
+   * The number of nodes, from 1 to 9. Node ids start at 1. Topics get up to three replicas, and
+   * `min.insync.replicas` is one less.
    */
   nodes?: number
-  /** Topics that are there when it has started: names, or names with numbers of partitions. */
-  topics?: string[] | Record<string, number>
-  /** Any setting of a Kafka broker, by its key. */
-  settings?: Record<string, string | number | boolean>
-  /** Where to listen: `HOST:PORT`; port 0 is any free one, and the only one that several nodes can have. */
+  /** The topics to create. */
+  topics?: Topics
+  /** Kafka broker settings. */
+  settings?: Settings
+  /** The `HOST:PORT` to listen on. Port 0 picks a free port, and a cluster requires it. */
   listen?: string
 }
 
@@ -22,9 +37,9 @@ export interface Message {
   /** `null` is a tombstone. */
   value: Data | null
   headers?: Record<string, Data | null>
-  /** Milliseconds since 1970, or a date; otherwise it is now. */
+  /** Milliseconds since the epoch, or a date. The default is now. */
   timestamp?: number | Date
-  /** Otherwise the one that Kafka's Java client would choose. */
+  /** By default, the key selects the partition as in Kafka's Java client. */
   partition?: number
 }
 
@@ -33,19 +48,24 @@ export interface Position {
   offset: number
 }
 
-/** What is stored in a topic. Offsets and times are numbers, which are exact up to 2^53. */
+/** The outcome of a record's transaction. A record written outside a transaction is committed. */
+export type RecordState = 'committed' | 'aborted' | 'ongoing'
+
+/**
+ * A stored record. Offsets and timestamps are exact up to 2^53. The buffers are views of a page of
+ * about a megabyte, so copy one if you keep only a few records of a large topic.
+ */
 export interface KafkaRecord extends Position {
-  /** Milliseconds since 1970. */
+  /** Milliseconds since the epoch. */
   timestamp: number
   key: Buffer | null
   /** `null` is a tombstone. */
   value: Buffer | null
   headers: Record<string, Buffer | null>
-  /** What has become of its transaction. A record that no transaction wrote is committed. */
-  state: 'committed' | 'aborted' | 'ongoing'
+  state: RecordState
 }
 
-/** The first offset that is there, and the next that will be given. */
+/** The log start offset and the log end offset of a partition. */
 export interface Partition {
   start: number
   end: number
@@ -55,40 +75,63 @@ export interface Member {
   id: string
   clientId: string
   instanceId?: string
+  /** Its assigned partitions. */
   partitions: { topic: string; partition: number }[]
 }
 
-/** How far a group has read a partition: the offset of the next record, and how many lie between that and the end. */
+/** A committed offset. */
 export interface Committed extends Position {
   topic: string
+  /** The log end offset minus `offset`. Transaction markers count. */
   lag: number
   metadata: string
 }
 
 export interface Group {
   id: string
-  /** Kafka's word: `Stable`, `Empty`, `PreparingRebalance` .. */
+  /** A Kafka group state, such as `Stable`, `Empty` or `PreparingRebalance`. */
   state: string
   members: Member[]
   offsets: Committed[]
 }
 
-/** To which requests something happens: to all until `heal`, unless these say less. Of several nodes each counts its own `times`. */
+/** Selects the requests that a fault applies to. */
 export interface Requests {
+  /** The number of requests, counted per node. By default, the fault lasts until `heal`. */
   times?: number
+  /** Only requests for this topic. */
   topic?: string
+  /** Only requests with this `client.id`. */
   clientId?: string
 }
 
-/** What a broker cannot do, in one sentence. */
+export interface WaitOptions {
+  /** Milliseconds until the wait rejects with the kind `timed-out`. The default is 30,000. */
+  timeout?: number
+}
+
+export interface RecordsOptions extends WaitOptions {
+  /** First waits until the topic exists and has this many committed records. */
+  count?: number
+  /** Counts and returns only the records in this state. `any` counts all records. */
+  state?: RecordState | 'any'
+}
+
+export interface AssignmentOptions extends WaitOptions {
+  /** The minimum number of members. The default is 1. */
+  members?: number
+}
+
+/** A failed broker operation. A wrong argument is a `TypeError` or a `RangeError` instead. */
 export class KafkaError extends Error {
   readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken'
-  /** Kafka's name of the error that the broker answered, for example `TOPIC_ALREADY_EXISTS`. */
+  /** The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one. */
   readonly code: string | null
 }
 
 /**
- * A Kafka broker in this process. Every client works with it: give it `bootstrap`.
+ * A Kafka broker, or a cluster of brokers, in this process. Clients connect to `bootstrap`. A method
+ * with an optional `node` applies to all nodes by default.
  *
  * ```js
  * await using kafka = await Broker.start({ topics: { orders: 3 } })
@@ -97,81 +140,104 @@ export class KafkaError extends Error {
  */
 export class Broker {
   private constructor()
-  /** Starts a broker; clients are served when this resolves. */
+  /** Starts a broker. It accepts clients when the promise resolves. */
   static start(options?: BrokerOptions): Promise<Broker>
-  /** The same before it returns, some milliseconds later: for what is done while a file is loaded. */
+  /** Starts a broker synchronously, for code that runs while a module loads. */
   static startSync(options?: BrokerOptions): Broker
-  /** Where clients connect to: `bootstrap.servers`; of several nodes with commas between them. */
+  /** The value for `bootstrap.servers`. For a cluster, it is a comma-separated list. */
   readonly bootstrap: string
-  /** Whether it runs: not after `stop`, `crash` or `powerCut`, until `start`. Of several nodes: whether one does. */
+  /** Whether any node is running. */
   readonly running: boolean
-  /** Starts it again, with its data and at the same port. A `node` of several has fetched what it lacked when this resolves. */
+  /** Restarts the broker with the same data and port. A single `node` has caught up when this resolves. */
   start(node?: number): Promise<void>
-  /** Stops it cleanly. Clients are refused until `start`; what a `node` of several led is led by others. */
+  /** Stops the broker cleanly and refuses connections until `start`. A single `node` first hands over its leaderships. */
   stop(node?: number): Promise<void>
-  /** Ends it as `kill -9` would: what was written is there at the next `start`. */
+  /** Kills the broker as `kill -9` would. Written data survives, whether it was synced or not. */
   crash(node?: number): Promise<void>
-  /** Ends it as a power cut would: what was not synced is gone. Only a broker in memory can do that. */
+  /** Simulates a power failure: data that was not synced is lost. Requires an in-memory broker. */
   powerCut(node?: number): Promise<void>
-  /** Ends it for good. */
+  /** Shuts the broker down for good and frees its port, memory and directory. Faults do not delay this. */
   close(): Promise<void>
   [Symbol.asyncDispose](): Promise<void>
-  /** Makes a topic, with any of Kafka's topic settings. */
-  createTopic(name: string, partitions?: number, settings?: Record<string, string | number | boolean>): Promise<void>
-  /** All topics but Kafka's own, with the offsets of their partitions. */
+  /** Creates a topic. `settings` are Kafka topic configs. */
+  createTopic(name: string, partitions?: number, settings?: Settings): Promise<void>
+  /** Returns the offsets of each partition of all topics, except internal ones. */
   topics(): Promise<Record<string, Partition[]>>
-  /** Stores a record, without a client, and says where. */
+  /** Produces a record with `acks=all` and returns its position. */
   produce(topic: string, message: Data | null | Message): Promise<Position>
-  /**
-   * All that is stored in a topic, partition after partition; `state` says whether a transaction has committed it. With a `count` it waits for what
-   * a client writes: until there are so many, and the topic itself, or until the `timeout` in milliseconds, else 30,000.
-   */
-  records(topic: string, until?: { count?: number; timeout?: number }): Promise<KafkaRecord[]>
-  /** The same one after the other, for topics that are larger than memory. What is written meanwhile is not among it. */
+  /** Returns a topic's records, ordered by partition and offset. It can first wait for them. */
+  records(topic: string, options?: RecordsOptions): Promise<KafkaRecord[]>
+  /** Iterates over a topic's records in bounded memory. It skips records produced meanwhile. */
   read(topic: string): AsyncGenerator<KafkaRecord, void, undefined>
-  /** All groups with their members, and how far they have read. */
+  /** Returns all groups with their members, committed offsets and lag. */
   groups(): Promise<Record<string, Group>>
-  /** Answers requests with an error instead of doing what they ask. Both have Kafka's names; the API `*` is every one. */
-  refuse(api: string, error: string, which?: Requests): Promise<void>
-  /** Lets requests wait so many milliseconds before anything is done about them. */
-  delay(api: string, ms: number, which?: Requests): Promise<void>
-  /** Does what is asked, and ends the connection instead of answering: what makes duplicates. */
-  loseAnswer(api: string, which?: Requests): Promise<void>
-  /** Ends the connections of clients with this `client.id`. They may come again. */
-  disconnect(clientId: string): Promise<void>
-  /** Lets the broker stand still: connections stay open, and nothing is answered until `resume`. */
-  pause(node?: number): Promise<void>
-  /** Lets a paused broker go on. */
-  resume(node?: number): Promise<void>
   /**
-   * The id of the node that leads a partition, else of partition 0. While its leader is stopped, or cut off from most of the others, this waits until they
-   * have another one.
+   * Waits until a group is stable and every partition of its topics is assigned. It then waits up to
+   * 2 more seconds for the members to fetch, so that a consumer that starts at the latest offset
+   * receives what is produced next.
    */
+  waitForAssignment(group: string, options?: AssignmentOptions): Promise<void>
+  /**
+   * Waits until a group has committed offsets past every record of the topics it consumes.
+   * Transaction markers and aborted records do not count.
+   */
+  waitUntilCaughtUp(group: string, options?: WaitOptions): Promise<void>
+  /** Responds to requests with an error instead of handling them. Both are Kafka names, and the API `*` means all. */
+  refuse(api: string, error: string, which?: Requests): Promise<void>
+  /** Delays requests before handling them. */
+  delay(api: string, ms: number, which?: Requests): Promise<void>
+  /** Handles requests, then closes the connection instead of responding. */
+  loseAnswer(api: string, which?: Requests): Promise<void>
+  /** Closes the connections of clients with this `client.id`. They can reconnect. */
+  disconnect(clientId: string): Promise<void>
+  /** Freezes the broker until `resume`. Connections stay open but get no responses. */
+  pause(node?: number): Promise<void>
+  /** Resumes a paused broker. */
+  resume(node?: number): Promise<void>
+  /** Returns the node id of a partition's leader (default: partition 0). If the leader is stopped or isolated, this waits for a new one. */
   leader(topic: string, partition?: number): Promise<number>
-  /** Lets two nodes not hear each other, until `heal`. Clients still reach both. */
+  /** Partitions the network between two nodes until `heal`. Clients still reach both. */
   cut(one: number, other: number): Promise<void>
-  /** Lets a node and its clients not hear each other, until `heal`. The other nodes still do. */
+  /** Partitions the network between a node and its clients until `heal`. Other nodes still reach it. */
   cutClients(node: number): Promise<void>
-  /** Cuts a node off from all others, until `heal`. Clients still reach it, and may not notice. */
+  /** Partitions a node from all other nodes until `heal`. Clients still reach it. */
   isolate(node: number): Promise<void>
   /**
-   * Cuts the node that leads a partition off from all others, until `heal`; its id. The others have another `leader` after
-   * `broker.session.timeout.ms`: 2 seconds, unless it is set.
+   * Isolates a partition's leader until `heal` and returns its node id. A new leader is elected after
+   * `broker.session.timeout.ms`, which defaults to 2 seconds here.
    */
   isolateLeader(topic: string, partition?: number): Promise<number>
-  /** Leaves no room for data on the disk, until `heal`. What a `node` of several leads takes no records; what it copies goes on without it. */
+  /** Fills the disk until `heal`. A full node rejects records as a leader and falls behind as a follower. */
   diskFull(node?: number): Promise<void>
-  /** Lets every sync of the disk take so many milliseconds longer, until `heal`. */
+  /** Adds latency to every sync and every uncached read until `heal`. */
   slowDisk(ms: number, node?: number): Promise<void>
-  /** Ends everything that was to go wrong. */
+  /** Clears all faults. It does not restart stopped nodes. */
   heal(): Promise<void>
   /**
-   * Does at once what so many milliseconds would do: retention deletes records, commits and transactional ids that nobody uses expire, and
-   * transactions that last too long are aborted. Of a cluster all nodes have to run, and to hear one another.
+   * Applies what idle time would cause: retention, transaction timeouts, and expiry of offsets and
+   * transactional ids. In a cluster, all nodes must be running and connected.
    */
   advance(ms: number): Promise<void>
-  /** Ends the session of a group's member, as if nothing had been heard of it for too long. */
+  /** Removes the members with this `client.id` from a group, as if their sessions had timed out. */
   expireMember(group: string, clientId: string): Promise<void>
-  /** Deletes all topics and groups, heals everything, and makes the first topics anew. Connections stay open. */
+  /**
+   * Clears all faults, deletes all topics, groups and transactional ids, restores dynamic configs, and
+   * recreates the topics of the options. Connections stay open.
+   *
+   * A service that `beginTest` detected or `keepGroup` named keeps its group. Its topics are emptied
+   * instead, so their offsets continue.
+   */
   reset(): Promise<void>
+  /**
+   * Prepares a shared broker for a test: starts stopped nodes, resets it, and creates `topics`.
+   *
+   * What was set up since the broker started, or since `endTest`, survives this and all later resets:
+   * groups that gained members, transactional ids, dynamic configs, and topics from `createTopic`.
+   * Records never survive. `useKafka` calls this for you.
+   */
+  beginTest(topics?: Topics): Promise<void>
+  /** Marks the end of a test: starts stopped nodes and clears all faults. */
+  endTest(): Promise<void>
+  /** Makes every reset treat a group as a long-lived service whenever it has members. */
+  keepGroup(group: string): Promise<void>
 }

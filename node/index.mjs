@@ -1,3 +1,4 @@
 import ottla from './index.js'
 
 export const { Broker, KafkaError } = ottla
+export default ottla

@@ -4,5 +4,5 @@ try {
   module.exports = require(`./${name}`)
 } catch (error) {
   if (error.code !== 'MODULE_NOT_FOUND') throw error
-  throw new Error(`ottla has no ${name}: this package was built for another platform; build it here with "npm run build"`, { cause: error })
+  throw new Error(`cannot load ${name}: ottla was built for another platform; reinstall it on this machine`, { cause: error })
 }

@@ -1,13 +1,19 @@
 import type { Broker, BrokerOptions } from './index.js'
 
+export interface UseKafkaOptions extends BrokerOptions {
+  /** Whether to reset the broker before each test. The default is `true`. */
+  reset?: boolean
+}
+
 /**
- * A broker for the tests of this file, or of this `describe`, with a clean state for each of them: its topics empty, and nothing else.
+ * Starts a broker for the tests of this file or `describe` block, and resets it before each test.
  *
  * ```js
  * const kafka = useKafka({ topics: { orders: 3 } })
  * const client = new Kafka({ brokers: [kafka.bootstrap] })
  * ```
  *
- * It runs until the last of them is over.
+ * A service that joins its group in `beforeAll` keeps running across resets: see `Broker.beginTest`.
+ * The broker closes after the last test, once its clients have disconnected.
  */
-export function useKafka(options?: BrokerOptions): Broker
+export function useKafka(options?: UseKafkaOptions): Broker

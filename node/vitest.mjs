@@ -1,5 +1,5 @@
-import { afterAll, beforeEach } from 'vitest'
+import { afterAll, afterEach, beforeEach } from 'vitest'
 
 import forRunner from './use-kafka.js'
 
-export const { useKafka } = forRunner({ beforeEach, after: afterAll })
+export const useKafka = forRunner({ beforeEach, afterEach, after: afterAll })

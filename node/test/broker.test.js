@@ -34,9 +34,22 @@ test('a test waits for what a client writes', async () => {
   const waiting = kafka.records('orders', { count: 1 })
   await kafka.produce('orders', 'a letter')
   assert.equal(String((await waiting)[0].value), 'a letter')
-  const late = { kind: 'timed-out', message: 'orders has 1 of 2 records after 0 ms' }
+  const late = { kind: 'timed-out', message: 'orders has 1 of 2 records after 0 seconds' }
   await assert.rejects(kafka.records('orders', { count: 2, timeout: 0 }), late)
   await kafka.close()
+})
+
+test('records are views of one page, and null differs from empty', async () => {
+  const kafka = await Broker.start({ topics: { orders: { partitions: 1, settings: { 'max.message.bytes': 200 } } } })
+  await kafka.produce('orders', { key: '', value: null, headers: { none: null, from: 'till' }, timestamp: 5 })
+  await kafka.produce('orders', 'a letter')
+  await assert.rejects(kafka.produce('orders', Buffer.alloc(300)), { code: 'MESSAGE_TOO_LARGE' })
+  const [first, second] = await kafka.records('orders')
+  const headers = { none: null, from: Buffer.from('till') }
+  assert.deepEqual(first, { partition: 0, offset: 0, timestamp: 5, state: 'committed', key: Buffer.alloc(0), value: null, headers })
+  assert.equal(first.headers.from.buffer, second.value.buffer)
+  await kafka.close()
+  await assert.rejects(kafka.start(), { kind: 'stopped', message: /is closed/ })
 })
 
 test('what is wrong with a broker is said at once, too', () => {
@@ -125,6 +138,12 @@ const verbs = {
   power_cut: (kafka, { node }) => kafka.powerCut(node),
   leader: (kafka, { topic, partition }) => kafka.leader(topic, partition),
   isolate_leader: (kafka, { topic, partition }) => kafka.isolateLeader(topic, partition),
+  begin_test: (kafka) => kafka.beginTest(),
+  end_test: (kafka) => kafka.endTest(),
+  keep_group: (kafka, { group }) => kafka.keepGroup(group),
+  wait_for_records: (kafka, { topic, seconds, ...options }) => kafka.records(topic, { ...options, timeout: seconds * 1000 }),
+  wait_for_assignment: (kafka, { group, members, seconds }) => kafka.waitForAssignment(group, { members, timeout: seconds * 1000 }),
+  wait_until_caught_up: (kafka, { group, seconds }) => kafka.waitUntilCaughtUp(group, { timeout: seconds * 1000 }),
   cut: (kafka, { one, other }) => kafka.cut(one, other),
   cut_clients: (kafka, { node }) => kafka.cutClients(node),
 }

@@ -1,5 +1,5 @@
-// The package as its users have it: packed, installed in a project of its own, and used there with Jest, Vitest, node:test and TypeScript. Jest's tests are
-// those that docs/testing.md has. The folder that is named is kept for the next run.
+// Packs the package, installs it in a separate project, and uses it there with Jest, Vitest, node:test
+// and TypeScript. This includes the examples of docs/testing.md. The project is kept for the next run.
 
 import { execFileSync } from 'node:child_process'
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -22,8 +22,10 @@ for (const [, name, text] of page.matchAll(/```js (\S+)\n(.*?)```/gs)) writeFile
 
 run('npx', ['--no-install', 'ottla', '--version'])
 run('npx', ['--no-install', 'jest', '--ci'])
+run('npx', ['--no-install', 'jest', '--ci', '--globalSetup=./kafka-setup.js', '--testMatch=**/shared.test.js'])
 run('npx', ['--no-install', 'vitest', 'run'])
-run('node', ['--test', 'node.test.js'])
+run('node', ['--test', 'node.test.js', 'service.node.test.mjs'])
 
 const strict = ['--strict', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node']
 run('npx', ['--no-install', 'tsc', '--noEmit', ...strict, 'types.mts', 'types.cts'])
+run('npx', ['--no-install', 'tsc', '--noEmit', '--strict', '--module', 'commonjs', '--target', 'es2021', '--types', 'node', 'types-node10.ts'])

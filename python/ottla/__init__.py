@@ -6,12 +6,12 @@
 ...     kafka.records("orders")[0].value
 b'a letter'
 
-Every Kafka client works with it: give it ``kafka.bootstrap`` as ``bootstrap.servers``.
+Connect any Kafka client by setting its ``bootstrap.servers`` to ``kafka.bootstrap``.
 """
 
 from ottla._ottla import KafkaError
 from ottla.broker import Broker
 from ottla.kafka import Cluster
-from ottla.values import Committed, Group, Member, Partition, Position, Record, RecordState
+from ottla.values import Committed, Group, Member, Partition, Position, Record, RecordState, TopicOptions
 
-__all__ = ["Broker", "Cluster", "Committed", "Group", "KafkaError", "Member", "Partition", "Position", "Record", "RecordState"]
+__all__ = ["Broker", "Cluster", "Committed", "Group", "KafkaError", "Member", "Partition", "Position", "Record", "RecordState", "TopicOptions"]

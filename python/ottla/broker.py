@@ -2,43 +2,45 @@
 
 import threading
 import weakref
-from collections.abc import Iterable, Mapping
-from datetime import timedelta
+from collections.abc import Callable
 from os import PathLike
 from types import TracebackType
 from typing import Self
 
+from ottla import _arguments as check
 from ottla import _ottla
-from ottla.kafka import Kafka, Settings, pairs
+from ottla.kafka import Kafka
+from ottla.values import Duration, Settings, Topics
 
-Duration = float | timedelta
-"""Seconds, or a `timedelta`."""
+__all__ = ["Broker", "Duration"]
 
 
 class Broker(Kafka):
-    """A Kafka broker in this process, or a cluster of them; in memory unless `data_dir` says where to keep its data.
+    """A Kafka broker, or a cluster of brokers, in this process.
 
-    Clients connect to `bootstrap`. It is gone when the ``with`` block ends, or after `close`.
+    Clients connect to `bootstrap`. The broker runs until `close` or the end of the ``with`` block,
+    and logs to the logger ``ottla``.
 
     >>> from ottla import Broker
     >>> with Broker(topics={"orders": 3}, settings={"message.max.bytes": 2_000_000}) as kafka:
     ...     sorted(kafka.topics())
     ['orders']
 
-    :param data_dir: a directory for its data: Kafka's own files, the same that ``ottla serve`` keeps.
-    :param nodes: so many brokers, which are one cluster, 1 to 9. Their ids are 1, 2, .. Topics get three copies, as far as there are nodes, and
-        ``acks=all`` waits for all of them but one.
-    :param topics: names, or names with numbers of partitions, of topics that are there when it has started.
-    :param settings: any setting of a Kafka broker, by its key.
-    :param listen: where to listen: ``HOST:PORT``; port 0 is any free one, and the only one that several nodes can have.
+    :param data_dir: the data directory, in the format of ``ottla serve``. By default, data stays in memory.
+    :param nodes: the number of nodes, from 1 to 9. Node ids start at 1. Topics get up to three
+        replicas, and ``min.insync.replicas`` is one less.
+    :param topics: the topics to create: a list of names, or a mapping from each name to a partition
+        count or to `TopicOptions`.
+    :param settings: Kafka broker settings.
+    :param listen: the ``HOST:PORT`` to listen on. Port 0 picks a free port, and a cluster requires it.
+
+    A method with a `node` parameter applies to all nodes by default.
 
     >>> with Broker(nodes=3, topics=["orders"]) as kafka:
     ...     at = kafka.produce("orders", "a letter")
     ...     old = kafka.isolate_leader("orders")
     ...     kafka.leader("orders") != old, len(kafka.records("orders"))
     (True, 1)
-
-    What is done to a broker is done to all nodes, unless one is named. What it has to say goes to the logger ``ottla``.
     """
 
     _native: _ottla.Broker
@@ -48,40 +50,54 @@ class Broker(Kafka):
         data_dir: str | PathLike[str] | None = None,
         *,
         nodes: int = 1,
-        topics: Mapping[str, int] | Iterable[str] = (),
+        topics: Topics = (),
         settings: Settings | None = None,
         listen: str = "127.0.0.1:0",
     ) -> None:
-        wanted = topics.items() if isinstance(topics, Mapping) else [(name, 1) for name in _names(topics)]
-        self._native = _ottla.Broker(data_dir, nodes, list(wanted), [("listen", listen), *pairs(settings)])
-        threading.Thread(target=_forward, args=(self._native,), name="ottla-log", daemon=True).start()
-        # Also when it is forgotten, and when the interpreter ends.
-        self._end = weakref.finalize(self, _end, self._native)
+        # Imported here to keep `import ottla` fast. The log thread must not import it: a child that
+        # is forked meanwhile would inherit the held import lock and hang.
+        import logging
+
+        self._native = _ottla.Broker(
+            check.path("data_dir", data_dir),
+            check.integer("nodes", nodes, 0),
+            check.topics(topics),
+            [("listen", check.string("listen", listen)), *check.settings(settings)],
+        )
+        forwarding = (self._native, logging.getLogger("ottla").log)
+        threading.Thread(target=_forward_log, args=forwarding, name="ottla-log", daemon=True).start()
+        # This also closes a broker that is garbage-collected or still open when the interpreter exits.
+        self._close = weakref.finalize(self, self._native.close)
 
     @property
     def running(self) -> bool:
-        """Whether it runs: not after `stop`, `crash` or `power_cut`, until `start`. Of several nodes: whether one does."""
+        """Whether any node is running."""
         return self._native.running
 
+    @property
+    def closed(self) -> bool:
+        """Whether `close` was called."""
+        return not self._close.alive
+
     def start(self, node: int | None = None) -> None:
-        """Starts it again, with its data and at the same port. A `node` of several has fetched what it lacked when this returns."""
-        self._native.start(node)
+        """Restarts the broker with the same data and port. A single `node` has caught up when this returns."""
+        self._native.start(_node(node))
 
     def stop(self, node: int | None = None) -> None:
-        """Stops it cleanly. Clients are refused until `start`; what a `node` of several led is led by others."""
-        self._native.stop(node)
+        """Stops the broker cleanly and refuses connections until `start`. A single `node` first hands over its leaderships."""
+        self._native.stop(_node(node))
 
     def crash(self, node: int | None = None) -> None:
-        """Ends it as ``kill -9`` would: what was written is there at the next `start`."""
-        self._native.crash(node)
+        """Kills the broker as ``kill -9`` would. Written data survives, whether it was synced or not."""
+        self._native.crash(_node(node))
 
     def power_cut(self, node: int | None = None) -> None:
-        """Ends it as a power cut would: what was not synced is gone. Only a broker in memory can do that."""
-        self._native.power_cut(node)
+        """Simulates a power failure: data that was not synced is lost. Requires an in-memory broker."""
+        self._native.power_cut(_node(node))
 
     def close(self) -> None:
-        """Ends it for good."""
-        self._end()
+        """Shuts the broker down for good and frees its port, memory and directory. Faults do not delay this."""
+        self._close()
 
     def __enter__(self) -> Self:
         return self
@@ -90,81 +106,83 @@ class Broker(Kafka):
         self.close()
 
     def __repr__(self) -> str:
-        return f"<ottla.Broker at {self.bootstrap}{'' if self.running else ', stopped'}>"
+        state = ", closed" if self.closed else "" if self.running else ", stopped"
+        return f"<ottla.Broker at {self.bootstrap}{state}>"
 
     def refuse(self, api: str, error: str, *, times: int | None = None, topic: str | None = None, client_id: str | None = None) -> None:
-        """Answers requests with an error instead of doing what they ask, until `heal`, or so many `times`.
+        """Responds to requests with an error instead of handling them.
 
-        Both have Kafka's names. The API ``"*"`` is every one. Of several nodes each counts its own `times`.
+        :param api: a Kafka API name, or ``"*"`` for all.
+        :param error: a Kafka error name.
+        :param times: the number of requests, counted per node. By default, the fault lasts until `heal`.
+        :param topic: only requests for this topic.
+        :param client_id: only requests with this ``client.id``.
 
         >>> with Broker(topics=["orders"]) as kafka:
         ...     kafka.refuse("Produce", "NOT_ENOUGH_REPLICAS", times=2, topic="orders")
         """
-        self._native.refuse(api, error, times, topic, client_id)
+        self._native.refuse(check.string("api", api), check.string("error", error), *_requests(times, topic, client_id))
 
     def delay(self, api: str, by: Duration, *, times: int | None = None, topic: str | None = None, client_id: str | None = None) -> None:
-        """Lets requests wait so long before anything is done about them."""
-        self._native.delay(api, _seconds(by), times, topic, client_id)
+        """Delays requests before handling them. See `refuse` for the other parameters."""
+        self._native.delay(check.string("api", api), check.seconds("by", by), *_requests(times, topic, client_id))
 
     def lose_answer(self, api: str, *, times: int | None = None, topic: str | None = None, client_id: str | None = None) -> None:
-        """Does what is asked, and ends the connection instead of answering: what makes duplicates."""
-        self._native.lose_answer(api, times, topic, client_id)
+        """Handles requests, then closes the connection instead of responding. See `refuse` for the parameters."""
+        self._native.lose_answer(check.string("api", api), *_requests(times, topic, client_id))
 
     def disconnect(self, client_id: str) -> None:
-        """Ends the connections of clients with this ``client.id``. They may come again."""
-        self._native.disconnect(client_id)
+        """Closes the connections of clients with this ``client.id``. They can reconnect."""
+        self._native.disconnect(check.string("client_id", client_id))
 
     def pause(self, node: int | None = None) -> None:
-        """Lets the broker stand still: connections stay open, and nothing is answered until `resume`."""
-        self._native.pause(node)
+        """Freezes the broker until `resume`. Connections stay open but get no responses."""
+        self._native.pause(_node(node))
 
     def resume(self, node: int | None = None) -> None:
-        """Lets a paused broker go on."""
-        self._native.resume(node)
+        """Resumes a paused broker."""
+        self._native.resume(_node(node))
 
     def leader(self, topic: str, partition: int = 0) -> int:
-        """The id of the node that leads a partition.
-
-        While its leader is stopped, or cut off from most of the others, this waits until they have another one.
-        """
-        return self._native.leader(topic, partition)
+        """Returns the node id of a partition's leader. If the leader is stopped or isolated, this waits for a new one."""
+        return self._native.leader(check.string("topic", topic), check.integer("partition", partition))
 
     def cut(self, one: int, other: int) -> None:
-        """Lets two nodes not hear each other, until `heal`. Clients still reach both."""
-        self._native.cut(one, other)
+        """Partitions the network between two nodes until `heal`. Clients still reach both."""
+        self._native.cut(check.integer("one", one), check.integer("other", other))
 
     def cut_clients(self, node: int) -> None:
-        """Lets a node and its clients not hear each other, until `heal`. The other nodes still do."""
-        self._native.cut_clients(node)
+        """Partitions the network between a node and its clients until `heal`. Other nodes still reach it."""
+        self._native.cut_clients(check.integer("node", node))
 
     def isolate(self, node: int) -> None:
-        """Cuts a node off from all others, until `heal`. Clients still reach it, and may not notice."""
-        self._native.isolate(node)
+        """Partitions a node from all other nodes until `heal`. Clients still reach it."""
+        self._native.isolate(check.integer("node", node))
 
     def isolate_leader(self, topic: str, partition: int = 0) -> int:
-        """Cuts the node that leads a partition off from all others, until `heal`; its id.
+        """Isolates a partition's leader until `heal` and returns its node id.
 
-        The others have another `leader` after ``broker.session.timeout.ms``: 2 seconds, unless it is set.
+        A new leader is elected after ``broker.session.timeout.ms``, which defaults to 2 seconds here.
         """
-        return self._native.isolate_leader(topic, partition)
+        return self._native.isolate_leader(check.string("topic", topic), check.integer("partition", partition))
 
     def disk_full(self, node: int | None = None) -> None:
-        """Leaves no room for data on the disk, until `heal`. What a `node` of several leads takes no records; what it copies goes on without it."""
-        self._native.disk_full(node)
+        """Fills the disk until `heal`. A full node rejects records as a leader and falls behind as a follower."""
+        self._native.disk_full(_node(node))
 
     def slow_disk(self, by: Duration, node: int | None = None) -> None:
-        """Lets every sync of the disk take so much longer, until `heal`."""
-        self._native.slow_disk(_seconds(by), node)
+        """Adds latency to every sync and every uncached read until `heal`."""
+        self._native.slow_disk(check.seconds("by", by), _node(node))
 
     def heal(self) -> None:
-        """Ends everything that was to go wrong."""
+        """Clears all faults. It does not restart stopped nodes."""
         self._native.heal()
 
     def advance(self, by: Duration) -> None:
-        """Does at once what time would do: retention deletes records, commits and transactional ids that nobody uses expire, and transactions
-        that last too long are aborted.
+        """Applies what idle time would cause: retention, transaction timeouts, and expiry of offsets and transactional ids.
 
-        Connections and members stay, and afterwards the date is what it was. Of a cluster all nodes have to run, and to hear one another.
+        Connections and group members stay, and the clock is unchanged afterwards. In a cluster, all
+        nodes must be running and connected.
 
         >>> from datetime import timedelta
         >>> with Broker() as kafka:
@@ -173,37 +191,45 @@ class Broker(Kafka):
         ...     kafka.records("orders")
         []
         """
-        self._native.advance(_seconds(by))
+        self._native.advance(check.seconds("by", by))
 
     def reset(self) -> None:
-        """Deletes all topics and groups, heals everything, and makes the first topics anew. Connections stay open."""
+        """Restores a clean state. Connections stay open.
+
+        This clears all faults, deletes all topics, groups and transactional ids, restores dynamic
+        configs, and recreates the constructor's topics. A service that `begin_test` detected or
+        `keep_group` named keeps its group. Its topics are emptied instead, so their offsets continue.
+        """
         self._native.reset()
 
+    def begin_test(self, topics: Topics = ()) -> None:
+        """Prepares a shared broker for a test: starts stopped nodes, resets it, and creates `topics`.
 
-def _seconds(duration: Duration) -> float:
-    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+        What was set up since the broker started, or since `end_test`, survives this and all later
+        resets: groups that gained members, transactional ids, dynamic configs, and topics from
+        `create_topic`. Records never survive. The ``kafka`` fixture calls this for you.
+        """
+        self._native.begin_test(check.topics(topics))
+
+    def end_test(self) -> None:
+        """Marks the end of a test: starts stopped nodes and clears all faults."""
+        self._native.end_test()
+
+    def keep_group(self, group: str) -> None:
+        """Makes every reset treat a group as a long-lived service whenever it has members."""
+        self._native.keep_group(check.string("group", group))
 
 
-def _names(topics: Iterable[str]) -> Iterable[str]:
-    if isinstance(topics, str):
-        raise TypeError(f"topics={topics!r} is one name: write [{topics!r}]")
-    return topics
+def _node(node: int | None) -> int | None:
+    return check.optional_integer("node", node)
 
 
-def _forward(native: _ottla.Broker) -> None:
-    """Log lines reach Python on a thread of Python's own: the broker never waits for the interpreter."""
+def _requests(times: int | None, topic: str | None, client_id: str | None) -> tuple[int | None, str | None, str | None]:
+    return check.optional_integer("times", times, 0), check.optional_string("topic", topic), check.optional_string("client_id", client_id)
+
+
+def _forward_log(native: _ottla.Broker, log: Callable[[int, str], None]) -> None:
+    """Runs on a Python thread, so that the broker never waits for the GIL."""
     while (lines := native.log_lines(3600)) is not None:
-        # Half of what `import ottla` would take, so it waits until there is something to say.
-        import logging
-
         for level, line in lines:
-            logging.getLogger("ottla").log(level, line)
-
-
-def _end(native: _ottla.Broker) -> None:
-    # What cannot be stopped cleanly is over all the same.
-    try:
-        native.stop(None)
-    except _ottla.KafkaError:
-        pass
-    native.end_log()
+            log(level, line)

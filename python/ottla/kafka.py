@@ -1,38 +1,35 @@
-"""What can be done with every Kafka: a broker in this process, or a cluster that somebody else runs."""
+"""The operations that an embedded broker and an external cluster have in common."""
 
-import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 
+from ottla import _arguments as check
 from ottla import _ottla
-from ottla.values import Committed, Group, Member, Partition, Position, Record
+from ottla.values import Committed, Data, Duration, Group, Headers, Member, Partition, Position, Record, Setting, Settings, StateFilter
 
-Data = str | bytes | bytearray | memoryview
-"""What keys, values and headers may be: text is stored as UTF-8."""
-
-Headers = Mapping[str, Data | None] | Sequence[tuple[str, Data | None]]
-Setting = str | int | float | bool
-Settings = Mapping[str, Setting]
-
-_PAUSE = 0.005
-"""How long somebody who waits for records waits before looking again."""
+__all__ = ["AsyncWaits", "Cluster", "Data", "Headers", "Kafka", "Setting", "Settings"]
 
 
 class Kafka:
-    """See `Broker` and `Cluster`."""
+    """The base class of `Broker` and `Cluster`."""
 
     _native: _ottla.Broker | _ottla.Cluster
 
     @property
     def bootstrap(self) -> str:
-        """Where clients connect to: ``bootstrap.servers``."""
+        """The value for a client's ``bootstrap.servers``."""
         return self._native.bootstrap
 
+    @property
+    def aio(self) -> "AsyncWaits":
+        """The waiting methods as coroutines: ``await kafka.aio.records("invoices", count=1)``."""
+        return AsyncWaits(self)
+
     def create_topic(self, name: str, partitions: int = 1, settings: Settings | None = None) -> None:
-        """Makes a topic, with any of Kafka's topic settings."""
-        self._native.create_topic(name, partitions, pairs(settings))
+        """Creates a topic. `settings` are Kafka topic configs."""
+        self._native.create_topic(check.string("name", name), check.integer("partitions", partitions), check.settings(settings))
 
     def topics(self) -> dict[str, list[Partition]]:
-        """All topics but Kafka's own, with the offsets of their partitions."""
+        """Returns the offsets of each partition of all topics, except internal ones."""
         return {name: [Partition(*at) for at in partitions] for name, partitions in self._native.topics()}
 
     def produce(
@@ -41,66 +38,112 @@ class Kafka:
         value: Data | None,
         *,
         key: Data | None = None,
-        headers: Headers = (),
+        headers: Headers | None = (),
         timestamp: int | None = None,
         partition: int | None = None,
     ) -> Position:
-        """Stores a record, without a client, and says where. A `value` of ``None`` is a tombstone.
+        """Produces a record with ``acks=all`` and returns its position. A `value` of ``None`` is a tombstone.
 
-        The partition is the one that Kafka's Java client would choose, and the time is now, unless they are given.
+        :param timestamp: milliseconds since the epoch. The default is now.
+        :param partition: by default, the key selects it as in Kafka's Java client.
         """
-        pairs = headers.items() if isinstance(headers, Mapping) else headers
-        listed = [(name, _bytes(data)) for name, data in pairs]
-        return Position(*self._native.produce(topic, _bytes(value), _bytes(key), listed, timestamp, partition))
+        position = self._native.produce(
+            check.string("topic", topic),
+            check.data("value", value),
+            check.data("key", key),
+            check.headers(headers),
+            check.optional_integer("timestamp", timestamp, -1, check.INT64_MAX),
+            check.optional_integer("partition", partition),
+        )
+        return Position(*position)
 
-    def records(self, topic: str, count: int = 0, timeout: float = 30) -> list[Record]:
-        """All that is stored in a topic, partition after partition; ``state`` says whether a transaction has committed it.
+    def records(self, topic: str, count: int = 0, timeout: Duration = 30, *, state: StateFilter | None = None) -> list[Record]:
+        """Returns a topic's records, ordered by partition and offset.
 
-        With a `count` it waits for what a client writes: until there are so many, and the topic itself, or until the `timeout` in seconds. In an
-        asyncio test, let it wait beside the loop: ``await asyncio.to_thread(kafka.records, "orders", count=1)``.
+        :param count: first waits until the topic exists and has this many committed records. A
+            record written outside a transaction is committed.
+        :param timeout: how long to wait before raising a `KafkaError` of kind ``"timed-out"``.
+        :param state: counts and returns only the records in this state. ``"any"`` counts all records.
         """
-        end = time.monotonic() + timeout
-        while True:
-            try:
-                found = list(self.read(topic))
-            except _ottla.KafkaError as error:
-                if not count or error.code != "UNKNOWN_TOPIC_OR_PARTITION":
-                    raise
-                found = []
-            if len(found) >= count:
-                return found
-            if time.monotonic() >= end:
-                late = _ottla.KafkaError(f"{topic} has {len(found)} of {count} records after {timeout:g} seconds")
-                late.kind, late.code = "timed-out", None
-                raise late
-            time.sleep(_PAUSE)
+        self._wait(_records_wait(topic, count, timeout, state))
+        return self._records_in(topic, state)
 
     def read(self, topic: str) -> Iterator[Record]:
-        """The same one after the other, for topics that are larger than memory. What is written meanwhile is not among it."""
-        partitions = self.topics().get(topic)
-        if partitions is None:
-            self._native.page(topic, 0, 0)  # says that there is none
-            return
-        for partition, at in enumerate(partitions):
-            offset = at.start
-            while offset < at.end and (page := self._native.page(topic, partition, offset)):
-                yield from (Record(*record) for record in page if record[1] < at.end)
-                offset = page[-1][1] + 1
+        """Iterates over a topic's records in bounded memory. It skips records produced after this call."""
+        _, partitions = self._native.topic(check.string("topic", topic))
+        return self._pages(topic, partitions)
 
     def groups(self) -> dict[str, Group]:
-        """All groups with their members, and how far they have read."""
+        """Returns all groups with their members, committed offsets and lag."""
         return {
             name: Group(name, state, [Member(*member) for member in members], [Committed(*offset) for offset in offsets])
             for name, state, members, offsets in self._native.groups()
         }
 
+    def wait_for_assignment(self, group: str, members: int = 1, timeout: Duration = 30) -> None:
+        """Waits until a group is stable with at least `members` members and all its partitions assigned.
+
+        It then waits up to 2 more seconds for the members to fetch, so that a consumer that starts
+        at the latest offset receives what is produced next.
+        """
+        self._wait(_assignment_wait(group, members, timeout))
+
+    def wait_until_caught_up(self, group: str, timeout: Duration = 30) -> None:
+        """Waits until a group has committed offsets past every record of the topics it consumes.
+
+        Transaction markers and aborted records do not count.
+        """
+        self._wait(_caught_up_wait(group, timeout))
+
     def expire_member(self, group: str, client_id: str) -> None:
-        """Ends the session of a group's member, as if nothing had been heard of it for too long."""
-        self._native.expire_member(group, client_id)
+        """Removes the members with this ``client.id`` from a group, as if their sessions had timed out."""
+        self._native.expire_member(check.string("group", group), check.string("client_id", client_id))
+
+    def _wait(self, wait: _ottla.Wait) -> None:
+        # Each poll takes a few milliseconds. Python handles signals between them.
+        while not self._native.poll(wait):
+            pass
+
+    def _records_in(self, topic: str, state: StateFilter | None) -> list[Record]:
+        return [record for record in self.read(topic) if state in (None, "any", record.state)]
+
+    def _pages(self, topic: str, partitions: list[tuple[int, int]]) -> Iterator[Record]:
+        for partition, (offset, end) in enumerate(partitions):
+            while offset < end and (page := self._native.page(topic, partition, offset)):
+                yield from (Record(*record) for record in page if record[1] < end)
+                offset = page[-1][1] + 1
+
+
+class AsyncWaits:
+    """The waiting methods of `Kafka` for asyncio. They never block the event loop and can be cancelled."""
+
+    def __init__(self, kafka: Kafka) -> None:
+        # Imported here, because asyncio would dominate the time that `import ottla` takes.
+        from asyncio import to_thread
+
+        self._kafka = kafka
+        self._to_thread = to_thread
+
+    async def records(self, topic: str, count: int = 0, timeout: Duration = 30, *, state: StateFilter | None = None) -> list[Record]:
+        """See `Kafka.records`."""
+        await self._wait(_records_wait(topic, count, timeout, state))
+        return await self._to_thread(self._kafka._records_in, topic, state)
+
+    async def wait_for_assignment(self, group: str, members: int = 1, timeout: Duration = 30) -> None:
+        """See `Kafka.wait_for_assignment`."""
+        await self._wait(_assignment_wait(group, members, timeout))
+
+    async def wait_until_caught_up(self, group: str, timeout: Duration = 30) -> None:
+        """See `Kafka.wait_until_caught_up`."""
+        await self._wait(_caught_up_wait(group, timeout))
+
+    async def _wait(self, wait: _ottla.Wait) -> None:
+        while not await self._to_thread(self._kafka._native.poll, wait):
+            pass
 
 
 class Cluster(Kafka):
-    """A cluster that somebody else runs, of Kafka 3.0 or newer, without authentication and encryption. It cannot be made to fail.
+    """An external cluster: Kafka 3.0 or later, without authentication or TLS. It has no fault injection.
 
     >>> from ottla import Broker, Cluster
     >>> with Broker() as kafka:
@@ -110,28 +153,32 @@ class Cluster(Kafka):
     ...     cluster.topics()
     {}
 
-    :param bootstrap: ``HOST:PORT``, or several with commas between them.
+    :param bootstrap: a comma-separated list of ``HOST:PORT``.
     """
 
     _native: _ottla.Cluster
 
     def __init__(self, bootstrap: str) -> None:
-        self._native = _ottla.Cluster(bootstrap)
+        self._native = _ottla.Cluster(check.string("bootstrap", bootstrap))
 
     def __repr__(self) -> str:
         return f"<ottla.Cluster at {self.bootstrap}>"
 
     def reset(self) -> None:
-        """Deletes the topics and groups that came since this was made, and nothing else."""
+        """Deletes the topics and groups that were created after this object, and nothing else."""
         self._native.reset()
 
 
-def _bytes(data: Data | None) -> bytes | None:
-    if data is None or isinstance(data, bytes):
-        return data
-    return data.encode() if isinstance(data, str) else bytes(data)
+def _records_wait(topic: str, count: int, timeout: Duration, state: StateFilter | None) -> _ottla.Wait:
+    if check.optional_string("state", state) not in (None, "committed", "aborted", "ongoing", "any"):
+        raise ValueError(f"state must be 'committed', 'aborted', 'ongoing' or 'any', not {state!r}")
+    counted = None if state == "any" else state or "committed"
+    return _ottla.Wait.records(check.string("topic", topic), check.integer("count", count, 0), counted, check.timeout(timeout))
 
 
-def pairs(settings: Settings | None) -> list[tuple[str, str]]:
-    """Settings as text."""
-    return [(key, str(value).lower() if isinstance(value, bool) else str(value)) for key, value in (settings or {}).items()]
+def _assignment_wait(group: str, members: int, timeout: Duration) -> _ottla.Wait:
+    return _ottla.Wait.assignment(check.string("group", group), check.integer("members", members, 1), check.timeout(timeout))
+
+
+def _caught_up_wait(group: str, timeout: Duration) -> _ottla.Wait:
+    return _ottla.Wait.caught_up(check.string("group", group), check.timeout(timeout))

@@ -1,4 +1,4 @@
-"""The fixture ``kafka``: a broker with a clean state for every test, and one process for all of them.
+"""The pytest fixtures ``kafka`` and ``kafka_broker``.
 
 .. code-block:: python
 
@@ -6,93 +6,135 @@
     def test_orders(kafka):
         producer = confluent_kafka.Producer({"bootstrap.servers": kafka.bootstrap})
 
-With ``nodes=3`` it is a cluster of three.
-
-``pytest --kafka HOST:PORT`` runs the same tests on a cluster that is there. What cannot be done to it is skipped, and what a test made there
-is deleted after it.
+``pytest --kafka HOST:PORT`` runs the same tests against an external cluster. Tests that need an
+embedded broker are skipped, and the topics and groups that a test created are deleted after it.
 """
 
-from collections.abc import Iterator, Mapping
-from typing import Any, cast
+from collections.abc import Iterator
+from typing import Any, NamedTuple, cast
 
 import pytest
 
+from ottla import _arguments as check
 from ottla.broker import Broker
 from ottla.kafka import Cluster
-
-_MARKER = "kafka(topics=.., settings=.., nodes=..): topics that the test finds; settings and nodes of the broker that it gets"
+from ottla.values import Settings, Topics
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Makes ``--kafka`` known."""
-    words = "give the fixture kafka this cluster instead of a broker of its own; what cannot be done to it is skipped"
-    parser.getgroup("kafka").addoption("--kafka", metavar="HOST:PORT", help=words)
+    """Registers ``--kafka``."""
+    description = "run against this cluster instead of an embedded broker, and skip the tests that need one"
+    parser.getgroup("kafka").addoption("--kafka", metavar="HOST:PORT", help=description)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Makes the marker known."""
-    config.addinivalue_line("markers", _MARKER)
+    """Registers the marker."""
+    config.addinivalue_line("markers", "kafka(topics=..., settings=..., nodes=...): configure the broker of the kafka fixture")
+
+
+class _Marker(NamedTuple):
+    """The arguments of ``@pytest.mark.kafka``."""
+
+    topics: Topics = ()
+    settings: Settings | None = None
+    nodes: int = 1
+
+    @classmethod
+    def of(cls, test: pytest.Item) -> "_Marker":
+        marker = test.get_closest_marker("kafka")
+        if marker is None:
+            return cls()
+        unknown = [*map(repr, marker.args), *(f"{name}=" for name in marker.kwargs if name not in cls._fields)]
+        if unknown:
+            raise pytest.UsageError(f"{test.nodeid}: @pytest.mark.kafka takes topics=, settings= and nodes=, not {', '.join(unknown)}")
+        return cls(**marker.kwargs)
 
 
 class _Brokers:
-    """One broker for each set of settings and each number of nodes that the run has asked for."""
+    """One broker for each combination of settings and node count."""
 
     def __init__(self) -> None:
-        self._by_wish: dict[tuple[object, ...], Broker] = {}
+        self._brokers: dict[tuple[object, ...], Broker] = {}
 
-    def of(self, settings: Mapping[str, Any], nodes: int) -> Broker:
-        wish = (nodes, *sorted((name, str(value)) for name, value in settings.items()))
-        broker = self._by_wish.get(wish)
-        if broker is None:
-            broker = self._by_wish[wish] = Broker(settings=settings, nodes=nodes)
+    def of(self, settings: Settings | None, nodes: int) -> Broker:
+        key = (check.integer("nodes", nodes), *sorted(check.settings(settings)))
+        broker = self._brokers.get(key)
+        if broker is None or broker.closed:
+            broker = self._brokers[key] = Broker(settings=settings, nodes=nodes)
         return broker
 
     def close(self) -> None:
-        for broker in self._by_wish.values():
+        for broker in self._brokers.values():
             broker.close()
 
 
-class _Elsewhere(Cluster):
-    """A cluster in a broker's place: a test that wants more than it can do is skipped."""
+class _External(Cluster):
+    """Stands in for a `Broker`, and skips a test that calls a method that only a `Broker` has."""
 
     running = True
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_") or not hasattr(Broker, name):
             raise AttributeError(name)
-        pytest.skip(f"kafka.{name} needs a broker of the test's own, and --kafka named a cluster")
+        pytest.skip(f"kafka.{name} needs an embedded broker, but --kafka names a cluster")
 
 
 @pytest.fixture(scope="session")
 def kafka_brokers() -> Iterator[_Brokers]:
-    """What the fixture ``kafka`` takes its brokers from."""
+    """The pool of brokers behind the ``kafka`` fixture."""
     brokers = _Brokers()
     yield brokers
     brokers.close()
 
 
+@pytest.fixture(scope="session")
+def kafka_broker(pytestconfig: pytest.Config) -> Iterator[Broker]:
+    """One broker for the whole run. It is reset only for tests that also use ``kafka``.
+
+    Start long-lived services on it. To configure it, override this fixture in ``conftest.py``.
+    """
+    if address := pytestconfig.getoption("--kafka"):
+        yield from _external(address, ())
+    else:
+        with Broker() as broker:
+            yield broker
+
+
 @pytest.fixture
 def kafka(request: pytest.FixtureRequest, kafka_brokers: _Brokers) -> Iterator[Broker]:
-    """A running broker without topics, groups and faults, but with what the marker ``kafka`` asks for."""
-    marker = request.node.get_closest_marker("kafka")
-    wanted = dict(marker.kwargs) if marker else {}
-    topics, settings, nodes = wanted.pop("topics", {}), wanted.pop("settings", {}), wanted.pop("nodes", 1)
-    if wanted or (marker and marker.args):
-        raise pytest.UsageError(f"{request.node.nodeid}: @pytest.mark.kafka takes topics=, settings= and nodes=, and no more")
+    """A running broker with a clean state and the topics of ``@pytest.mark.kafka``.
+
+    If the test or one of its fixtures uses ``kafka_broker``, this is that broker, and services that
+    were started on it outside of tests keep running.
+    """
+    marker = _Marker.of(request.node)
+    shared = request.getfixturevalue("kafka_broker") if "kafka_broker" in request.fixturenames else None
     if address := request.config.getoption("--kafka"):
-        if settings:
-            pytest.skip(f"it needs a broker with {', '.join(settings)}, and --kafka named a cluster")
-        # In whatever a test does to it, it is a broker, or the test is skipped.
-        broker = cast(Broker, _Elsewhere(address))
+        if marker.settings:
+            pytest.skip(f"the test needs a broker with {', '.join(marker.settings)}, but --kafka names a cluster")
+        if isinstance(shared, Broker | _External):
+            pytest.skip("resetting kafka_broker needs an embedded broker, but --kafka names a cluster")
+        yield from _external(address, marker.topics)
+    # A project may have an unrelated fixture of the same name.
+    elif isinstance(shared, Broker):
+        if marker.settings or marker.nodes != 1:
+            raise pytest.UsageError(f"{request.node.nodeid}: settings= and nodes= do not apply to kafka_broker: override that fixture instead")
+        shared.begin_test(marker.topics)
+        yield shared
+        if not shared.closed:
+            shared.end_test()
     else:
-        broker = kafka_brokers.of(settings, nodes)
-        # The test before may have ended it, or nodes of it.
-        broker.start()
-        broker.reset()
-    try:
-        for name, partitions in topics.items() if isinstance(topics, Mapping) else ((name, 1) for name in topics):
-            broker.create_topic(name, partitions)
+        # No other fixture can reach this broker between tests, so it needs no end_test.
+        broker = kafka_brokers.of(marker.settings, marker.nodes)
+        broker.begin_test(marker.topics)
         yield broker
+
+
+def _external(address: str, topics: Topics) -> Iterator[Broker]:
+    cluster = _External(address)
+    try:
+        for name, partitions, settings in check.topics(topics):
+            cluster.create_topic(name, partitions, dict(settings))
+        yield cast(Broker, cluster)
     finally:
-        if address:
-            broker.reset()
+        cluster.reset()

@@ -1,27 +1,51 @@
-"""What a broker shows: plain tuples with names."""
+"""The types of arguments and results."""
 
-from typing import Literal, NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import timedelta
+from typing import Literal, NamedTuple, TypedDict
+
+Data = str | bytes | bytearray | memoryview
+"""A key, a value or a header value. A `str` is stored as UTF-8."""
+
+Headers = Mapping[str, Data | None] | Sequence[tuple[str, Data | None]]
+Setting = str | int | float | bool
+Settings = Mapping[str, Setting]
+
+Duration = float | timedelta
+"""Seconds, or a `timedelta`."""
 
 RecordState = Literal["committed", "aborted", "ongoing"]
-"""What has become of a record's transaction. A record that no transaction wrote is committed."""
+"""The outcome of a record's transaction. A record written outside a transaction is committed."""
+
+StateFilter = RecordState | Literal["any"]
+
+
+class TopicOptions(TypedDict, total=False):
+    """The partition count (default 1) and the topic configs of a topic to create."""
+
+    partitions: int
+    settings: Settings
+
+
+Topics = Mapping[str, int | TopicOptions] | Iterable[str]
 
 
 class Position(NamedTuple):
-    """Where a record was stored."""
+    """The position of a produced record."""
 
     partition: int
     offset: int
 
 
 class Partition(NamedTuple):
-    """The offsets of a partition: the first that is there, and the next that will be given."""
+    """The log start offset and the log end offset of a partition."""
 
     start: int
     end: int
 
 
 class Record(NamedTuple):
-    """What is stored in a topic. ``timestamp`` is in milliseconds since 1970; a ``value`` of ``None`` is a tombstone."""
+    """A stored record. ``timestamp`` is in milliseconds since the epoch. A ``value`` of ``None`` is a tombstone."""
 
     partition: int
     offset: int
@@ -33,7 +57,7 @@ class Record(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A member of a group, and the partitions that it reads."""
+    """A group member and its assigned partitions."""
 
     id: str
     client_id: str
@@ -42,7 +66,7 @@ class Member(NamedTuple):
 
 
 class Committed(NamedTuple):
-    """How far a group has read a partition: ``offset`` is that of the next record, ``lag`` what lies between it and the end."""
+    """A committed offset. ``lag`` is the log end offset minus ``offset``, so transaction markers count."""
 
     topic: str
     partition: int
@@ -52,7 +76,7 @@ class Committed(NamedTuple):
 
 
 class Group(NamedTuple):
-    """A group. ``state`` is Kafka's word: ``Stable``, ``Empty``, ``PreparingRebalance`` .."""
+    """A consumer group. ``state`` is a Kafka group state, such as ``Stable``, ``Empty`` or ``PreparingRebalance``."""
 
     id: str
     state: str

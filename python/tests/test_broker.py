@@ -14,6 +14,7 @@ from pathlib import Path
 import aiokafka
 import confluent_kafka
 import pytest
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 import ottla
 
@@ -123,6 +124,45 @@ def test_a_test_waits_for_what_a_client_writes() -> None:
         assert late.value.kind == "timed-out"
 
 
+def set_max_message_bytes(kafka: ottla.Broker, broker_id: str, limit: int) -> None:
+    admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
+    entry = ConfigEntry("message.max.bytes", str(limit), incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource("broker", broker_id, incremental_configs=[entry])
+    admin.incremental_alter_configs([resource])[resource].result(30)
+
+
+def test_reset_restores_the_dynamic_configs_that_were_set_up() -> None:
+    with ottla.Broker() as kafka:
+        set_max_message_bytes(kafka, "1", 2000)
+        kafka.begin_test()
+        set_max_message_bytes(kafka, "1", 200)
+        kafka.reset()
+        kafka.produce("orders", bytes(1000))
+        with pytest.raises(ottla.KafkaError, match="MESSAGE_TOO_LARGE"):
+            kafka.produce("orders", bytes(3000))
+
+
+def test_reset_aborts_a_leftover_transaction_but_spares_a_shared_producer() -> None:
+    def begin(producer: confluent_kafka.Producer) -> None:
+        producer.begin_transaction()
+        producer.produce("orders", b"a letter")
+        assert producer.flush(30) == 0
+
+    with ottla.Broker(topics=["orders"]) as kafka:
+        shared, leftover = (confluent_kafka.Producer({"bootstrap.servers": kafka.bootstrap, "transactional.id": it}) for it in "ab")
+        shared.init_transactions(30)
+        kafka.begin_test()
+        leftover.init_transactions(30)
+        begin(leftover)
+        kafka.end_test()
+        kafka.begin_test()
+        begin(shared)
+        shared.commit_transaction(30)
+        assert [record.state for record in kafka.records("orders", count=1)] == ["committed"]
+        with pytest.raises(confluent_kafka.KafkaException):
+            leftover.commit_transaction(30)
+
+
 def transactional_ids(bootstrap: str) -> bytes:
     """The body of an answer to ListTransactions, behind its error."""
     host, port = bootstrap.rsplit(":", 1)
@@ -190,8 +230,6 @@ def test_nothing_is_left_of_many_brokers() -> None:
     assert len({broker.bootstrap for broker in brokers}) == 10
     for broker in brokers:
         broker.close()
-    # A closed broker keeps its port until it is forgotten.
-    del brokers, broker
     end = time.monotonic() + 60
     while held() - before and time.monotonic() < end:
         time.sleep(0.01)

@@ -25,6 +25,13 @@ def test_settings_hold(kafka):
     with pytest.raises(Exception, match="UNKNOWN_TOPIC_OR_PARTITION"):
         kafka.produce("orders", "a letter")
 
+@pytest.mark.kafka(topics={"prices": {"partitions": 2, "settings": {"cleanup.policy": "compact"}}})
+@pytest.mark.parametrize("turn", [1, 2])
+def test_topic_configs_apply_and_a_closed_broker_is_replaced(kafka, turn):
+    assert len(kafka.topics()["prices"]) == 2
+    with kafka, pytest.raises(Exception, match="INVALID_RECORD"):
+        kafka.produce("prices", "no key")
+
 @pytest.mark.kafka(topic="orders")
 def test_a_wrong_word_is_named(kafka):
     pass
@@ -63,12 +70,62 @@ def test_settings(kafka):
     pass
 """
 
+LEFTOVERS = """
+import socket, threading, pytest
+
+# A Metadata v1 request for "orders", which auto-creates it.
+METADATA = bytes.fromhex("00000019 0003 0001 00000007 0003617070 00000001 00066f7264657273")
+
+def request_metadata_forever(bootstrap):
+    host, port = bootstrap.rsplit(":", 1)
+    with socket.create_connection((host, int(port))) as connection, connection.makefile("rb") as responses:
+        while connection.send(METADATA) and (length := responses.read(4)):
+            responses.read(int.from_bytes(length))
+
+@pytest.mark.kafka(topics={"orders": {"partitions": 3, "settings": {"max.message.bytes": 100}}})
+@pytest.mark.parametrize("turn", range(10))
+def test_topic_is_as_described(kafka, turn):
+    if turn == 0:
+        threading.Thread(target=request_metadata_forever, args=[kafka.bootstrap], daemon=True).start()
+    assert kafka.produce("orders", "a letter", partition=2).offset == 0
+    with pytest.raises(Exception, match="MESSAGE_TOO_LARGE"):
+        kafka.produce("orders", bytes(200))
+"""
+
+WHOLE_RUN = """
+import pytest
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_records_accumulate(kafka_broker, count):
+    kafka_broker.produce("orders", "a letter")
+    assert len(kafka_broker.records("orders")) == count
+
+def test_the_clean_broker_is_another_one(kafka):
+    assert kafka.topics() == {}
+
+def test_records_are_still_there(kafka_broker):
+    assert len(kafka_broker.records("orders")) == 2
+
+def test_both_fixtures_together_are_one_broker(kafka, kafka_broker):
+    assert kafka is kafka_broker and kafka.topics() == {}
+"""
+
+
+def test_leftover_client_that_auto_creates_topics_does_not_break_the_marker(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(LEFTOVERS)
+    pytester.runpytest_subprocess().assert_outcomes(passed=10)
+
+
+def test_broker_for_the_whole_run_is_not_reset(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(WHOLE_RUN)
+    pytester.runpytest_subprocess().assert_outcomes(passed=5)
+
 
 def test_every_test_has_a_clean_broker(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(TESTS)
     found = pytester.runpytest_subprocess("--strict-markers")
-    found.assert_outcomes(passed=3, errors=1)
-    found.stdout.fnmatch_lines(["*takes topics=, settings= and nodes=*"])
+    found.assert_outcomes(passed=5, errors=1)
+    found.stdout.fnmatch_lines(["*takes topics=, settings= and nodes=, not topic=*"])
 
 
 def test_the_same_tests_run_on_a_cluster(pytester: pytest.Pytester) -> None:
@@ -81,7 +138,7 @@ def test_the_same_tests_run_on_a_cluster(pytester: pytest.Pytester) -> None:
         consumer.close()
         found = pytester.runpytest_subprocess("--kafka", elsewhere.bootstrap, "-rs")
         found.assert_outcomes(passed=3, skipped=2)
-        found.stdout.fnmatch_lines(["*kafka.crash needs a broker of the test's own*", "*needs a broker with num.partitions*"])
+        found.stdout.fnmatch_lines(["*kafka.crash needs an embedded broker*", "*needs a broker with num.partitions*"])
         # What was there before is there still, and nothing else.
         assert len(elsewhere.records("there")) == 1 and list(elsewhere.topics()) == ["there"]
         assert list(elsewhere.groups()) == ["others"]

@@ -63,6 +63,9 @@ def result(kafka: ottla.Broker, connections: Connections, verb: str, fields: dic
         return plain(list(kafka.groups().values()))
     if verb in ("advance", "slow_disk", "delay"):
         fields["by"] = fields.pop("seconds")
+    if verb.startswith("wait_"):
+        fields["timeout"] = fields.pop("seconds")
+        verb = "records" if verb == "wait_for_records" else verb
     return plain(getattr(kafka, verb)(**({"name": fields.pop("topic"), **fields} if verb == "create_topic" else fields)))
 
 

@@ -1,4 +1,4 @@
-//! A broker as C holds it: started, stopped, started again, freed. What it is to be comes in [`OttlaOptions`].
+//! Creates, stops, restarts, resets and frees a broker.
 
 use std::ffi::{CString, c_char};
 use std::mem::MaybeUninit;
@@ -18,46 +18,49 @@ pub struct OttlaBroker {
     log: Arc<LogLines>,
 }
 
-/// A topic to make. This struct does not grow.
+/// A topic to create. This struct never grows.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct OttlaNewTopic {
     /// Its name.
     pub name: Text,
-    /// How many partitions it has.
+    /// Its partition count.
     pub partitions: i32,
 }
 
-/// A setting of Kafka's, of a broker or of a topic. This struct does not grow.
+/// A broker setting or a topic config. This struct never grows.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct OttlaSetting {
     /// Its key, for example `message.max.bytes`.
     pub key: Text,
-    /// Its value, as a configuration file has it.
+    /// Its value, written as in a configuration file.
     pub value: Text,
 }
 
-/// What a broker is to be.
+/// The options of a new broker.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct OttlaOptions {
     /// `sizeof(OttlaOptions)`.
     pub size: usize,
-    /// Keeps the data in this directory, which is made when it is not there. NULL: the data is in memory, and ends with the broker.
+    /// The data directory, which is created if needed. NULL keeps the data in memory.
     pub directory: Text,
-    /// Where to listen: `HOST:PORT`, or several with commas between them; port 0 is any free one. NULL: a free port of 127.0.0.1.
+    /// A comma-separated list of `HOST:PORT` to listen on. Port 0 picks a free port. NULL means
+    /// `127.0.0.1:0`.
     pub listen: Text,
-    /// Topics that are there when the broker has started. Those that a directory already holds stay as they are.
+    /// Topics to create at the start. A topic that already exists in the directory is left
+    /// unchanged.
     pub topics: *const OttlaNewTopic,
-    /// How many topics that are.
+    /// The number of topics.
     pub topics_len: usize,
-    /// Settings of a Kafka broker; the last one of a key wins.
+    /// Broker settings. If a key is repeated, the last value applies.
     pub settings: *const OttlaSetting,
-    /// How many settings that are.
+    /// The number of settings.
     pub settings_len: usize,
-    /// So many brokers, which are one cluster, at most 9; 0 and 1: a single one. Their ids are 1, 2, .. Topics get three copies, as far as there are
-    /// nodes, and `acks=all` waits for all of them but one. What is done to a broker is done to all nodes, unless one is named.
+    /// The number of nodes, at most 9. Both 0 and 1 mean a single broker. Node ids start at 1.
+    /// Topics get up to three replicas, and `min.insync.replicas` is one less. A function without a
+    /// `node` parameter applies to all nodes.
     pub nodes: usize,
 }
 
@@ -91,13 +94,13 @@ pub fn fetch_log<T>(
     fetch: impl FnOnce(&LogLines) -> T,
 ) -> Option<Box<OttlaError>> {
     let lines = || Ok(fetch(&given(broker, "the broker")?.log));
-    call(|| fill(place, "the place for the log lines", lines))
+    call(|| fill(place, "the output pointer for the log lines", lines))
 }
 
-/// Starts a broker; clients are served when this returns.
+/// Starts a broker. It accepts clients when this returns.
 ///
-/// `options`: read; NULL for a broker in memory at a free port of 127.0.0.1.
-/// `broker`: filled; free it with `ottla_free`.
+/// `options`: NULL for an in-memory broker on a free port of 127.0.0.1.
+/// `broker`: output. Free it with `ottla_free`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_new(
     options: *const OttlaOptions,
@@ -116,7 +119,7 @@ pub unsafe extern "C" fn ottla_new(
             log,
         })
     };
-    call(|| fill(broker, "the place for the broker", make))
+    call(|| fill(broker, "the output pointer for the broker", make))
 }
 
 /// # Safety
@@ -127,7 +130,7 @@ unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> 
     if let Some(directory) = options.directory.read_optional("the directory")? {
         builder = builder.directory(directory);
     }
-    if let Some(addresses) = options.listen.read_optional("the address to listen at")? {
+    if let Some(addresses) = options.listen.read_optional("the listen address")? {
         builder = builder.listen(addresses);
     }
     // SAFETY: as of this function.
@@ -159,7 +162,8 @@ pub unsafe fn settings<'a>(
     settings.iter().map(pair).collect()
 }
 
-/// Ends a broker for good, and frees it. NULL is fine. No other call may use it any more.
+/// Shuts a broker down and frees it. Accepts NULL. No other call may be using the broker. In a
+/// forked child, the parent's broker keeps running.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_free(broker: Option<Box<OttlaBroker>>) {
     // Nobody is left who could be told of an error.
@@ -169,43 +173,46 @@ pub extern "C" fn ottla_free(broker: Option<Box<OttlaBroker>>) {
     }));
 }
 
-/// Where clients connect to: `bootstrap.servers`. The text belongs to the broker; it is NULL when the broker is.
+/// Returns the value for `bootstrap.servers`, or NULL for a NULL broker. The broker owns the
+/// string.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_bootstrap(broker: Option<&OttlaBroker>) -> *const c_char {
     broker.map_or(ptr::null(), |broker| broker.bootstrap.as_ptr())
 }
 
-/// Whether a broker runs; of several nodes, whether one does.
+/// Returns whether any node is running.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_is_running(broker: Option<&OttlaBroker>) -> bool {
     broker.is_some_and(|broker| broker.broker.is_running())
 }
 
-/// Starts a stopped broker again, with its data and at the same port. Nothing is done when it runs.
+/// Restarts a stopped broker with the same data and port. Does nothing if it is running.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_start(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.start()?))
 }
 
-/// Stops it cleanly. Clients are refused until `ottla_start`. Nothing is done when it does not run.
+/// Stops the broker cleanly. Connections are refused until `ottla_start`. Does nothing if it is
+/// stopped.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_stop(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.stop()?))
 }
 
-/// Ends it as `kill -9` would: what was written is there at the next start, whether it was synced or not.
+/// Kills the broker as `kill -9` would. Written data survives, whether it was synced or not.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_crash(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.crash()?))
 }
 
-/// Ends it as a power cut would: what was not synced is gone. Only a broker in memory can lose its power.
+/// Simulates a power failure: data that was not synced is lost. Requires an in-memory broker.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_power_cut(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.power_cut()?))
 }
 
-/// Lets so much time pass for retention, compaction, transactions and the expiry of offsets. The clock of clients stays as it is.
+/// Applies what `by_ms` of idle time would cause: retention, compaction, transaction timeouts and
+/// offset expiry. The clock is unchanged afterwards.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_advance(
     broker: Option<&OttlaBroker>,
@@ -216,8 +223,39 @@ pub extern "C" fn ottla_advance(
     })
 }
 
-/// Begins anew between two tests: heals everything, deletes all topics and groups, and makes the topics of the options again.
+/// Restores a clean state: clears all faults, deletes all topics, groups and transactional ids,
+/// restores dynamic configs, and recreates the topics of the options.
+///
+/// A service that `ottla_begin_test` detected or `ottla_keep_group` named keeps its group. Its
+/// topics are emptied rather than recreated, so their offsets continue.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_reset(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.reset()?))
+}
+
+/// Prepares a shared broker for a test: starts stopped nodes and resets the broker.
+///
+/// What was set up since `ottla_new`, or since `ottla_end_test`, survives this and all later resets:
+/// groups that gained members, transactional ids, dynamic configs, and topics from
+/// `ottla_create_topic`. Records never survive.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_begin_test(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
+    with(broker, |broker| Ok(broker.begin_test(&[])?))
+}
+
+/// Marks the end of a test: starts stopped nodes and clears all faults.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_end_test(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
+    with(broker, |broker| Ok(broker.end_test()?))
+}
+
+/// Makes every reset treat a group as a long-lived service whenever it has members.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_keep_group(
+    broker: Option<&OttlaBroker>,
+    group: Text,
+) -> Option<Box<OttlaError>> {
+    with(broker, |broker| {
+        Ok(broker.keep_group(group.read("the group")?)?)
+    })
 }

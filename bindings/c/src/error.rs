@@ -1,4 +1,4 @@
-//! What went wrong, as an object of the caller's. C1.
+//! Errors as objects that the caller owns. No panic unwinds into C.
 
 use std::ffi::{CString, c_char};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -6,25 +6,25 @@ use std::ptr;
 
 use ottla::ErrorKind;
 
-/// What kind of trouble it is.
+/// The category of an error.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub enum OttlaErrorKind {
-    /// None: it went well.
+    /// No error.
     None = 0,
-    /// This cannot be had; the message says what can.
+    /// An argument or a setting is invalid.
     Invalid = 1,
-    /// The broker does not run, or is paused.
+    /// The broker is stopped or paused, or belongs to the parent process.
     Stopped = 2,
-    /// The broker answered with an error of Kafka's: `ottla_error_code`.
+    /// The broker responded with a Kafka error. See `ottla_error_code`.
     Kafka = 3,
-    /// The broker did not answer in time.
+    /// A request or a wait timed out.
     TimedOut = 4,
-    /// Something broke: a disk, a thread, or Ottla.
+    /// A disk or a thread failed, or Ottla has a bug.
     Broken = 5,
 }
 
-/// What went wrong.
+/// An error. Free it with `ottla_error_free`.
 pub struct OttlaError {
     kind: OttlaErrorKind,
     code: Option<CString>,
@@ -33,15 +33,15 @@ pub struct OttlaError {
 
 impl OttlaError {
     /// A caller's mistake.
-    pub fn invalid(sentence: String) -> OttlaError {
-        OttlaError::new(OttlaErrorKind::Invalid, &sentence)
+    pub fn invalid(message: String) -> OttlaError {
+        OttlaError::new(OttlaErrorKind::Invalid, &message)
     }
 
-    fn new(kind: OttlaErrorKind, sentence: &str) -> OttlaError {
+    fn new(kind: OttlaErrorKind, message: &str) -> OttlaError {
         OttlaError {
             kind,
             code: None,
-            message: text(sentence),
+            message: text(message),
         }
     }
 }
@@ -73,33 +73,36 @@ pub fn call(work: impl FnOnce() -> Result<(), OttlaError>) -> Option<Box<OttlaEr
     let done = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let why = panic.downcast_ref::<String>().map(String::as_str);
         let why = why.or_else(|| panic.downcast_ref::<&str>().copied());
-        let sentence = format!("Ottla has a bug: {}", why.unwrap_or("it panicked"));
-        Err(OttlaError::new(OttlaErrorKind::Broken, &sentence))
+        let message = format!(
+            "internal error: {}; please report this bug",
+            why.unwrap_or("panic")
+        );
+        Err(OttlaError::new(OttlaErrorKind::Broken, &message))
     });
     done.err().map(Box::new)
 }
 
-/// The kind of an error; of NULL `OTTLA_ERROR_KIND_NONE`.
+/// Returns the category of an error, or `OTTLA_ERROR_KIND_NONE` for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_error_kind(error: Option<&OttlaError>) -> OttlaErrorKind {
     error.map_or(OttlaErrorKind::None, |error| error.kind)
 }
 
-/// Kafka's name of the error that the broker answered, for example `TOPIC_ALREADY_EXISTS`; NULL when it is none of Kafka's. It belongs to
-/// the error.
+/// Returns the Kafka error name, such as `TOPIC_ALREADY_EXISTS`, or NULL if there is none. The
+/// error owns the string.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_error_code(error: Option<&OttlaError>) -> *const c_char {
     let code = error.and_then(|error| error.code.as_ref());
     code.map_or(ptr::null(), |code| code.as_ptr())
 }
 
-/// One sentence for people; of NULL an empty one. It belongs to the error.
+/// Returns the error message, or an empty string for NULL. The error owns the string.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_error_message(error: Option<&OttlaError>) -> *const c_char {
     error.map_or(c"".as_ptr(), |error| error.message.as_ptr())
 }
 
-/// Frees an error. NULL is fine.
+/// Frees an error. Accepts NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_error_free(error: Option<Box<OttlaError>>) {
     drop(error);

@@ -1,4 +1,4 @@
-//! Making a broker fail, to see what clients do.
+//! Injects request and disk faults.
 
 use std::time::Duration;
 
@@ -6,17 +6,17 @@ use crate::broker::{OttlaBroker, with};
 use crate::error::OttlaError;
 use crate::pointers::{Growing, Text, filled};
 
-/// To which requests something happens.
+/// Selects the requests that a fault applies to.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct OttlaRequests {
     /// `sizeof(OttlaRequests)`.
     pub size: usize,
-    /// Only to those that name this topic; NULL: whatever they name.
+    /// Only requests for this topic. NULL means any topic.
     pub topic: Text,
-    /// Only to those of clients with this `client.id`; NULL: of every client.
+    /// Only requests with this `client.id`. NULL means any client.
     pub client_id: Text,
-    /// To so many; 0: to all, until `ottla_heal`.
+    /// The number of requests, counted per node. 0 means all requests until `ottla_heal`.
     pub times: u32,
 }
 
@@ -44,11 +44,11 @@ unsafe fn requests(which: *const OttlaRequests) -> Result<ottla::Requests, Ottla
     Ok(requests)
 }
 
-/// Answers requests with an error instead of doing what they ask.
+/// Responds to requests with an error instead of handling them.
 ///
-/// `api`: Kafka's name of it, for example `Produce`; `*` is every one.
-/// `error`: Kafka's name of it, for example `NOT_LEADER_OR_FOLLOWER`.
-/// `which`: read; NULL for all requests until `ottla_heal`.
+/// `api`: a Kafka API name such as `Produce`, or `*` for all.
+/// `error`: a Kafka error name such as `NOT_LEADER_OR_FOLLOWER`.
+/// `which`: NULL for all requests until `ottla_heal`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_refuse(
     broker: Option<&OttlaBroker>,
@@ -63,7 +63,7 @@ pub unsafe extern "C" fn ottla_refuse(
     })
 }
 
-/// Lets requests wait so long before anything is done about them. `api` and `which`: as of `ottla_refuse`.
+/// Delays requests before handling them. See `ottla_refuse` for `api` and `which`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_delay(
     broker: Option<&OttlaBroker>,
@@ -78,7 +78,8 @@ pub unsafe extern "C" fn ottla_delay(
     })
 }
 
-/// Does what is asked, and ends the connection instead of answering. `api` and `which`: as of `ottla_refuse`.
+/// Handles requests, then closes the connection instead of responding. See `ottla_refuse` for `api`
+/// and `which`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_lose_answer(
     broker: Option<&OttlaBroker>,
@@ -92,7 +93,7 @@ pub unsafe extern "C" fn ottla_lose_answer(
     })
 }
 
-/// Ends the connections of clients with this `client.id`. They may come again.
+/// Closes the connections of clients with this `client.id`. They can reconnect.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_disconnect(
     broker: Option<&OttlaBroker>,
@@ -103,25 +104,25 @@ pub extern "C" fn ottla_disconnect(
     })
 }
 
-/// Lets the broker stand still: connections stay open, and nothing is answered until `ottla_resume`.
+/// Freezes the broker until `ottla_resume`. Connections stay open but get no responses.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_pause(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.pause()?))
 }
 
-/// Lets a paused broker go on.
+/// Resumes a paused broker.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_resume(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.resume()?))
 }
 
-/// Leaves no room for data on the disk. Topics can still be made and deleted.
+/// Fills the disk until `ottla_heal`. Topics can still be created and deleted.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_disk_full(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.disk_full()?))
 }
 
-/// Lets every sync of the disk take so much longer, and every read of what is not in memory.
+/// Adds latency to every sync and every uncached read until `ottla_heal`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_slow_disk(
     broker: Option<&OttlaBroker>,
@@ -132,7 +133,7 @@ pub extern "C" fn ottla_slow_disk(
     })
 }
 
-/// Ends everything that was to go wrong.
+/// Clears all faults.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_heal(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
     with(broker, |broker| Ok(broker.heal()?))

@@ -1,4 +1,4 @@
-//! Groups without a client: who is in them, how far they have read, and the end of a session.
+//! Describes consumer groups and expires their members.
 
 use std::mem::MaybeUninit;
 
@@ -7,7 +7,7 @@ use crate::error::OttlaError;
 use crate::list::{List, Memory};
 use crate::pointers::Text;
 
-/// Groups by id.
+/// A list of groups, sorted by id.
 pub struct OttlaGroups(List<OttlaGroup>);
 
 /// A group.
@@ -15,34 +15,34 @@ pub struct OttlaGroups(List<OttlaGroup>);
 pub struct OttlaGroup {
     /// Its id.
     pub id: Text,
-    /// As Kafka calls it: `Stable`, `Empty`, `PreparingRebalance`, ..
+    /// Its state, such as `Stable`, `Empty` or `PreparingRebalance`.
     pub state: Text,
-    /// Who is in it.
+    /// Its members.
     pub members: *const OttlaMember,
-    /// How many members it has.
+    /// The number of members.
     pub members_len: usize,
-    /// What it has committed.
+    /// Its committed offsets.
     pub offsets: *const OttlaCommitted,
-    /// How many partitions it has committed.
+    /// The number of committed offsets.
     pub offsets_len: usize,
 }
 
-/// A member of a group. This struct does not grow.
+/// A group member. This struct never grows.
 #[repr(C)]
 pub struct OttlaMember {
     /// The id that the broker gave it.
     pub id: Text,
     /// Its `client.id`.
     pub client_id: Text,
-    /// Its `group.instance.id`; NULL: it has none.
+    /// Its `group.instance.id`, or NULL.
     pub instance_id: Text,
-    /// What it reads.
+    /// Its assigned partitions.
     pub partitions: *const OttlaAssigned,
-    /// How many partitions it reads.
+    /// The number of assigned partitions.
     pub partitions_len: usize,
 }
 
-/// A partition that a member reads. This struct does not grow.
+/// An assigned partition. This struct never grows.
 #[repr(C)]
 pub struct OttlaAssigned {
     /// The topic.
@@ -51,7 +51,7 @@ pub struct OttlaAssigned {
     pub partition: i32,
 }
 
-/// How far a group has read a partition. This struct does not grow.
+/// A committed offset. This struct never grows.
 #[repr(C)]
 pub struct OttlaCommitted {
     /// The topic.
@@ -60,23 +60,26 @@ pub struct OttlaCommitted {
     pub partition: i32,
     /// The offset of the next record to read.
     pub offset: i64,
-    /// How many offsets lie between that and the end; a transaction's end takes one, too.
+    /// The log end offset minus `offset`. Transaction markers count.
     pub lag: i64,
-    /// What was committed with it.
+    /// The metadata of the commit.
     pub metadata: Text,
 }
 
-/// All groups, with members, offsets and lag.
+/// Lists all groups with their members, offsets and lag.
 ///
-/// `groups`: filled; free it with `ottla_groups_free`.
+/// `groups`: output. Free it with `ottla_groups_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_groups(
     broker: Option<&OttlaBroker>,
     groups: Option<&mut MaybeUninit<Option<Box<OttlaGroups>>>>,
 ) -> Option<Box<OttlaError>> {
-    ask(broker, groups, "the place for the groups", |broker| {
-        Ok(OttlaGroups(List::new(broker.groups()?, group)))
-    })
+    ask(
+        broker,
+        groups,
+        "the output pointer for the groups",
+        |broker| Ok(OttlaGroups(List::new(broker.groups()?, group))),
+    )
 }
 
 fn group(group: ottla::Group, memory: &mut Memory) -> OttlaGroup {
@@ -117,19 +120,19 @@ fn member(member: &ottla::Member, memory: &mut Memory) -> OttlaMember {
     }
 }
 
-/// One of them, from 0 on; NULL after the last. It belongs to the groups.
+/// Returns the group at an index, or NULL past the end. The list owns it.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_groups_at(groups: Option<&OttlaGroups>, index: usize) -> *const OttlaGroup {
     List::at(groups.map(|groups| &groups.0), index)
 }
 
-/// Frees groups. NULL is fine.
+/// Frees a list of groups. Accepts NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_groups_free(groups: Option<Box<OttlaGroups>>) {
     drop(groups);
 }
 
-/// Ends the session of a group's members with this `client.id`, as if the broker had not heard of them for too long.
+/// Removes the members with this `client.id` from a group, as if their sessions had timed out.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_expire_member(
     broker: Option<&OttlaBroker>,

@@ -16,3 +16,4 @@ mod nodes;
 mod pointers;
 mod records;
 mod topics;
+mod wait;

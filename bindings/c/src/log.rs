@@ -1,4 +1,4 @@
-//! Log lines, fetched by whoever wants them: no thread of the broker's ever calls the caller.
+//! The broker's log. The caller polls it, so no broker thread ever calls into the caller.
 
 use std::mem::MaybeUninit;
 use std::time::Duration;
@@ -10,35 +10,36 @@ use crate::error::OttlaError;
 use crate::list::List;
 use crate::pointers::Text;
 
-/// How much a log line matters.
+/// The severity of a log line.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub enum OttlaLogLevel {
-    /// For whoever looks for a fault of Ottla's.
+    /// Details for debugging Ottla.
     Debug = 0,
-    /// What a broker does.
+    /// Normal operation.
     Info = 1,
-    /// What somebody should look at.
+    /// Something that needs attention.
     Warn = 2,
-    /// What broke.
+    /// A failure.
     Error = 3,
 }
 
-/// Log lines, the oldest first.
+/// A list of log lines, oldest first.
 pub struct OttlaLogLines(List<OttlaLogLine>);
 
 /// A log line.
 #[repr(C)]
 pub struct OttlaLogLine {
-    /// How much it matters.
+    /// Its severity.
     pub level: OttlaLogLevel,
-    /// What it says.
+    /// Its text.
     pub text: Text,
 }
 
-/// The log lines that nobody has fetched; none when none comes in so much time. At most 10,000 wait to be fetched.
+/// Takes the buffered log lines, waiting up to `wait_ms` for the first one. The broker buffers the
+/// latest 10,000 lines.
 ///
-/// `lines`: filled; free it with `ottla_log_free`.
+/// `lines`: output. Free it with `ottla_log_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_log(
     broker: Option<&OttlaBroker>,
@@ -62,13 +63,13 @@ pub extern "C" fn ottla_log(
     })
 }
 
-/// One of them, from 0 on; NULL after the last. It belongs to the lines.
+/// Returns the line at an index, or NULL past the end. The list owns it.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_log_at(lines: Option<&OttlaLogLines>, index: usize) -> *const OttlaLogLine {
     List::at(lines.map(|lines| &lines.0), index)
 }
 
-/// Frees log lines. NULL is fine.
+/// Frees a list of log lines. Accepts NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_log_free(lines: Option<Box<OttlaLogLines>>) {
     drop(lines);

@@ -1,4 +1,4 @@
-//! The nodes of a cluster: who leads, and what is done to one of them.
+//! Finds partition leaders and injects faults into single nodes of a cluster.
 
 use std::mem::MaybeUninit;
 use std::time::Duration;
@@ -7,10 +7,9 @@ use crate::broker::{OttlaBroker, with};
 use crate::error::OttlaError;
 use crate::pointers::{Text, given};
 
-/// Finds the id of the node that leads a partition. While its leader is stopped, or cut off from most of the others, this waits until they have another
-/// one.
+/// Finds the leader of a partition. If the leader is stopped or isolated, this waits for a new one.
 ///
-/// `node`: filled.
+/// `node`: output for its node id.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_leader(
     broker: Option<&OttlaBroker>,
@@ -19,14 +18,14 @@ pub extern "C" fn ottla_leader(
     node: Option<&mut MaybeUninit<i32>>,
 ) -> Option<Box<OttlaError>> {
     with(broker, |broker| {
-        let node = given(node, "the place for the node")?;
+        let node = given(node, "the output pointer for the node")?;
         node.write(broker.leader(topic.read("the topic")?, partition)?);
         Ok(())
     })
 }
 
-/// Starts a node again, with its data and at the same port. It has fetched what it lacked when this returns. While more than half of the nodes do not
-/// run, it waits for them without serving, and this returns at once.
+/// Restarts a node with the same data and port, and waits until it has caught up. If no majority of
+/// the nodes is running, this returns immediately.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_start_node(
     broker: Option<&OttlaBroker>,
@@ -35,7 +34,7 @@ pub extern "C" fn ottla_start_node(
     with(broker, |broker| Ok(broker.start_node(node)?))
 }
 
-/// Stops a node cleanly: others lead its partitions before it stops.
+/// Stops a node cleanly, after moving its partition leaderships to other nodes.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_stop_node(
     broker: Option<&OttlaBroker>,
@@ -44,7 +43,7 @@ pub extern "C" fn ottla_stop_node(
     with(broker, |broker| Ok(broker.stop_node(node)?))
 }
 
-/// Ends a node as `kill -9` would: what was written is there at the next start, whether it was synced or not.
+/// Kills a node as `kill -9` would. Written data survives, whether it was synced or not.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_crash_node(
     broker: Option<&OttlaBroker>,
@@ -53,7 +52,8 @@ pub extern "C" fn ottla_crash_node(
     with(broker, |broker| Ok(broker.crash_node(node)?))
 }
 
-/// Ends a node as a power cut would: what it had not synced is gone, and fetched from the others at the next start. Only nodes in memory can do that.
+/// Simulates a power failure of one node: it loses the data that was not synced. Requires an
+/// in-memory cluster.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_power_cut_node(
     broker: Option<&OttlaBroker>,
@@ -62,7 +62,7 @@ pub extern "C" fn ottla_power_cut_node(
     with(broker, |broker| Ok(broker.power_cut_node(node)?))
 }
 
-/// Leaves no room for data on the disk of a node, until `ottla_heal`.
+/// Fills a node's disk until `ottla_heal`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_disk_full_node(
     broker: Option<&OttlaBroker>,
@@ -71,7 +71,7 @@ pub extern "C" fn ottla_disk_full_node(
     with(broker, |broker| Ok(broker.disk_full_node(node)?))
 }
 
-/// Lets every sync of a node's disk take so much longer, until `ottla_heal`.
+/// Adds latency to a node's disk until `ottla_heal`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_slow_disk_node(
     broker: Option<&OttlaBroker>,
@@ -83,7 +83,7 @@ pub extern "C" fn ottla_slow_disk_node(
     })
 }
 
-/// Lets a node stand still: connections stay open, and it answers nobody until `ottla_resume_node`.
+/// Freezes a node until `ottla_resume_node`. Connections stay open but get no responses.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_pause_node(
     broker: Option<&OttlaBroker>,
@@ -92,7 +92,7 @@ pub extern "C" fn ottla_pause_node(
     with(broker, |broker| Ok(broker.pause_node(node)?))
 }
 
-/// Lets a paused node go on.
+/// Resumes a paused node.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_resume_node(
     broker: Option<&OttlaBroker>,
@@ -101,7 +101,7 @@ pub extern "C" fn ottla_resume_node(
     with(broker, |broker| Ok(broker.resume_node(node)?))
 }
 
-/// Lets two nodes not hear each other, until `ottla_heal`. Clients still reach both.
+/// Partitions the network between two nodes until `ottla_heal`. Clients still reach both.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_cut(
     broker: Option<&OttlaBroker>,
@@ -111,7 +111,8 @@ pub extern "C" fn ottla_cut(
     with(broker, |broker| Ok(broker.cut(one, other)?))
 }
 
-/// Lets a node and its clients not hear each other, until `ottla_heal`. The other nodes still do.
+/// Partitions the network between a node and its clients until `ottla_heal`. Other nodes still
+/// reach it.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_cut_clients(
     broker: Option<&OttlaBroker>,
@@ -120,7 +121,7 @@ pub extern "C" fn ottla_cut_clients(
     with(broker, |broker| Ok(broker.cut_clients(node)?))
 }
 
-/// Cuts a node off from all others, until `ottla_heal`. Clients still reach it, and may not notice.
+/// Partitions a node from all other nodes until `ottla_heal`. Clients still reach it.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_isolate(
     broker: Option<&OttlaBroker>,
@@ -129,10 +130,10 @@ pub extern "C" fn ottla_isolate(
     with(broker, |broker| Ok(broker.isolate(node)?))
 }
 
-/// Cuts the node that leads a partition off from all others, until `ottla_heal`. The others have another leader after `broker.session.timeout.ms`: 2
-/// seconds, unless it is set.
+/// Isolates a partition's leader until `ottla_heal`. A new leader is elected after
+/// `broker.session.timeout.ms`, which defaults to 2 seconds here.
 ///
-/// `node`: filled with its id; NULL when nobody wants to know.
+/// `node`: optional output for the id of the isolated node.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_isolate_leader(
     broker: Option<&OttlaBroker>,

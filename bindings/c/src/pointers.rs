@@ -24,7 +24,7 @@ impl Text {
 
     /// The text; `what` it is, for the sentence about one that is missing.
     pub fn read(&self, what: &str) -> Result<&str, OttlaError> {
-        let missing = || OttlaError::invalid(format!("{what} is NULL: give a text"));
+        let missing = || OttlaError::invalid(format!("{what} is NULL: pass a string"));
         self.read_optional(what)?.ok_or_else(missing)
     }
 
@@ -69,7 +69,7 @@ pub unsafe fn array<'a, T>(first: *const T, len: usize, what: &str) -> Result<&'
         (_, 0) => return Ok(&[]),
         (true, _) => {
             return Err(OttlaError::invalid(format!(
-                "{what} is NULL, not {len} long"
+                "{what} is NULL, but its length is {len}"
             )));
         }
         _ => {}
@@ -79,10 +79,22 @@ pub unsafe fn array<'a, T>(first: *const T, len: usize, what: &str) -> Result<&'
             .checked_mul(size_of::<T>())
             .is_none_or(|all| all > isize::MAX as usize)
     {
-        return Err(OttlaError::invalid(format!("{what} is no array of {len}")));
+        return Err(OttlaError::invalid(format!(
+            "{what} is misaligned, or its length of {len} is too large"
+        )));
     }
     // SAFETY: not null, aligned, no longer than memory; the rest is the caller's promise.
     Ok(unsafe { slice::from_raw_parts(first, len) })
+}
+
+/// The value behind a pointer that may be null.
+///
+/// # Safety
+///
+/// The pointer is null or valid for `'a`.
+pub unsafe fn optional<'a, T>(value: *const T, what: &str) -> Result<Option<&'a T>, OttlaError> {
+    // SAFETY: as of this function.
+    Ok(unsafe { array(value, usize::from(!value.is_null()), what) }?.first())
 }
 
 /// Bytes; null is none, which differs from an empty value.
@@ -122,7 +134,7 @@ pub unsafe fn filled<T: Growing>(from: *const T) -> Result<T, OttlaError> {
     }
     let (name, known) = (T::NAME, size_of::<T>());
     if !from.is_aligned() {
-        let why = format!("the pointer to {name} leads to none: it is not aligned");
+        let why = format!("the pointer to {name} is misaligned");
         return Err(OttlaError::invalid(why));
     }
     // SAFETY: it is aligned, and the size is there.

@@ -1,4 +1,4 @@
-//! Writing into topics and reading them without a client.
+//! Produces and reads records without a client.
 
 use std::ffi::c_void;
 use std::mem::MaybeUninit;
@@ -6,40 +6,41 @@ use std::mem::MaybeUninit;
 use crate::broker::{OttlaBroker, ask, with};
 use crate::error::OttlaError;
 use crate::list::{List, Memory};
-use crate::pointers::{Growing, Text, array, bytes, filled};
+use crate::pointers::{Growing, Text, array, bytes, filled, optional};
 
-/// A header of a message or a record. This struct does not grow.
+/// A record header. This struct never grows.
 #[repr(C)]
 pub struct OttlaHeader {
     /// Its name.
     pub name: Text,
-    /// Its value; NULL: it has none, which differs from an empty one.
+    /// Its value. NULL is a null value, which differs from an empty one.
     pub value: *const c_void,
-    /// How many bytes the value has.
+    /// The length of the value in bytes.
     pub value_len: usize,
 }
 
-/// What is to be stored.
+/// A record to produce.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct OttlaMessage {
     /// `sizeof(OttlaMessage)`.
     pub size: usize,
-    /// The key, which decides the partition as in Kafka's Java client; NULL: it has none, which differs from an empty one.
+    /// The key, which selects the partition as in Kafka's Java client. NULL means no key.
     pub key: *const c_void,
-    /// How many bytes the key has.
+    /// The length of the key in bytes.
     pub key_len: usize,
-    /// The value; NULL: it has none, and a compacted topic forgets the key.
+    /// The value. NULL is a tombstone.
     pub value: *const c_void,
-    /// How many bytes the value has.
+    /// The length of the value in bytes.
     pub value_len: usize,
     /// The headers.
     pub headers: *const OttlaHeader,
-    /// How many headers it has.
+    /// The number of headers.
     pub headers_len: usize,
-    /// Points at its time, in milliseconds since 1970; NULL: now.
+    /// Points to the timestamp in milliseconds since the epoch. NULL means now.
     pub timestamp_ms: *const i64,
-    /// Points at the partition that it goes into; NULL: the key decides, or they take turns.
+    /// Points to the partition. With NULL, the key selects it, and records without a key go
+    /// round-robin.
     pub partition: *const i32,
 }
 
@@ -48,47 +49,48 @@ unsafe impl Growing for OttlaMessage {
     const NAME: &'static str = "OttlaMessage";
 }
 
-/// Where a message was stored. This struct does not grow.
+/// The position of a produced record. This struct never grows.
 #[repr(C)]
 pub struct OttlaPosition {
     /// The partition.
     pub partition: i32,
-    /// The offset in it.
+    /// The offset.
     pub offset: i64,
 }
 
-/// Records of a partition, in the order of their offsets.
+/// A list of records of one partition, in offset order.
 pub struct OttlaRecords(List<OttlaRecord>);
 
-/// What is stored in a topic.
+/// A stored record.
 #[repr(C)]
 pub struct OttlaRecord {
     /// The partition.
     pub partition: i32,
-    /// The offset in it.
+    /// The offset.
     pub offset: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the epoch.
     pub timestamp_ms: i64,
-    /// The key; NULL: it has none, which differs from an empty one.
+    /// The key. NULL means no key, which differs from an empty one.
     pub key: *const c_void,
-    /// How many bytes the key has.
+    /// The length of the key in bytes.
     pub key_len: usize,
-    /// The value; NULL: a tombstone.
+    /// The value. NULL is a tombstone.
     pub value: *const c_void,
-    /// How many bytes the value has.
+    /// The length of the value in bytes.
     pub value_len: usize,
     /// The headers, in the order sent.
     pub headers: *const OttlaHeader,
-    /// How many headers it has.
+    /// The number of headers.
     pub headers_len: usize,
-    /// What has become of the transaction that wrote it: `committed`, which is also what none wrote, `aborted` or `ongoing`.
+    /// The outcome of its transaction: `committed`, `aborted` or `ongoing`. A record written
+    /// outside a transaction is `committed`.
     pub state: Text,
 }
 
-/// Stores a message. A topic that is not there is made, unless `auto.create.topics.enable` is `false`.
+/// Produces a record with `acks=all`. A missing topic is created unless `auto.create.topics.enable`
+/// is `false`.
 ///
-/// `message`: read, with all that it points at.
-/// `partition`, `offset`: filled with where it was stored; NULL when that does not matter.
+/// `partition`, `offset`: optional outputs for the record's position.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_produce(
     broker: Option<&OttlaBroker>,
@@ -110,10 +112,10 @@ pub unsafe extern "C" fn ottla_produce(
     })
 }
 
-/// Stores many messages, in large batches. On an error some may be stored.
+/// Produces many records in large batches. After an error, some of them may have been stored.
 ///
-/// `messages`: read, `messages_len` of them, with all that they point at.
-/// `places`: filled with where each was stored, `messages_len` of them; NULL when that does not matter.
+/// `messages`: an array of `messages_len` records.
+/// `places`: optional output, an array of `messages_len` positions.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_produce_all(
     broker: Option<&OttlaBroker>,
@@ -123,6 +125,9 @@ pub unsafe extern "C" fn ottla_produce_all(
     places: *mut OttlaPosition,
 ) -> Option<Box<OttlaError>> {
     with(broker, |broker| {
+        if !places.is_aligned() {
+            return Err(OttlaError::invalid("places is misaligned".to_owned()));
+        }
         // SAFETY: the caller's promise, C2.
         let all = unsafe { array(messages, messages_len, "the array of messages") }?;
         // SAFETY: the caller's promise, C2.
@@ -162,19 +167,20 @@ unsafe fn message(given: &OttlaMessage) -> Result<ottla::Message, OttlaError> {
         };
     }
     // SAFETY: as of this function.
-    if let Some(ms) = unsafe { given.timestamp_ms.as_ref() } {
+    if let Some(ms) = unsafe { optional(given.timestamp_ms, "the timestamp") }? {
         message = message.timestamp(*ms);
     }
     // SAFETY: as of this function.
-    if let Some(partition) = unsafe { given.partition.as_ref() } {
+    if let Some(partition) = unsafe { optional(given.partition, "the partition") }? {
         message = message.partition(*partition);
     }
     Ok(message)
 }
 
-/// About a megabyte of records of a partition, from an offset on; none at the end. The next page begins after the last offset of this one.
+/// Reads about a megabyte of records from a partition, starting at `offset`. The list is empty at
+/// the end of the partition. To continue, pass the last offset plus one.
 ///
-/// `records`: filled; free it with `ottla_records_free`.
+/// `records`: output. Free it with `ottla_records_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_records(
     broker: Option<&OttlaBroker>,
@@ -183,10 +189,15 @@ pub extern "C" fn ottla_records(
     offset: i64,
     records: Option<&mut MaybeUninit<Option<Box<OttlaRecords>>>>,
 ) -> Option<Box<OttlaError>> {
-    ask(broker, records, "the place for the records", |broker| {
-        let page = broker.page(topic.read("the topic")?, partition, offset)?;
-        Ok(OttlaRecords(List::new(page, record)))
-    })
+    ask(
+        broker,
+        records,
+        "the output pointer for the records",
+        |broker| {
+            let page = broker.page(topic.read("the topic")?, partition, offset)?;
+            Ok(OttlaRecords(List::new(page, record)))
+        },
+    )
 }
 
 fn record(record: ottla::Record, memory: &mut Memory) -> OttlaRecord {
@@ -216,7 +227,7 @@ fn record(record: ottla::Record, memory: &mut Memory) -> OttlaRecord {
     }
 }
 
-/// One of them, from 0 on; NULL after the last. It belongs to the records.
+/// Returns the record at an index, or NULL past the end. The list owns it.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_records_at(
     records: Option<&OttlaRecords>,
@@ -225,7 +236,7 @@ pub extern "C" fn ottla_records_at(
     List::at(records.map(|records| &records.0), index)
 }
 
-/// Frees records. NULL is fine.
+/// Frees a list of records. Accepts NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_records_free(records: Option<Box<OttlaRecords>>) {
     drop(records);

@@ -1,4 +1,4 @@
-//! Topics: which there are, and how a program makes them.
+//! Creates and lists topics.
 
 use std::mem::MaybeUninit;
 
@@ -7,7 +7,7 @@ use crate::error::OttlaError;
 use crate::list::List;
 use crate::pointers::Text;
 
-/// Topics by name.
+/// A list of topics, sorted by name.
 pub struct OttlaTopics(List<OttlaTopic>);
 
 /// A topic.
@@ -15,24 +15,24 @@ pub struct OttlaTopics(List<OttlaTopic>);
 pub struct OttlaTopic {
     /// Its name.
     pub name: Text,
-    /// Its partitions, from 0 on.
+    /// Its partitions, indexed by partition number.
     pub partitions: *const OttlaPartition,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions_len: usize,
 }
 
 /// The offsets of a partition.
 #[repr(C)]
 pub struct OttlaPartition {
-    /// The first that is there.
+    /// The log start offset.
     pub start: i64,
-    /// The next that will be given.
+    /// The log end offset.
     pub end: i64,
 }
 
-/// Makes a topic.
+/// Creates a topic.
 ///
-/// `settings`: read, `settings_len` of them; NULL and 0 for none.
+/// `settings`: an array of `settings_len` topic configs. Pass NULL and 0 for none.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_create_topic(
     broker: Option<&OttlaBroker>,
@@ -48,38 +48,43 @@ pub unsafe extern "C" fn ottla_create_topic(
     })
 }
 
-/// All topics, but those in which Kafka keeps its own data.
+/// Lists all topics except internal ones.
 ///
-/// `topics`: filled; free it with `ottla_topics_free`.
+/// `topics`: output. Free it with `ottla_topics_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_topics(
     broker: Option<&OttlaBroker>,
     topics: Option<&mut MaybeUninit<Option<Box<OttlaTopics>>>>,
 ) -> Option<Box<OttlaError>> {
-    ask(broker, topics, "the place for the topics", |broker| {
-        let topics = List::new(broker.topics()?, |topic, memory| {
-            let partitions = topic.partitions.iter();
-            let partitions = partitions.map(|at| OttlaPartition {
-                start: at.start,
-                end: at.end,
+    ask(
+        broker,
+        topics,
+        "the output pointer for the topics",
+        |broker| {
+            let topics = List::new(broker.topics()?, |topic, memory| {
+                let partitions = topic.partitions.iter();
+                let partitions = partitions.map(|at| OttlaPartition {
+                    start: at.start,
+                    end: at.end,
+                });
+                OttlaTopic {
+                    name: memory.text(&topic.name),
+                    partitions: memory.array(partitions.collect()),
+                    partitions_len: topic.partitions.len(),
+                }
             });
-            OttlaTopic {
-                name: memory.text(&topic.name),
-                partitions: memory.array(partitions.collect()),
-                partitions_len: topic.partitions.len(),
-            }
-        });
-        Ok(OttlaTopics(topics))
-    })
+            Ok(OttlaTopics(topics))
+        },
+    )
 }
 
-/// One of them, from 0 on; NULL after the last. It belongs to the topics.
+/// Returns the topic at an index, or NULL past the end. The list owns it.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_topics_at(topics: Option<&OttlaTopics>, index: usize) -> *const OttlaTopic {
     List::at(topics.map(|topics| &topics.0), index)
 }
 
-/// Frees topics. NULL is fine.
+/// Frees a list of topics. Accepts NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_topics_free(topics: Option<Box<OttlaTopics>>) {
     drop(topics);

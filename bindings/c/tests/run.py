@@ -267,6 +267,18 @@ class Broker:
     def expire_member(self, group: str, client_id: str) -> None:
         self.library.call("expire_member", self.handle, utf8(group), utf8(client_id))
 
+    def keep_group(self, group: str) -> None:
+        self.library.call("keep_group", self.handle, utf8(group))
+
+    def wait_for_records(self, topic: str, count: int, state: str, seconds: float) -> None:
+        self.library.call("wait_for_records", self.handle, utf8(topic), c.c_size_t(count), utf8(state), c.c_uint64(int(seconds * 1000)))
+
+    def wait_for_assignment(self, group: str, members: int, seconds: float) -> None:
+        self.library.call("wait_for_assignment", self.handle, utf8(group), c.c_size_t(members), c.c_uint64(int(seconds * 1000)))
+
+    def wait_until_caught_up(self, group: str, seconds: float) -> None:
+        self.library.call("wait_until_caught_up", self.handle, utf8(group), c.c_uint64(int(seconds * 1000)))
+
     def free(self) -> None:
         for connection in self.open.values():
             connection.close()
@@ -311,12 +323,15 @@ def mistakes(library: Library) -> None:
                               (Options(topics_len=1), "topics is NULL"), (Options(listen=b"nowhere"), "nowhere")):
         refused(sentence, library, "new", c.byref(options), c.byref(handle))
         assert handle.value is None, sentence
-    refused("the place for the broker is NULL", library, "new", None, None)
+    refused("the output pointer for the broker is NULL", library, "new", None, None)
     refused("the broker is NULL", library, "stop", None)
     broker = Broker(library, {}, {})
     refused("the message is NULL", library, "produce", broker.handle, b"letters", None, None, None)
     refused("the topic is NULL", library, "produce", broker.handle, None, c.byref(Message()), None, None)
     refused("the client id is NULL", library, "expire_member", broker.handle, b"readers", None)
+    refused("state must be", library, "wait_for_records", broker.handle, b"letters", c.c_size_t(1), b"commited", c.c_uint64(0))
+    misaligned = Message(partition=c.cast(1, c.POINTER(c.c_int32)))
+    refused("the partition is misaligned", library, "produce", broker.handle, b"letters", c.byref(misaligned), None, None)
     broker.perform("delay", api="Fetch", seconds=0.001, times=1)
     broker.perform("slow_disk", seconds=0.001)
     broker.perform("disconnect", client_id="nobody")

@@ -1,6 +1,4 @@
-//! Calls of a broker as promises. J1, J2.
-
-use std::sync::Arc;
+//! Runs broker calls on the libuv pool and converts their errors.
 
 use napi::bindgen_prelude::{AsyncTask, ToNapiValue, TypeName};
 use napi::{Env, Error, Result, Task};
@@ -8,7 +6,7 @@ use serde_json::json;
 
 type Work<T> = Box<dyn FnOnce() -> std::result::Result<T, ottla::Error> + Send>;
 
-/// Work that is done elsewhere.
+/// A call that runs off the event loop.
 pub struct Call<T> {
     work: Option<Work<T>>,
 }
@@ -19,7 +17,7 @@ impl<T: ToNapiValue + TypeName + Send + 'static> Task for Call<T> {
 
     fn compute(&mut self) -> Result<T> {
         let work = self.work.take().expect("it is called once");
-        work().map_err(|error| crossing(&error))
+        work().map_err(|error| to_js_error(&error))
     }
 
     fn resolve(&mut self, _: Env, output: T) -> Result<T> {
@@ -27,7 +25,7 @@ impl<T: ToNapiValue + TypeName + Send + 'static> Task for Call<T> {
     }
 }
 
-/// A promise of what this gives.
+/// A promise of the result of `work`.
 pub fn promise<T>(
     work: impl FnOnce() -> std::result::Result<T, ottla::Error> + Send + 'static,
 ) -> AsyncTask<Call<T>>
@@ -39,21 +37,9 @@ where
     })
 }
 
-/// The same, of a broker.
-pub fn of<T>(
-    broker: &Arc<ottla::Broker>,
-    work: impl FnOnce(&ottla::Broker) -> std::result::Result<T, ottla::Error> + Send + 'static,
-) -> AsyncTask<Call<T>>
-where
-    T: ToNapiValue + TypeName + Send + 'static,
-{
-    let broker = broker.clone();
-    promise(move || work(&broker))
-}
-
-/// J2.
-pub fn crossing(error: &ottla::Error) -> Error {
+/// Encodes an error for `node/index.js`, which turns it into a `KafkaError`.
+pub fn to_js_error(error: &ottla::Error) -> Error {
     let (kind, code) = (error.kind().name(), error.code());
-    let crossing = json!({ "kind": kind, "code": code, "message": error.to_string() });
-    Error::from_reason(crossing.to_string())
+    let fields = json!({ "kind": kind, "code": code, "message": error.to_string() });
+    Error::from_reason(fields.to_string())
 }

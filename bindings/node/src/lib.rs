@@ -1,10 +1,12 @@
-//! The native half of the npm package `ottla`. In: plain values of JavaScript. Out: promises of plain values, which `node/index.js` gives a
-//! class to.
+//! The native half of the npm package `ottla`. It takes arguments that `node/index.js` has
+//! validated, and returns promises of plain values.
 //!
-//! J1: whatever may wait runs on a thread of libuv's pool, never on that of the event loop.
-//! J2: an error crosses as JSON in the message of a JavaScript error: `kind`, `code` and `message`.
+//! Every call that may block runs on a thread of the libuv pool. An error reaches JavaScript as
+//! JSON in the message of an `Error`, with the fields `kind`, `code` and `message`.
 
 pub mod broker;
 pub mod call;
 pub mod command_line;
+mod page;
 pub mod values;
+pub mod wait;

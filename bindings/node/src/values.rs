@@ -1,4 +1,5 @@
-//! Plain values as they cross the border. Offsets and times are numbers: they stay exact up to 2^53.
+//! The plain objects that JavaScript and Rust exchange. Offsets and timestamps are numbers, which
+//! are exact up to 2^53.
 
 use std::time::Duration;
 
@@ -73,42 +74,51 @@ pub struct Position {
     pub offset: i64,
 }
 
-/// What is stored.
+/// A topic to create.
 #[napi(object)]
-pub struct Record {
-    /// The partition.
-    pub partition: i32,
-    /// The offset in it.
-    pub offset: i64,
-    /// Milliseconds since 1970.
-    pub timestamp: i64,
-    /// The key.
-    pub key: Option<Buffer>,
-    /// The value.
-    pub value: Option<Buffer>,
-    /// The headers.
-    pub headers: Vec<Header>,
-    /// What has become of its transaction.
-    pub state: String,
+pub struct NewTopic {
+    /// Its name.
+    pub name: String,
+    /// Its partition count.
+    pub partitions: i32,
+    /// Its configs.
+    pub settings: Vec<Pair>,
 }
 
-impl From<ottla::Record> for Record {
-    fn from(record: ottla::Record) -> Record {
-        let headers = record.headers.into_iter();
-        Record {
-            partition: record.partition,
-            offset: record.offset,
-            timestamp: record.timestamp,
-            key: record.key.map(|key| Buffer::from(key.to_vec())),
-            value: record.value.map(|value| Buffer::from(value.to_vec())),
-            headers: headers
-                .map(|(name, value)| Header {
-                    name,
-                    value: value.map(|value| Buffer::from(value.to_vec())),
-                })
-                .collect(),
-            state: record.state.name().to_owned(),
+impl From<NewTopic> for ottla::NewTopic {
+    fn from(topic: NewTopic) -> ottla::NewTopic {
+        let plain = ottla::NewTopic::new(&topic.name, topic.partitions);
+        let settings = topic.settings.iter();
+        settings.fold(plain, |topic, it| topic.set(&it.name, &it.value))
+    }
+}
+
+/// The options of a broker.
+#[napi(object)]
+pub struct Options {
+    /// The data directory. Without one, data stays in memory.
+    pub directory: Option<String>,
+    /// The number of nodes.
+    pub nodes: u32,
+    /// The topics to create.
+    pub topics: Vec<NewTopic>,
+    /// Broker settings.
+    pub settings: Vec<Pair>,
+}
+
+impl From<Options> for ottla::Builder {
+    fn from(options: Options) -> ottla::Builder {
+        let mut builder = ottla::Broker::builder().nodes(options.nodes as usize);
+        if let Some(directory) = options.directory {
+            builder = builder.directory(directory);
         }
+        for topic in options.topics {
+            builder = builder.new_topic(topic.into());
+        }
+        for Pair { name, value } in options.settings {
+            builder = builder.set(&name, &value);
+        }
+        builder
     }
 }
 
@@ -172,7 +182,7 @@ impl From<Requests> for ottla::Requests {
 pub fn duration(ms: f64) -> Result<Duration, ottla::Error> {
     Duration::try_from_secs_f64(ms / 1000.0).map_err(|_| {
         ottla::Error::invalid(format!(
-            "{ms} is no duration: expected milliseconds from 0 on"
+            "ms must be a finite, non-negative number of milliseconds, not {ms}"
         ))
     })
 }

@@ -1,79 +1,34 @@
-//! A broker as Python holds it. In: calls of `python/ottla/broker.py`. Out: tuples, or a `KafkaError`.
+//! The native class behind `ottla.Broker`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla::{Error, ErrorKind, Level, LogLines, Requests};
-use pyo3::exceptions::PyException;
+use ottla::{Error, Level, LogLines, Requests};
 use pyo3::prelude::*;
 
-use crate::values::{self, Bytes, Group, Record, Topic};
-
-pyo3::create_exception!(
-    ottla,
-    KafkaError,
-    PyException,
-    "What a broker cannot do: one sentence, a `kind` and, when the broker answered so, Kafka's name of the error in `code`."
-);
+use crate::error::exception;
+use crate::values::{self, Bytes, Group, NewTopic, Record, Topic};
+use crate::wait::Wait;
 
 /// A broker in this process.
 #[pyclass(frozen)]
 pub struct Broker {
-    /// Always there, but while it is dropped.
-    broker: Option<ottla::Broker>,
+    broker: ottla::Broker,
     log: Arc<LogLines>,
-    process: u32,
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let broker = self.broker.take();
-        if self.is_ours() {
-            self.log.end();
-        } else {
-            // P2.
-            std::mem::forget(broker);
-        }
-    }
+    /// The process that started the broker.
+    owner: u32,
 }
 
 impl Broker {
-    /// Whether this process started it.
-    fn is_ours(&self) -> bool {
-        self.process == std::process::id()
-    }
-
-    fn broker(&self) -> &ottla::Broker {
-        self.broker.as_ref().expect("it is dropped last")
-    }
-
-    /// P1, P2.
+    /// Calls the broker without the GIL.
     fn call<T: Send>(
         &self,
         py: Python<'_>,
         call: impl FnOnce(&ottla::Broker) -> Result<T, Error> + Send,
     ) -> PyResult<T> {
-        if !self.is_ours() {
-            let why = "this broker lives in the process that this one was forked from: start one after the fork";
-            return Err(raised(py, ErrorKind::Stopped.name(), None, why));
-        }
-        py.detach(|| call(self.broker()))
-            .map_err(|error| crossing(py, &error))
+        py.detach(|| call(&self.broker))
+            .map_err(|error| exception(py, &error))
     }
-}
-
-/// An error as Python has it.
-pub fn crossing(py: Python<'_>, error: &Error) -> PyErr {
-    raised(py, error.kind().name(), error.code(), &error.to_string())
-}
-
-fn raised(py: Python<'_>, kind: &str, code: Option<&str>, sentence: &str) -> PyErr {
-    let error = KafkaError::new_err(sentence.to_owned());
-    let value = error.value(py);
-    // An exception takes any attribute.
-    let _ = value.setattr("kind", kind);
-    let _ = value.setattr("code", code);
-    error
 }
 
 fn requests(times: Option<u32>, topic: Option<&str>, client_id: Option<&str>) -> Requests {
@@ -82,7 +37,7 @@ fn requests(times: Option<u32>, topic: Option<&str>, client_id: Option<&str>) ->
     client_id.into_iter().fold(which, Requests::client_id)
 }
 
-/// The numbers of Python's `logging`.
+/// The level's number in Python's `logging`.
 fn of_logging(level: Level) -> u8 {
     match level {
         Level::Debug => 10,
@@ -95,7 +50,7 @@ fn of_logging(level: Level) -> u8 {
 fn duration(seconds: f64) -> Result<Duration, Error> {
     Duration::try_from_secs_f64(seconds).map_err(|_| {
         Error::invalid(format!(
-            "{seconds} is no duration: expected seconds from 0 on"
+            "by must be a finite, non-negative number of seconds, not {seconds}"
         ))
     })
 }
@@ -107,7 +62,7 @@ impl Broker {
         py: Python<'_>,
         data_dir: Option<std::path::PathBuf>,
         nodes: usize,
-        topics: Vec<(String, i32)>,
+        topics: Vec<NewTopic>,
         settings: Vec<(String, String)>,
     ) -> PyResult<Broker> {
         let log = Arc::new(LogLines::default());
@@ -117,29 +72,29 @@ impl Broker {
         if let Some(dir) = data_dir {
             builder = builder.directory(dir);
         }
-        for (name, partitions) in topics {
-            builder = builder.topic(&name, partitions);
+        for topic in topics {
+            builder = builder.new_topic(values::new_topic(topic));
         }
         for (key, value) in settings {
             builder = builder.set(&key, &value);
         }
         let started = py.detach(|| builder.start());
-        let broker = started.map_err(|error| crossing(py, &error))?;
+        let broker = started.map_err(|error| exception(py, &error))?;
         Ok(Broker {
-            broker: Some(broker),
+            broker,
             log,
-            process: std::process::id(),
+            owner: std::process::id(),
         })
     }
 
     #[getter]
     fn bootstrap(&self) -> &str {
-        self.broker().bootstrap()
+        self.broker.bootstrap()
     }
 
     #[getter]
     fn running(&self) -> bool {
-        self.is_ours() && self.broker().is_running()
+        self.broker.is_running()
     }
 
     fn start(&self, py: Python<'_>, node: Option<i32>) -> PyResult<()> {
@@ -205,7 +160,7 @@ impl Broker {
         Ok((at.partition, at.offset))
     }
 
-    /// About a megabyte of a partition from an offset on; none at the end.
+    /// About a megabyte of records from an offset on. Empty at the end of the partition.
     fn page<'py>(
         &self,
         py: Python<'py>,
@@ -323,11 +278,33 @@ impl Broker {
         self.call(py, |broker| broker.expire_member(group, client_id))
     }
 
+    fn begin_test(&self, py: Python<'_>, topics: Vec<NewTopic>) -> PyResult<()> {
+        let topics: Vec<_> = topics.into_iter().map(values::new_topic).collect();
+        self.call(py, |broker| broker.begin_test(&topics))
+    }
+
+    fn end_test(&self, py: Python<'_>) -> PyResult<()> {
+        self.call(py, ottla::Broker::end_test)
+    }
+
+    fn keep_group(&self, py: Python<'_>, group: &str) -> PyResult<()> {
+        self.call(py, |broker| broker.keep_group(group))
+    }
+
+    fn topic(&self, py: Python<'_>, name: &str) -> PyResult<Topic> {
+        self.call(py, |broker| broker.topic(name))
+            .map(values::topic)
+    }
+
+    fn poll(&self, py: Python<'_>, wait: &Wait) -> PyResult<bool> {
+        self.call(py, |broker| wait.step(|wait| broker.poll(wait)))
+    }
+
     fn reset(&self, py: Python<'_>) -> PyResult<()> {
         self.call(py, ottla::Broker::reset)
     }
 
-    /// The next log lines with their levels; none after `seconds` without one, `None` when there will be no more.
+    /// Waits up to `seconds` for log lines. Returns `None` once the broker is closed.
     fn log_lines(&self, py: Python<'_>, seconds: f64) -> Option<Vec<(u8, String)>> {
         let patience = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::ZERO);
         let lines = py.detach(|| self.log.next(patience))?.into_iter();
@@ -338,10 +315,12 @@ impl Broker {
         )
     }
 
-    /// No more log lines are waited for.
-    fn end_log(&self) {
-        if self.is_ours() {
+    fn close(&self, py: Python<'_>) -> PyResult<()> {
+        let closed = self.call(py, ottla::Broker::close);
+        // In a forked child, a thread that was not inherited may hold the log's lock.
+        if self.owner == std::process::id() {
             self.log.end();
         }
+        closed
     }
 }

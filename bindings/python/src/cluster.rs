@@ -1,12 +1,13 @@
-//! A cluster elsewhere as Python holds it, for tests that are to hold there, too. P1.
+//! The native class behind `ottla.Cluster`.
 
 use ottla::Error;
 use pyo3::prelude::*;
 
-use crate::broker::crossing;
+use crate::error::exception;
 use crate::values::{self, Bytes, Group, Record, Topic};
+use crate::wait::Wait;
 
-/// A cluster that somebody else runs.
+/// An external cluster.
 #[pyclass(frozen)]
 pub struct Cluster(ottla::Cluster);
 
@@ -17,7 +18,7 @@ impl Cluster {
         call: impl FnOnce(&ottla::Cluster) -> Result<T, Error> + Send,
     ) -> PyResult<T> {
         py.detach(|| call(&self.0))
-            .map_err(|error| crossing(py, &error))
+            .map_err(|error| exception(py, &error))
     }
 }
 
@@ -26,7 +27,7 @@ impl Cluster {
     #[new]
     fn new(py: Python<'_>, bootstrap: &str) -> PyResult<Cluster> {
         let cluster = py.detach(|| ottla::Cluster::connect(bootstrap));
-        cluster.map(Cluster).map_err(|error| crossing(py, &error))
+        cluster.map(Cluster).map_err(|error| exception(py, &error))
     }
 
     #[getter]
@@ -86,6 +87,15 @@ impl Cluster {
 
     fn expire_member(&self, py: Python<'_>, group: &str, client_id: &str) -> PyResult<()> {
         self.call(py, |cluster| cluster.expire_member(group, client_id))
+    }
+
+    fn topic(&self, py: Python<'_>, name: &str) -> PyResult<Topic> {
+        self.call(py, |cluster| cluster.topic(name))
+            .map(values::topic)
+    }
+
+    fn poll(&self, py: Python<'_>, wait: &Wait) -> PyResult<bool> {
+        self.call(py, |cluster| wait.step(|wait| cluster.poll(wait)))
     }
 
     fn reset(&self, py: Python<'_>) -> PyResult<()> {

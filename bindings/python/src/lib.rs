@@ -1,13 +1,15 @@
-//! The native half of the Python package `ottla`. In: plain values of Python. Out: tuples, which `python/ottla` gives names to.
+//! The native half of the Python package `ottla`. It takes arguments that `python/ottla` has
+//! validated, and returns plain tuples.
 //!
-//! P1: whatever may wait runs without the interpreter's lock.
-//! P2: a broker that was inherited by a forked process is never touched there: its threads are not.
+//! Every call that may block releases the GIL.
 #![forbid(unsafe_code)]
 
 mod broker;
 mod cluster;
 mod command_line;
+mod error;
 mod values;
+mod wait;
 
 use pyo3::prelude::*;
 
@@ -15,9 +17,13 @@ use pyo3::prelude::*;
 #[pymodule]
 mod _ottla {
     #[pymodule_export]
-    use super::broker::{Broker, KafkaError};
+    use super::broker::Broker;
     #[pymodule_export]
     use super::cluster::Cluster;
     #[pymodule_export]
     use super::command_line::command_line;
+    #[pymodule_export]
+    use super::error::KafkaError;
+    #[pymodule_export]
+    use super::wait::Wait;
 }

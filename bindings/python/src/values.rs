@@ -1,4 +1,4 @@
-//! What a broker or a cluster shows, as tuples that `python/ottla/values.py` gives names to; and messages from what Python gives.
+//! Converts between the types of the crate `ottla` and plain Python tuples.
 
 use ottla::Message;
 use pyo3::prelude::*;
@@ -12,6 +12,8 @@ pub type Committed = (String, i32, i64, i64, String);
 pub type Group = (String, String, Vec<Member>, Vec<Committed>);
 /// A topic's name, then start and end of each of its partitions.
 pub type Topic = (String, Vec<(i64, i64)>);
+/// The name, partition count and configs of a topic to create.
+pub type NewTopic = (String, i32, Vec<(String, String)>);
 /// Names of headers and their values.
 pub type Headers<'py> = Vec<(String, Option<Bound<'py, PyBytes>>)>;
 /// Partition, offset, time, key, value, headers, state.
@@ -28,13 +30,22 @@ pub type Record<'py> = (
 /// Bytes that Python gives.
 pub type Bytes = Option<Vec<u8>>;
 
+/// A topic with its partitions' offsets.
+pub fn topic(topic: ottla::Topic) -> Topic {
+    let partitions = topic.partitions.iter().map(|at| (at.start, at.end));
+    (topic.name, partitions.collect())
+}
+
 /// Topics with their partitions' offsets.
 pub fn topics(topics: Vec<ottla::Topic>) -> Vec<Topic> {
-    let topic = |topic: ottla::Topic| {
-        let partitions = topic.partitions.iter().map(|at| (at.start, at.end));
-        (topic.name, partitions.collect())
-    };
     topics.into_iter().map(topic).collect()
+}
+
+/// The description of a topic to create.
+pub fn new_topic((name, partitions, settings): NewTopic) -> ottla::NewTopic {
+    let topic = ottla::NewTopic::new(&name, partitions);
+    let settings = settings.iter();
+    settings.fold(topic, |topic, (key, value)| topic.set(key, value))
 }
 
 /// Groups with members and offsets.
@@ -68,7 +79,7 @@ pub fn records(py: Python<'_>, page: Vec<ottla::Record>) -> Vec<Record<'_>> {
     page.into_iter().map(record).collect()
 }
 
-/// What is to be stored.
+/// The message to produce.
 pub fn message(
     value: Bytes,
     key: Bytes,
@@ -98,7 +109,7 @@ pub fn message(
     message
 }
 
-/// Settings as the facade takes them.
+/// Settings as borrowed pairs.
 pub fn pairs(settings: &[(String, String)]) -> Vec<(&str, &str)> {
     let settings = settings.iter();
     settings

@@ -1,30 +1,29 @@
-//! A broker that a program holds: one node, or several that are one cluster; started, stopped, started again, killed. In: a [`Configuration`] for each.
-//! Out: a [`Broker`] that clients reach.
-//!
-//! What becomes of a node is in `member.rs`.
+//! The embedded broker and its lifecycle: start, stop, crash, power cut and close. `member.rs` has
+//! the state of each node.
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
 use std::time::{Duration, Instant};
 
-use ottla_broker::BrokerCommand;
+use ottla_broker::{BrokerCommand, SPARED_CLIENT};
 use ottla_io::{NetworkFaults, Port};
 
+use crate::baseline::{Baseline, Inventory};
 use crate::configuration::Configuration;
 use crate::error::{Error, gone};
 use crate::log::Log;
 use crate::member::Member;
+use crate::new_topic::NewTopic;
 use crate::node::Node;
 
-/// How long a broker that is dropped may take to stop cleanly.
+/// How long a dropped broker may take to stop cleanly.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-/// How long somebody waits for a node before looking whether it can serve at all.
+/// How long to wait for a node before checking whether it can serve at all.
 const GLANCE: Duration = Duration::from_millis(20);
 
-/// A Kafka broker in this process, or a cluster of them ([`Builder::nodes`](crate::Builder::nodes)). Dropping it stops it.
-///
-/// Every method may be called from any thread.
+/// A Kafka broker in this process, or a cluster of them
+/// ([`Builder::nodes`](crate::Builder::nodes)). Dropping it closes it. All methods are thread-safe.
 ///
 /// ```
 /// let broker = ottla::Broker::new()?;
@@ -41,8 +40,8 @@ pub struct Broker {
     log: Log,
     /// Who holds this may change the date.
     pub(crate) date: Mutex<()>,
-    /// What is there after a reset.
-    pub(crate) topics: Vec<(String, i32)>,
+    /// The state that a reset restores.
+    pub(crate) baseline: Mutex<Baseline>,
     /// Messages without a key take the partitions in turn.
     pub(crate) turn: AtomicU32,
 }
@@ -50,7 +49,7 @@ pub struct Broker {
 impl Broker {
     pub(crate) fn begin(
         nodes: Vec<(Configuration, Option<Port>)>,
-        topics: Vec<(String, i32)>,
+        topics: Vec<NewTopic>,
         log: Log,
     ) -> Result<Broker, Error> {
         let network = (nodes.len() > 1).then(NetworkFaults::default);
@@ -63,7 +62,7 @@ impl Broker {
             bootstrap: String::new(),
             log,
             date: Mutex::new(()),
-            topics,
+            baseline: Mutex::default(),
             turn: AtomicU32::new(0),
         };
         broker.start()?;
@@ -74,59 +73,62 @@ impl Broker {
             addresses.extend(member.begin(&broker.log)?.split_off(own));
         }
         broker.bootstrap = addresses.join(",");
-        broker.create_missing(&broker.topics)?;
+        broker.create_missing(&topics)?;
+        let at_start = Inventory::of(&broker.newest()?);
+        broker.baseline = Mutex::new(Baseline::new(topics, at_start));
         Ok(broker)
     }
 
-    /// Where clients connect to: `bootstrap.servers`.
+    /// The value for a client's `bootstrap.servers`.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
     }
 
-    /// Whether it runs; of several nodes, whether one does.
+    /// Whether any node is running.
     pub fn is_running(&self) -> bool {
         self.members.iter().any(Member::is_running)
     }
 
-    /// Starts it again, with its data and at the same port. Nothing is done when it runs.
+    /// Restarts the broker with the same data and port. Does nothing if it is running.
     pub fn start(&self) -> Result<(), Error> {
-        self.start_these(&self.all())
+        self.start_these(&self.all()?)
     }
 
-    /// The same of one node of several; it has fetched what it lacked when this returns. While more than half of the nodes do not run, it waits for them
-    /// without serving, and this returns at once.
+    /// Restarts one node and waits until it has caught up. If no majority of the nodes is running,
+    /// this returns immediately.
     pub fn start_node(&self, node: i32) -> Result<(), Error> {
         self.start_these(&[self.member(node)?])
     }
 
-    /// Stops it cleanly: who has asked is answered first. Until [`Broker::start`], clients are refused. Nothing is done when it does not run.
+    /// Stops the broker cleanly, after completing the requests in flight. Connections are refused
+    /// until [`Broker::start`]. Does nothing if it is stopped.
     pub fn stop(&self) -> Result<(), Error> {
-        self.stop_these(&self.all())
+        self.stop_these(&self.all()?)
     }
 
-    /// The same of one node of several: others lead its partitions before it stops.
+    /// Stops one node cleanly, after moving its partition leaderships to other nodes.
     pub fn stop_node(&self, node: i32) -> Result<(), Error> {
         self.stop_these(&[self.member(node)?])
     }
 
-    /// Ends it as `kill -9` would: what was written is there at the next start, whether it was synced or not.
+    /// Kills the broker as `kill -9` would. Written data survives, whether it was synced or not.
     pub fn crash(&self) -> Result<(), Error> {
-        drop(take(&self.all()));
+        drop(take(&self.all()?));
         Ok(())
     }
 
-    /// The same of one node of several.
+    /// Kills one node as `kill -9` would.
     pub fn crash_node(&self, node: i32) -> Result<(), Error> {
         drop(self.member(node)?.take());
         Ok(())
     }
 
-    /// Ends it as a power cut would: what was not synced is gone. Only a disk in memory can lose its power.
+    /// Simulates a power failure: data that was not synced is lost. Requires an in-memory broker.
     pub fn power_cut(&self) -> Result<(), Error> {
-        self.cut_power(&self.all())
+        self.cut_power(&self.all()?)
     }
 
-    /// The same of one node of several: it comes back with what it had synced, and fetches the rest.
+    /// Simulates a power failure of one node. After a restart, it fetches what it lost.
     ///
     /// ```
     /// let cluster = ottla::Broker::builder().nodes(3).topic("orders", 1).start()?;
@@ -139,10 +141,54 @@ impl Broker {
         self.cut_power(&[self.member(node)?])
     }
 
+    /// Shuts the broker down for good and frees its ports, memory and directory. Faults do not delay
+    /// this. Afterwards every method fails, except that closing again does nothing. In a forked child
+    /// this does nothing either: the broker belongs to the parent.
+    pub fn close(&self) -> Result<(), Error> {
+        self.close_within(Duration::MAX)
+    }
+
+    fn close_within(&self, timeout: Duration) -> Result<(), Error> {
+        let Ok(members) = self.all() else {
+            return Ok(());
+        };
+        self.clear_machine_faults();
+        let mut stopped = Ok(());
+        // Data in memory ends with the broker, so only a directory needs a clean shutdown.
+        if self.members.iter().any(Member::has_directory) {
+            let started = Instant::now();
+            for node in &self.ask_to_stop(&members) {
+                node.handle().command(BrokerCommand::Heal);
+                let left = timeout.saturating_sub(started.elapsed());
+                stopped = stopped.and(node.wait_end(left).map(drop));
+            }
+        }
+        self.members.iter().for_each(Member::close);
+        Ok(stopped?)
+    }
+
+    /// Whether any client is connected to a running node.
+    pub fn has_clients(&self) -> Result<bool, Error> {
+        // In a cluster, the first listener is for the nodes and the last for the controllers.
+        let first = usize::from(self.is_several());
+        for member in self.awake()? {
+            let listeners = first..member.configuration.listeners.client.len();
+            let found = member.look(move |broker| {
+                broker.connections().any(|(listener, client_id)| {
+                    listeners.contains(&usize::from(listener)) && client_id != SPARED_CLIENT
+                })
+            })?;
+            if found {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn cut_power(&self, members: &[&Member]) -> Result<(), Error> {
         if self.members.iter().any(Member::has_directory) {
             return Err(Error::invalid(
-                "only a broker in memory can lose its power: leave the directory out, or use crash",
+                "only a broker in memory can lose its power: use crash instead, or do not set a directory",
             ));
         }
         drop(take(members));
@@ -155,17 +201,24 @@ impl Broker {
         self.members.len() > 1
     }
 
-    fn all(&self) -> Vec<&Member> {
-        self.members.iter().collect()
+    /// Fails if the broker is closed or belongs to the parent process.
+    pub(crate) fn check_open(&self) -> Result<(), Error> {
+        self.members[0].check_open()
+    }
+
+    pub(crate) fn all(&self) -> Result<Vec<&Member>, Error> {
+        self.check_open()?;
+        Ok(self.members.iter().collect())
     }
 
     /// A node by its id.
     pub(crate) fn member(&self, node: i32) -> Result<&Member, Error> {
+        self.check_open()?;
         let member = self.members.iter().find(|member| member.id() == node);
         member.ok_or_else(|| {
             let ids = self.members.iter().map(|member| member.id().to_string());
             let ids = ids.collect::<Vec<_>>().join(", ");
-            Error::invalid(format!("there is no node {node}: there is {ids}"))
+            Error::invalid(format!("there is no node {node}: the node ids are {ids}"))
         })
     }
 
@@ -267,13 +320,11 @@ fn take(members: &[&Member]) -> Vec<Node> {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        if !self.members.iter().any(Member::has_directory) {
-            return drop(take(&self.all()));
+        if self.members.iter().any(Member::is_inherited) {
+            // Dropping the nodes would wait for threads that do not exist in this process.
+            return std::mem::forget(std::mem::take(&mut self.members));
         }
-        let until = Instant::now() + FAREWELL;
-        for node in &self.ask_to_stop(&self.all()) {
-            // What is not clean by then is looked through at the next start.
-            let _ = node.wait_end(until.saturating_duration_since(Instant::now()));
-        }
+        // After an unclean stop, the next start recovers the logs.
+        let _ = self.close_within(FAREWELL);
     }
 }

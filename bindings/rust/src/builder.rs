@@ -1,4 +1,4 @@
-//! What a [`Broker`] is to be. In: what the program wants. Out: a running broker, or a sentence about what cannot be had.
+//! Configures and starts a [`Broker`].
 
 mod nodes;
 
@@ -11,9 +11,10 @@ use crate::broker::Broker;
 use crate::configuration::Configuration;
 use crate::error::Error;
 use crate::log::{Log, say};
+use crate::new_topic::NewTopic;
 use crate::settings::{Asker, Settings, Source};
 
-/// What fits one broker and a test; anything of it can be set otherwise.
+/// Defaults that suit tests. The program can override each of them.
 const DEFAULTS: [(&str, &str); 4] = [
     ("log.cleaner.dedupe.buffer.size", "4194304"),
     ("offsets.topic.num.partitions", "1"),
@@ -21,7 +22,7 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("transaction.state.log.num.partitions", "1"),
 ];
 
-/// What a broker is to be; [`Builder::start`] starts it.
+/// The configuration of a broker. [`Builder::start`] starts it.
 ///
 /// ```
 /// let broker = ottla::Broker::builder()
@@ -34,19 +35,19 @@ const DEFAULTS: [(&str, &str); 4] = [
 #[derive(Clone)]
 pub struct Builder {
     pub(crate) directory: Option<PathBuf>,
-    topics: Vec<(String, i32)>,
+    topics: Vec<NewTopic>,
     pub(crate) settings: Vec<(String, String)>,
     nodes: usize,
     log: Log,
 }
 
 impl Broker {
-    /// A broker in memory, at a free port of 127.0.0.1.
+    /// Starts an in-memory broker on a free port of 127.0.0.1.
     pub fn new() -> Result<Broker, Error> {
         Broker::builder().start()
     }
 
-    /// A broker that is told what to be.
+    /// Returns a builder to configure a broker.
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -63,20 +64,27 @@ impl Builder {
         }
     }
 
-    /// Keeps the data in this directory, which is made when it is not there. Otherwise the data is in memory, and ends with the [`Broker`].
+    /// Stores the data in this directory, which is created if needed. By default, data stays in
+    /// memory.
     pub fn directory(mut self, path: impl AsRef<Path>) -> Builder {
         self.directory = Some(path.as_ref().to_owned());
         self
     }
 
-    /// A topic that is there when the broker has started. One that a directory already holds stays as it is.
-    pub fn topic(mut self, name: &str, partitions: i32) -> Builder {
-        self.topics.push((name.to_owned(), partitions));
+    /// Creates a topic at the start. A topic that already exists in the directory is left
+    /// unchanged.
+    pub fn topic(self, name: &str, partitions: i32) -> Builder {
+        self.new_topic(NewTopic::new(name, partitions))
+    }
+
+    /// Like [`Builder::topic`], with topic configs.
+    pub fn new_topic(mut self, topic: NewTopic) -> Builder {
+        self.topics.push(topic);
         self
     }
 
-    /// So many brokers, which are one cluster, instead of a single one: 1 to 9. Their ids are 1, 2, .. Topics get three copies, as far as there are
-    /// nodes, and `acks=all` waits for all of them but one. In a directory each has a folder of its own.
+    /// Starts a cluster of 1 to 9 nodes, whose ids start at 1. Topics get up to three replicas, and
+    /// `min.insync.replicas` is one less. In a data directory, each node has its own subdirectory.
     ///
     /// ```
     /// let cluster = ottla::Broker::builder().nodes(3).topic("orders", 1).start()?;
@@ -90,27 +98,29 @@ impl Builder {
         self
     }
 
-    /// Any setting of a Kafka broker, by its key; the last one wins.
+    /// Sets a Kafka broker setting. If a key is repeated, the last value applies.
     pub fn set(mut self, key: &str, value: &str) -> Builder {
         self.settings.push((key.to_owned(), value.to_owned()));
         self
     }
 
-    /// Where to listen instead of a free port of 127.0.0.1: `HOST:PORT`, or several with commas between them. Port 0 is any free one.
+    /// Listens on a comma-separated list of `HOST:PORT`. Port 0 picks a free port. The default is
+    /// `127.0.0.1:0`.
     pub fn listen(self, addresses: &str) -> Builder {
         self.set("listen", addresses)
     }
 
-    /// Takes every log line. It is called on the broker's own thread: it must return soon, and not call the broker.
+    /// Receives every log line. The function runs on the broker's thread, so it must return quickly
+    /// and must not call the broker.
     pub fn log(mut self, take: impl Fn(Level, &str) + Send + Sync + 'static) -> Builder {
         self.log = Arc::new(take);
         self
     }
 
-    /// Starts it; clients are served when this returns.
+    /// Starts the broker. It accepts clients when this returns.
     pub fn start(self) -> Result<Broker, Error> {
         let nodes = match self.nodes {
-            0 => return Err(Error::invalid("a broker has at least 1 node")),
+            0 => return Err(Error::invalid("nodes must be at least 1, not 0")),
             1 => vec![(self.alone()?, None)],
             count => nodes::configurations(&self, count)?,
         };

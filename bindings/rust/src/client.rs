@@ -21,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// One connection.
 struct Client {
     stream: TcpStream,
+    /// The process that connected. A forked child must not share the connection.
+    owner: u32,
 }
 
 /// Connects when asked, and keeps one idle connection.
@@ -37,25 +39,30 @@ impl Clients {
         }
     }
 
+    /// Closes the idle connection.
+    pub(crate) fn disconnect(&self) {
+        *locked(&self.idle) = None;
+    }
+
     /// Asks the broker; the body of its answer.
     pub(crate) fn ask(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
         let frame = ottla_protocol::request(key, version, 0, Some(SPARED_CLIENT), body)
-            .map_err(|error| Error::invalid(format!("{key} cannot be asked: {error}")))?;
+            .map_err(|error| Error::invalid(format!("cannot encode the {key} request: {error}")))?;
         let failed = |error: io::Error| match error.kind() {
             Io::WouldBlock | Io::TimedOut => {
                 let seconds = PATIENCE.as_secs();
-                let why = format!("{key} was not answered in {seconds} seconds");
+                let why = format!("the {key} request timed out after {seconds} seconds");
                 Error::new(ErrorKind::TimedOut, why)
             }
             _ => {
-                let why = format!("{key} was not answered: {error}; the broker may have stopped");
+                let why = format!("the {key} request failed: {error}; the broker may have stopped");
                 Error::new(ErrorKind::Stopped, why)
             }
         };
         let kept = locked(&self.idle).take();
         let mut client = match kept {
             // One that was idle for long is closed by the broker, which has then read nothing of it.
-            Some(client) if client.is_open() => client,
+            Some(client) if client.owner == std::process::id() && client.is_open() => client,
             _ => Client::connect(self.address).map_err(failed)?,
         };
         let answer = client.ask(key, version, &frame.bytes).map_err(failed)?;
@@ -70,7 +77,8 @@ impl Client {
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
         stream.set_nodelay(true)?;
-        Ok(Client { stream })
+        let owner = std::process::id();
+        Ok(Client { stream, owner })
     }
 
     /// Nothing comes unasked: what can be read now is the end.

@@ -1,7 +1,6 @@
-//! A cluster that somebody else runs, for tests that are to hold there, too. In: its address. Out: what a [`Broker`](crate::Broker) shows of
-//! itself, but no faults; and the state from before the test.
+//! An external cluster, for running the same tests against Kafka. It has no fault injection.
 //!
-//! K1: only what came after [`Cluster::connect`] is ever deleted.
+//! K1: only what was created after [`Cluster::connect`] is ever deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::ToSocketAddrs;
@@ -10,11 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{
-    DeleteGroupsRequest, DeleteGroupsResponse, MetadataRequest, MetadataResponse,
-};
+use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::client::Clients;
@@ -24,17 +20,17 @@ use crate::groups::{self, Group};
 use crate::message::{Message, Position, Record};
 use crate::records::{self, Records};
 use crate::topics::{self, LATEST, Topic};
-use crate::wire::{Body, ByLeader, Counts, To, Wire, coordinator, until};
-use crate::{locked, produce, reset};
+use crate::wait::Wait;
+use crate::wire::{Body, ByLeader, Counts, Fetches, To, Wire, coordinator, until};
+use crate::{admin, locked, produce};
 
 /// Those of Kafka 3.0.
 const METADATA_VERSION: i16 = 9;
-const DELETE_GROUPS_VERSION: i16 = 2;
 
 /// How long somebody waits before asking again.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A Kafka cluster elsewhere, of Kafka 3.0 or newer, without authentication and encryption.
+/// An external cluster: Kafka 3.0 or later, without authentication or TLS.
 ///
 /// ```
 /// # let running = ottla::Broker::new()?;
@@ -61,7 +57,7 @@ struct Nodes {
 }
 
 impl Cluster {
-    /// Connects, and remembers which topics and groups are there.
+    /// Connects and notes which topics and groups exist.
     pub fn connect(bootstrap: &str) -> Result<Cluster, Error> {
         let mut cluster = Cluster {
             bootstrap: bootstrap.to_owned(),
@@ -73,12 +69,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Where clients connect to: `bootstrap.servers`.
+    /// The value for a client's `bootstrap.servers`.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
     }
 
-    /// Makes a topic.
+    /// Creates a topic.
     pub fn create_topic(
         &self,
         name: &str,
@@ -89,52 +85,65 @@ impl Cluster {
         self.led(name, false).map(drop)
     }
 
-    /// All topics by name, but Kafka's own.
+    /// Returns all topics except internal ones, sorted by name.
     pub fn topics(&self) -> Result<Vec<Topic>, Error> {
         topics::all(self)
     }
 
-    /// Stores a message and says where.
+    /// Returns one topic.
+    pub fn topic(&self, name: &str) -> Result<Topic, Error> {
+        topics::one(self, name)
+    }
+
+    /// See [`Broker::wait`](crate::Broker::wait).
+    pub fn wait(&self, wait: Wait) -> Result<(), Error> {
+        wait.finish(self)
+    }
+
+    /// See [`Broker::poll`](crate::Broker::poll).
+    pub fn poll(&self, wait: &mut Wait) -> Result<bool, Error> {
+        wait.step(self)
+    }
+
+    /// Produces a record and returns its position.
     pub fn produce(&self, topic: &str, message: impl Into<Message>) -> Result<Position, Error> {
         let places = produce::store(self, topic, [message.into()].into_iter())?;
         Ok(places[0])
     }
 
-    /// All that is stored in a topic, partition after partition; [`Record::state`] says whether a transaction has committed it.
+    /// See [`Broker::read`](crate::Broker::read).
     pub fn read(&self, topic: &str) -> Result<Records<'_>, Error> {
         records::read(self, topic)
     }
 
-    /// The records of one partition from an offset on, about a megabyte of them; none at the end.
+    /// See [`Broker::page`](crate::Broker::page).
     pub fn page(&self, topic: &str, partition: i32, from: i64) -> Result<Vec<Record>, Error> {
         records::page(self, topic, partition, from)
     }
 
-    /// All groups by id, with members, offsets and lag.
+    /// See [`Broker::groups`](crate::Broker::groups).
     pub fn groups(&self) -> Result<Vec<Group>, Error> {
         groups::all(self)
     }
 
-    /// Ends the session of a group's members with this `client.id`.
+    /// See [`Broker::expire_member`](crate::Broker::expire_member).
     pub fn expire_member(&self, group: &str, client_id: &str) -> Result<(), Error> {
         groups::expire(self, group, client_id)
     }
 
-    /// Deletes the topics and groups that came since [`Cluster::connect`]; members that are still in such a group are taken out of it. K1.
+    /// Deletes the topics and groups created since [`Cluster::connect`], after removing the members
+    /// of those groups.
     pub fn reset(&self) -> Result<(), Error> {
         let (topics, groups) = self.present()?;
         for group in groups.difference(&self.before.1) {
-            self.delete_group(group)?;
+            groups::delete(self, group)?;
         }
-        let new: Vec<&String> = topics.difference(&self.before.0).collect();
+        let new = topics.difference(&self.before.0);
+        let new: Vec<&str> = new.map(String::as_str).collect();
         if new.is_empty() {
             return Ok(());
         }
-        let named = new.iter().map(|name| DeleteTopicState {
-            name: Some(name.as_str().into()),
-            ..DeleteTopicState::default()
-        });
-        reset::delete(self, named.collect())?;
+        admin::delete_topics(self, &new)?;
         // A name can be given again once nobody knows it any more.
         self.until(|| {
             let left = self.counts()?;
@@ -145,36 +154,6 @@ impl Cluster {
     fn present(&self) -> Result<(BTreeSet<String>, BTreeSet<String>), Error> {
         let topics = self.counts()?.into_keys().collect();
         Ok((topics, groups::ids(self)?.into_iter().collect()))
-    }
-
-    fn delete_group(&self, id: &str) -> Result<(), Error> {
-        let (key, version) = (DeleteGroupsRequest::KEY, DELETE_GROUPS_VERSION);
-        let request = DeleteGroupsRequest {
-            groups_names: vec![id.into()],
-        };
-        self.until(|| {
-            let members = groups::one(self, id)?.members;
-            if !members.is_empty() {
-                // Whoever has left meanwhile is as good.
-                groups::remove(self, id, &members)?;
-            }
-            let body = self.ask(To::Coordinator(id), key, version, &|w| {
-                request.encode(w, version)
-            })?;
-            let answer = DeleteGroupsResponse::decode(&mut Reader::new(&body), version);
-            let answer = answer.map_err(garbled)?;
-            let code = answer.results.first().map_or(0, |result| result.error_code);
-            match ErrorCode::from_code(code) {
-                Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => Ok(Some(())),
-                // Somebody has joined again.
-                Some(ErrorCode::NonEmptyGroup) => Ok(None),
-                _ => Err(Error::kafka(
-                    &format!("group {id} was not deleted"),
-                    code,
-                    None,
-                )),
-            }
-        })
     }
 
     /// Asks again until there is an answer.
@@ -216,7 +195,10 @@ impl Cluster {
             ..MetadataRequest::default()
         };
         let (key, version) = (MetadataRequest::KEY, METADATA_VERSION);
-        let mut refusal = Error::invalid(format!("{:?} names no address", self.bootstrap));
+        let mut refusal = Error::invalid(format!(
+            "bootstrap {:?} contains no address",
+            self.bootstrap
+        ));
         for seed in self.bootstrap.split(',').map(str::trim) {
             let answer = self
                 .client(seed)
@@ -238,7 +220,7 @@ impl Cluster {
         }
         let found = address.to_socket_addrs().map(|mut found| found.next());
         let at = found.ok().flatten().ok_or_else(|| {
-            let why = format!("{address:?} is no address that is known here: expected HOST:PORT");
+            let why = format!("cannot resolve {address:?}: expected HOST:PORT");
             Error::invalid(why)
         })?;
         let client = Arc::new(Clients::new(at));
@@ -291,7 +273,7 @@ impl Wire for Cluster {
         let addresses = self.metadata(Some(&[]), false)?.addresses;
         let at = node.and_then(|node| addresses.get(&node));
         let at = at.or(addresses.values().next()).ok_or_else(|| {
-            let why = format!("{} knows of no broker", self.bootstrap);
+            let why = format!("{} reports no brokers", self.bootstrap);
             Error::new(ErrorKind::Stopped, why)
         })?;
         self.client(at)?.ask(key, version, body)
@@ -326,6 +308,10 @@ impl Wire for Cluster {
 
     fn ends(&self, counts: &Counts) -> Result<Vec<(String, i32, i64)>, Error> {
         topics::offsets(self, counts, LATEST)
+    }
+
+    fn waiting_fetches(&self) -> Result<Fetches, Error> {
+        Ok(Fetches::new())
     }
 
     fn nodes(&self) -> Result<Vec<i32>, Error> {

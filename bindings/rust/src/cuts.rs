@@ -1,6 +1,7 @@
-//! Cutting the network of a cluster in this process. In: who is not to hear whom. Out: nodes that do not, until the broker is healed.
+//! Network partitions in an embedded cluster.
 //!
-//! Nothing is said to either side, as when a cable is drawn: connections stay open, and what was sent arrives once the cut is healed.
+//! Neither side is notified: connections stay open, and data in flight arrives after the partition
+//! heals.
 
 use ottla_io::NetworkFaults;
 
@@ -8,8 +9,9 @@ use crate::broker::Broker;
 use crate::error::Error;
 
 impl Broker {
-    /// Lets two nodes not hear each other, until [`Broker::heal`]. Clients still reach both. A leader that does not hear the controller does not know
-    /// when others have taken over: what is written to it with `acks=all` meets its timeout.
+    /// Partitions the network between two nodes until [`Broker::heal`]. Clients still reach both. A
+    /// leader that cannot reach the controller does not learn that it was replaced, so `acks=all`
+    /// writes to it time out.
     ///
     /// ```
     /// let cluster = ottla::Broker::builder().nodes(3).topic("orders", 1).start()?;
@@ -24,15 +26,15 @@ impl Broker {
             self.member(node)?;
         }
         if one == other {
-            let why = format!("node {one} always hears itself: name two nodes");
+            let why = format!("cannot cut node {one} from itself: pass two different nodes");
             return Err(Error::invalid(why));
         }
         network.set_cut(one, other, true);
         Ok(())
     }
 
-    /// Cuts a node off from all others. Clients still reach it, and may not notice: what they write there with `acks=1` is lost when others have
-    /// chosen another leader.
+    /// Partitions a node from all other nodes. Clients still reach it, and their `acks=1` writes
+    /// are lost once a new leader is elected.
     pub fn isolate(&self, node: i32) -> Result<(), Error> {
         let network = self.network()?;
         self.member(node)?;
@@ -43,8 +45,9 @@ impl Broker {
         Ok(())
     }
 
-    /// Cuts the node that leads a partition off from all others, as [`Broker::isolate`] does; its id. [`Broker::leader`] waits for the next leader,
-    /// which comes after `broker.session.timeout.ms`: 2 seconds, unless it is set.
+    /// Isolates a partition's leader and returns its node id. A new leader is elected after
+    /// `broker.session.timeout.ms`, which defaults to 2 seconds here. [`Broker::leader`] waits for
+    /// it.
     ///
     /// ```
     /// let cluster = ottla::Broker::builder().nodes(3).topic("orders", 1).start()?;
@@ -58,7 +61,7 @@ impl Broker {
         Ok(leader)
     }
 
-    /// Lets a node and its clients not hear each other; the other nodes still do.
+    /// Partitions the network between a node and its clients. Other nodes still reach it.
     pub fn cut_clients(&self, node: i32) -> Result<(), Error> {
         self.member(node)?;
         self.network()?.set_cut_from_clients(node, true);
@@ -80,8 +83,9 @@ impl Broker {
     }
 
     fn network(&self) -> Result<&NetworkFaults, Error> {
-        self.network.as_ref().ok_or_else(|| {
-            Error::invalid("only nodes of a cluster can be cut off: ask for several nodes")
-        })
+        self.check_open()?;
+        self.network
+            .as_ref()
+            .ok_or_else(|| Error::invalid("network faults need a cluster: set nodes to 2 or more"))
     }
 }

@@ -1,4 +1,4 @@
-//! What a [`Broker`](crate::Broker) cannot do: a kind for programs, a sentence for people.
+//! The errors of a [`Broker`](crate::Broker).
 
 use std::fmt;
 
@@ -7,19 +7,19 @@ use ottla_protocol::{DecodeError, ErrorCode};
 use crate::node::Failure;
 use crate::settings::Misuse;
 
-/// What kind of trouble it is.
+/// The category of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// This cannot be had; the sentence says what can.
+    /// An argument or a setting is invalid.
     Invalid,
-    /// The broker does not run, or is paused.
+    /// The broker is stopped, paused or closed.
     Stopped,
-    /// The broker answered with an error of Kafka's: [`Error::code`].
+    /// The broker responded with a Kafka error. See [`Error::code`].
     Kafka,
-    /// The broker did not answer in time.
+    /// A request or a wait timed out.
     TimedOut,
-    /// Something broke: a disk, a thread, or Ottla.
+    /// A disk or a thread failed, or Ottla has a bug.
     Broken,
 }
 
@@ -36,26 +36,26 @@ impl ErrorKind {
     }
 }
 
-/// What went wrong: a kind and one sentence.
+/// A failed operation, with a category and a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     kind: ErrorKind,
     code: Option<ErrorCode>,
-    sentence: String,
+    message: String,
 }
 
 impl Error {
-    pub(crate) fn new(kind: ErrorKind, sentence: impl Into<String>) -> Error {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
         Error {
             kind,
             code: None,
-            sentence: sentence.into(),
+            message: message.into(),
         }
     }
 
-    /// What cannot be had; for the bindings of other languages, which judge what their callers give.
-    pub fn invalid(sentence: impl Into<String>) -> Error {
-        Error::new(ErrorKind::Invalid, sentence)
+    /// An error of kind [`ErrorKind::Invalid`], for language bindings that validate arguments.
+    pub fn invalid(message: impl Into<String>) -> Error {
+        Error::new(ErrorKind::Invalid, message)
     }
 
     /// An error code in an answer; `what` was refused.
@@ -66,16 +66,21 @@ impl Error {
         Error {
             kind: ErrorKind::Kafka,
             code: Some(code),
-            sentence: format!("{what}: {code}{why}"),
+            message: format!("{what}: {code}{why}"),
         }
     }
 
-    /// What kind of trouble it is.
+    /// Whether the broker responded with this error code.
+    pub(crate) fn is(&self, code: ErrorCode) -> bool {
+        self.code == Some(code)
+    }
+
+    /// Its category.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
 
-    /// Kafka's name of the error that the broker answered, for example `TOPIC_ALREADY_EXISTS`.
+    /// The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one.
     pub fn code(&self) -> Option<&'static str> {
         self.code.map(ErrorCode::name)
     }
@@ -83,7 +88,7 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.sentence)
+        f.write_str(&self.message)
     }
 }
 
@@ -98,8 +103,8 @@ impl From<Misuse> for Error {
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Error {
         match failure {
-            Failure::Misuse(sentence) => Error::invalid(sentence),
-            Failure::Broken(sentence) => Error::new(ErrorKind::Broken, sentence),
+            Failure::Misuse(message) => Error::invalid(message),
+            Failure::Broken(message) => Error::new(ErrorKind::Broken, message),
         }
     }
 }
@@ -111,6 +116,6 @@ pub(crate) fn gone() -> Error {
 
 /// An answer that cannot be read: it is of the version that was asked for, so that is a defect.
 pub(crate) fn garbled(error: DecodeError) -> Error {
-    let why = format!("an answer of the broker cannot be read: {error}; please report it");
+    let why = format!("cannot decode the broker's response: {error}; please report this bug");
     Error::new(ErrorKind::Broken, why)
 }

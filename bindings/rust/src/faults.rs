@@ -1,8 +1,7 @@
-//! Making a broker fail, to see what clients do. In: what is to go wrong, for which requests. Out: a broker that does, until it is healed.
+//! Injects request and disk faults, which last until the broker is healed.
 //!
-//! The broker's own client is spared: topics can be looked at and written whatever fails, unless the broker is paused or its disk is at fault.
-//!
-//! Of several nodes all fail, unless one is named; each counts its own requests.
+//! Request faults spare the broker's own client, so a test can still produce and read. In a
+//! cluster, a fault applies to every node unless one is named.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use crate::broker::Broker;
 use crate::error::Error;
 
-/// To which requests something happens.
+/// Selects the requests that a fault applies to.
 ///
 /// ```
 /// use ottla::Requests;
@@ -29,12 +28,12 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// To every request, until [`Broker::heal`].
+    /// Every request, until [`Broker::heal`].
     pub fn all() -> Requests {
         Requests::default()
     }
 
-    /// To so many; of a cluster to so many at each node.
+    /// The next `times` requests, counted per node.
     pub fn next(times: u32) -> Requests {
         Requests {
             times: Some(times),
@@ -42,14 +41,14 @@ impl Requests {
         }
     }
 
-    /// Of those that name this topic. Of a request that is refused the other topics are served, where its answer speaks of each; a delay and a lost
-    /// answer are all of it.
+    /// Only requests for this topic. If a refused request has per-topic results, its other topics
+    /// are still served. A delay or a lost response affects the entire request.
     pub fn topic(mut self, name: &str) -> Requests {
         self.topic = Some(name.to_owned());
         self
     }
 
-    /// Of those of clients with this `client.id`.
+    /// Only requests with this `client.id`.
     pub fn client_id(mut self, id: &str) -> Requests {
         self.client_id = Some(id.to_owned());
         self
@@ -57,8 +56,9 @@ impl Requests {
 }
 
 impl Broker {
-    /// Answers requests with an error instead of doing what they ask. Both have Kafka's names: `Produce`, `FIND_COORDINATOR`;
-    /// `NOT_LEADER_OR_FOLLOWER`. The API `*` is every one.
+    /// Responds to requests with an error instead of handling them. `api` is a Kafka API name such
+    /// as `Produce`, or `*` for all. `error` is a Kafka error name such as
+    /// `NOT_LEADER_OR_FOLLOWER`.
     ///
     /// ```
     /// use ottla::Requests;
@@ -72,84 +72,82 @@ impl Broker {
             .find(|code| is_called(code.name(), error));
         let code = code.filter(|code| !code.is_none()).ok_or_else(|| {
             Error::invalid(format!(
-                "{error:?} is no error of Kafka's: name one as its protocol does, for example NOT_LEADER_OR_FOLLOWER"
+                "error must be a Kafka error name such as NOT_LEADER_OR_FOLLOWER, not {error:?}"
             ))
         })?;
         self.harm(Harm::Refuse(*code), api, requests)
     }
 
-    /// Lets requests wait so long before anything is done about them.
+    /// Delays requests before handling them.
     pub fn delay(&self, api: &str, by: Duration, requests: Requests) -> Result<(), Error> {
         self.harm(Harm::Delay(by), api, requests)
     }
 
-    /// Does what is asked, and ends the connection instead of answering. Who asks again has it done twice, unless it is idempotent.
+    /// Handles requests, then closes the connection instead of responding. A retry that is not
+    /// idempotent takes effect twice.
     pub fn lose_answer(&self, api: &str, requests: Requests) -> Result<(), Error> {
         self.harm(Harm::LoseAnswer, api, requests)
     }
 
-    /// Ends the connections of clients with this `client.id`. They may come again.
+    /// Closes the connections of clients with this `client.id`. They can reconnect.
     pub fn disconnect(&self, client_id: &str) -> Result<(), Error> {
         let client_id = client_id.to_owned();
         self.command(&BrokerCommand::Disconnect { client_id })
     }
 
-    /// Lets the broker stand still, as a long pause of its machine would: connections stay open, and nothing is answered until
-    /// [`Broker::resume`].
+    /// Freezes the broker until [`Broker::resume`]. Connections stay open but get no responses.
     pub fn pause(&self) -> Result<(), Error> {
         self.set_paused(true)
     }
 
-    /// The same of one node of several. When it goes on, others may lead what it led.
+    /// Freezes one node. Other nodes may take over its partitions meanwhile.
     pub fn pause_node(&self, node: i32) -> Result<(), Error> {
         self.member(node)?.set_paused(true)
     }
 
-    /// Lets a paused broker go on.
+    /// Resumes a paused broker.
     pub fn resume(&self) -> Result<(), Error> {
         self.set_paused(false)
     }
 
-    /// The same of one node of several.
+    /// Resumes a paused node.
     pub fn resume_node(&self, node: i32) -> Result<(), Error> {
         self.member(node)?.set_paused(false)
     }
 
-    /// Leaves no room for data on the disk. Topics can still be made and deleted.
+    /// Fills the disk. Topics can still be created and deleted.
     pub fn disk_full(&self) -> Result<(), Error> {
-        for member in &self.members {
+        for member in self.all()? {
             member.disk_faults.set_full(true);
         }
         Ok(())
     }
 
-    /// The same of one node of several: what it leads takes no records, and what it copies goes on without it.
+    /// Fills one node's disk. It rejects records as a leader and falls behind as a follower.
     pub fn disk_full_node(&self, node: i32) -> Result<(), Error> {
         self.member(node)?.disk_faults.set_full(true);
         Ok(())
     }
 
-    /// Lets every sync of the disk take so much longer, and every read of what is not in memory.
+    /// Adds latency to every sync and every uncached read.
     pub fn slow_disk(&self, by: Duration) -> Result<(), Error> {
-        for member in &self.members {
+        for member in self.all()? {
             member.disk_faults.set_slow(by);
         }
         Ok(())
     }
 
-    /// The same of one node of several.
+    /// Adds latency to one node's disk.
     pub fn slow_disk_node(&self, node: i32, by: Duration) -> Result<(), Error> {
         self.member(node)?.disk_faults.set_slow(by);
         Ok(())
     }
 
-    /// Ends everything that was to go wrong. Nodes of a cluster that run have fetched what they lacked when this returns.
+    /// Clears all faults, and waits until the running nodes have caught up. It does not restart
+    /// stopped nodes.
     pub fn heal(&self) -> Result<(), Error> {
-        for member in &self.members {
-            member.disk_faults.set_full(false);
-            member.disk_faults.set_slow(Duration::ZERO);
-        }
-        self.mend();
+        self.check_open()?;
+        self.clear_machine_faults();
         if !self.is_running() {
             return Ok(());
         }
@@ -157,6 +155,15 @@ impl Broker {
         self.command(&BrokerCommand::Heal)?;
         let running = self.members.iter().filter(|member| member.is_running());
         self.wait_until_served(&running.collect::<Vec<_>>())
+    }
+
+    /// Clears the faults of disks and of the network. The nodes need not be running.
+    pub(crate) fn clear_machine_faults(&self) {
+        for member in &self.members {
+            member.disk_faults.set_full(false);
+            member.disk_faults.set_slow(Duration::ZERO);
+        }
+        self.mend();
     }
 
     /// Those that are stopped are left out; an error when all are.
@@ -173,7 +180,7 @@ impl Broker {
         let key = ApiKey::ALL.iter().find(|key| is_called(key.name(), api));
         if key.is_none() && api != "*" {
             return Err(Error::invalid(format!(
-                "{api:?} is no API of Kafka's: name one as its protocol does, for example Produce, or * for all"
+                "api must be a Kafka API name such as Produce, or * for all, not {api:?}"
             )));
         }
         let mut fault = RequestFault::new(harm);

@@ -1,16 +1,15 @@
-//! Groups without a client: who is in them, how far they have read, and the end of a session.
+//! Describes and deletes consumer groups, and expires their members.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_protocol::messages::describe_groups_response::DescribedGroupMember;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{
-    ConsumerProtocolAssignment, DescribeGroupsRequest, DescribeGroupsResponse, LeaveGroupRequest,
-    LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, OffsetFetchRequest,
-    OffsetFetchResponse,
+    ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
+    ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use ottla_protocol::{ErrorCode, Reader};
 
@@ -18,18 +17,17 @@ use crate::broker::Broker;
 use crate::error::Error;
 use crate::error::garbled;
 use crate::topics;
-use crate::wire::{To, Wire};
+use crate::wire::{To, Wire, until, when_loaded};
 
 /// Those of Kafka 3.0, which clusters elsewhere may be of.
 const OFFSETS_VERSION: i16 = 8;
 const LIST_VERSION: i16 = 4;
 const DESCRIBE_VERSION: i16 = 5;
 const LEAVE_VERSION: i16 = 4;
+const DELETE_VERSION: i16 = 2;
 
-/// How long a coordinator may take to read its log.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How long somebody waits before asking again.
-const PAUSE: Duration = Duration::from_millis(2);
+/// The interval between two attempts to delete a group.
+const BACKOFF: Duration = Duration::from_millis(5);
 
 /// The state of a group that nobody knows.
 const DEAD: &str = "Dead";
@@ -39,12 +37,31 @@ const DEAD: &str = "Dead";
 pub struct Group {
     /// Its id.
     pub id: String,
-    /// As Kafka calls it: `Stable`, `Empty`, `PreparingRebalance`, ..
+    /// Its state, such as `Stable`, `Empty` or `PreparingRebalance`.
     pub state: String,
-    /// Who is in it.
+    /// Its members.
     pub members: Vec<Member>,
-    /// What it has committed.
+    /// Its committed offsets.
     pub offsets: Vec<Committed>,
+}
+
+impl Group {
+    pub(crate) fn exists(&self) -> bool {
+        self.state != DEAD
+    }
+
+    /// The topics of which a member has a partition.
+    pub(crate) fn assigned_topics(&self) -> BTreeSet<&str> {
+        let assigned = self.members.iter().flat_map(|member| &member.partitions);
+        assigned.map(|(topic, _)| &**topic).collect()
+    }
+
+    /// The topics that are assigned or have committed offsets.
+    pub(crate) fn topics(&self) -> BTreeSet<&str> {
+        let mut topics = self.assigned_topics();
+        topics.extend(self.offsets.iter().map(|committed| &*committed.topic));
+        topics
+    }
 }
 
 /// A member of a group.
@@ -56,11 +73,11 @@ pub struct Member {
     pub client_id: String,
     /// Its `group.instance.id`.
     pub instance_id: Option<String>,
-    /// What it reads: topics and partitions.
+    /// Its assigned topics and partitions.
     pub partitions: Vec<(String, i32)>,
 }
 
-/// How far a group has read a partition.
+/// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     /// The topic.
@@ -69,50 +86,27 @@ pub struct Committed {
     pub partition: i32,
     /// The offset of the next record to read.
     pub offset: i64,
-    /// How many offsets lie between that and the end; a transaction's end takes one, too.
+    /// The log end offset minus `offset`. Transaction markers count.
     pub lag: i64,
-    /// What was committed with it.
+    /// The metadata of the commit.
     pub metadata: String,
 }
 
 impl Broker {
-    /// All groups by id, with members, offsets and lag.
+    /// Returns all groups with their members, offsets and lag, sorted by id.
     pub fn groups(&self) -> Result<Vec<Group>, Error> {
         all(self)
     }
 
-    /// One group. One that nobody knows is `Dead`, as in Kafka.
+    /// Returns one group. An unknown group has the state `Dead`, as in Kafka.
     pub fn group(&self, id: &str) -> Result<Group, Error> {
         one(self, id)
     }
 
-    /// Ends the session of a group's members with this `client.id`, as if the broker had not heard of them for too long: the others take over
-    /// what they read, and they learn of it with their next heartbeat.
+    /// Removes the members with this `client.id` from a group, as if their sessions had timed out.
+    /// They find out at their next heartbeat.
     pub fn expire_member(&self, group: &str, client_id: &str) -> Result<(), Error> {
         expire(self, group, client_id)
-    }
-}
-
-/// Asks until the coordinators have read their logs: they do so after every start, and where groups come from another node. The answer's error code goes
-/// with it.
-fn when_loaded<T>(
-    wire: &dyn Wire,
-    mut ask: impl FnMut() -> Result<(i16, T), Error>,
-) -> Result<(i16, T), Error> {
-    let began = Instant::now();
-    loop {
-        let answer = ask()?;
-        let loads = match ErrorCode::from_code(answer.0) {
-            Some(ErrorCode::CoordinatorLoadInProgress) => true,
-            Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
-                !wire.is_alone()
-            }
-            _ => false,
-        };
-        if !loads || began.elapsed() > PATIENCE {
-            return Ok(answer);
-        }
-        thread::sleep(PAUSE);
     }
 }
 
@@ -131,7 +125,7 @@ pub(crate) fn ids(wire: &dyn Wire) -> Result<Vec<String>, Error> {
             Ok((answer.error_code, listed.collect::<Vec<_>>()))
         })?;
         if code != 0 {
-            return Err(Error::kafka("groups were not listed", code, None));
+            return Err(Error::kafka("cannot list groups", code, None));
         }
         ids.extend(listed);
     }
@@ -146,6 +140,13 @@ pub(crate) fn all(wire: &dyn Wire) -> Result<Vec<Group>, Error> {
 
 /// One group.
 pub(crate) fn one(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
+    let mut group = describe(wire, id)?;
+    group.offsets = committed(wire, id)?;
+    Ok(group)
+}
+
+/// A group's state and members, without its offsets.
+pub(crate) fn describe(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
     let request = DescribeGroupsRequest {
         groups: vec![id.into()],
         ..DescribeGroupsRequest::default()
@@ -166,8 +167,7 @@ pub(crate) fn one(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
         id: id.to_owned(),
         state: DEAD.to_owned(),
         members: Vec::new(),
-        // Its coordinator has read its log by now.
-        offsets: committed(wire, id)?,
+        offsets: Vec::new(),
     };
     for said in &answer.groups {
         // Nobody keeps groups before the first one comes.
@@ -176,7 +176,7 @@ pub(crate) fn one(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
             continue;
         }
         if said.error_code != 0 {
-            let what = format!("group {id} was not described");
+            let what = format!("cannot describe group {id}");
             let why = said.error_message.as_deref();
             return Err(Error::kafka(&what, said.error_code, why));
         }
@@ -188,15 +188,15 @@ pub(crate) fn one(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
 
 /// Ends the session of a group's members with this client id.
 pub(crate) fn expire(wire: &dyn Wire, group: &str, client_id: &str) -> Result<(), Error> {
-    let found = one(wire, group)?;
+    let found = describe(wire, group)?;
     let ids: BTreeSet<&str> = found.members.iter().map(|it| &*it.client_id).collect();
     if !ids.contains(client_id) {
         let ids = ids.into_iter().collect::<Vec<_>>().join(", ");
         return Err(Error::invalid(match (&*found.state, &*ids) {
             (DEAD, _) => format!("there is no group {group}"),
-            (_, "") => format!("nobody is in group {group}"),
+            (_, "") => format!("group {group} has no members"),
             _ => format!(
-                "group {group} has no member with the client id {client_id}: there are {ids}"
+                "group {group} has no member with client id {client_id}; its client ids are {ids}"
             ),
         }));
     }
@@ -206,14 +206,44 @@ pub(crate) fn expire(wire: &dyn Wire, group: &str, client_id: &str) -> Result<()
     match code {
         0 => Ok(()),
         code => {
-            let what = format!("{client_id} stays in {group}");
+            let what = format!("cannot remove {client_id} from group {group}");
             Err(Error::kafka(&what, code, None))
         }
     }
 }
 
-/// Takes members out of their group; an error code.
-pub(crate) fn remove(wire: &dyn Wire, group: &str, members: &[Member]) -> Result<i16, Error> {
+/// Removes a group's members and deletes the group with its offsets.
+pub(crate) fn delete(wire: &dyn Wire, id: &str) -> Result<(), Error> {
+    let (key, version) = (DeleteGroupsRequest::KEY, DELETE_VERSION);
+    let request = DeleteGroupsRequest {
+        groups_names: vec![id.into()],
+    };
+    until(&format!("group {id}"), BACKOFF, || {
+        let members = describe(wire, id)?.members;
+        if !members.is_empty() {
+            // A member may have left meanwhile. DeleteGroups reports whether any remain.
+            remove(wire, id, &members)?;
+        }
+        let body = wire.ask(To::Coordinator(id), key, version, &|w| {
+            request.encode(w, version)
+        })?;
+        let response = DeleteGroupsResponse::decode(&mut Reader::new(&body), version);
+        let results = response.map_err(garbled)?.results;
+        let code = results.first().map_or(0, |result| result.error_code);
+        match ErrorCode::from_code(code) {
+            Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => Ok(Some(())),
+            Some(ErrorCode::NonEmptyGroup) => Ok(None),
+            _ => Err(Error::kafka(
+                &format!("cannot delete group {id}"),
+                code,
+                None,
+            )),
+        }
+    })
+}
+
+/// Removes members from their group and returns the first error code, or 0.
+fn remove(wire: &dyn Wire, group: &str, members: &[Member]) -> Result<i16, Error> {
     let members = members.iter().map(|member| MemberIdentity {
         member_id: (&*member.id).into(),
         group_instance_id: member.instance_id.as_deref().map(Into::into),
@@ -263,9 +293,11 @@ fn committed(wire: &dyn Wire, group: &str) -> Result<Vec<Committed>, Error> {
         let name = topic.name.to_string();
         if !ends.contains_key(&name) {
             // Offsets may outlive their topic.
-            let partitions = topics::one(wire, &name).map(|topic| topic.partitions);
-            let all = partitions.unwrap_or_default().into_iter().map(|at| at.end);
-            ends.insert(name.clone(), all.collect());
+            let partitions = match topics::one(wire, &name) {
+                Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
+                topic => topic?.partitions,
+            };
+            ends.insert(name.clone(), partitions.iter().map(|at| at.end).collect());
         }
         for partition in &topic.partitions {
             let index = partition.partition_index;
@@ -275,7 +307,7 @@ fn committed(wire: &dyn Wire, group: &str) -> Result<Vec<Committed>, Error> {
                 topic: name.clone(),
                 partition: index,
                 offset,
-                lag: end.map_or(0, |end| (end - offset).max(0)),
+                lag: end.map_or(0, |end| end.saturating_sub(offset).max(0)),
                 metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
             });
         }

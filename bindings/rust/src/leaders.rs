@@ -16,15 +16,16 @@ use ottla_protocol::ApiKey;
 use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
 use crate::member::Member;
+use crate::new_topic::NewTopic;
 use crate::topics;
-use crate::wire::{Body, ByLeader, Counts, To, Wire, coordinator, until};
+use crate::wire::{Body, ByLeader, Counts, Fetches, To, Wire, coordinator, until};
 
 /// How long somebody waits before looking again.
 const PAUSE: Duration = Duration::from_millis(2);
 
 impl Broker {
-    /// The id of the node that leads a partition. While its leader is stopped, or cut off from most of the others, this waits until they have another
-    /// one.
+    /// Returns the node id of a partition's leader. If the leader is stopped or isolated, this
+    /// waits for a new one.
     ///
     /// ```
     /// let cluster = ottla::Broker::builder().nodes(3).topic("orders", 1).start()?;
@@ -44,7 +45,7 @@ impl Broker {
         match usize::try_from(partition).is_ok_and(|partition| partition < known) {
             true => Ok(self.members[0].id()),
             false => Err(Error::invalid(format!(
-                "{topic} has no partition {partition}: it has {known}"
+                "topic {topic} has no partition {partition}: its partition count is {known}"
             ))),
         }
     }
@@ -56,7 +57,7 @@ impl Broker {
             awake.retain(|member| self.is_heard(member));
         }
         if awake.is_empty() {
-            let why = "more than half of the nodes have to run and to hear one another: start them, or heal";
+            let why = "the cluster has no quorum: start the stopped nodes or call heal";
             return Err(Error::new(ErrorKind::Stopped, why));
         }
         Ok(awake)
@@ -195,7 +196,7 @@ impl Wire for Broker {
     fn create_for_writing(&self, topic: &str) -> Result<(), Error> {
         let statics = &self.members[0].configuration.statics;
         match statics.is("auto.create.topics.enable") {
-            true => self.create_missing(&[(topic.to_owned(), -1)]),
+            true => self.create_missing(&[NewTopic::new(topic, -1)]),
             false => Ok(()),
         }
     }
@@ -238,6 +239,18 @@ impl Wire for Broker {
         let ends = ends.into_iter();
         let ends = ends.map(|((topic, index), (_, end))| (topic, index, end));
         Ok(ends.collect())
+    }
+
+    fn waiting_fetches(&self) -> Result<Fetches, Error> {
+        let mut all = Fetches::new();
+        for member in self.heard()? {
+            all.extend(member.look(|broker| {
+                let fetches = broker.waiting_fetches();
+                let fetches = fetches.map(|(client, topic, at)| (client.into(), topic.into(), at));
+                fetches.collect::<Fetches>()
+            })?);
+        }
+        Ok(all)
     }
 
     fn nodes(&self) -> Result<Vec<i32>, Error> {

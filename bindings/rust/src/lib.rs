@@ -18,6 +18,8 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+mod admin;
+mod baseline;
 pub mod binding;
 mod broker;
 mod builder;
@@ -35,6 +37,7 @@ mod log;
 mod log_lines;
 mod member;
 mod message;
+mod new_topic;
 pub mod node;
 pub mod paths;
 mod produce;
@@ -47,6 +50,7 @@ pub mod settings;
 mod time;
 mod topics;
 mod transactions;
+mod wait;
 mod wire;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -59,9 +63,11 @@ pub use faults::Requests;
 pub use groups::{Committed, Group, Member};
 pub use log_lines::LogLines;
 pub use message::{Message, Position, Record, RecordState};
+pub use new_topic::NewTopic;
 pub use ottla_machine::Level;
 pub use records::Records;
 pub use topics::{Partition, Topic};
+pub use wait::Wait;
 
 /// Locks what no panic can leave half done: the holders only move values in and out.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

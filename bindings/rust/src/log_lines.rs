@@ -63,7 +63,7 @@ impl LogLines {
         let mut next: Vec<_> = lines.waiting.drain(..).collect();
         let dropped = std::mem::take(&mut lines.dropped);
         if dropped > 0 {
-            let line = format!("{dropped} older lines were dropped: they were not taken in time");
+            let line = format!("{dropped} older lines were dropped: they were not read in time");
             next.insert(0, (Level::Warn, line));
         }
         Some(next)

@@ -35,16 +35,23 @@ use crate::wire::Body;
 /// One node.
 pub(crate) struct Member {
     pub configuration: Configuration,
-    disk: Disk,
+    /// `None` once the broker is closed.
+    resources: Mutex<Option<Resources>>,
+    /// The process that runs its threads. A forked child does not inherit them.
+    owner: u32,
     pub disk_faults: DiskFaults,
     network: Option<NetworkFaults>,
-    ports: Vec<Port>,
     clients: Clients,
     node: Mutex<Option<Node>>,
     paused: AtomicBool,
 }
 
-/// What outlives a stop.
+/// What a node keeps while it is stopped.
+struct Resources {
+    disk: Disk,
+    ports: Vec<Port>,
+}
+
 enum Disk {
     Directory,
     Memory(Memory),
@@ -76,10 +83,10 @@ impl Member {
         Ok(Member {
             clients: Clients::new(own),
             configuration,
-            disk,
+            resources: Mutex::new(Some(Resources { disk, ports })),
+            owner: std::process::id(),
             disk_faults: DiskFaults::new("__cluster_metadata-0"),
             network,
-            ports,
             node: Mutex::new(None),
             paused: AtomicBool::new(false),
         })
@@ -92,7 +99,33 @@ impl Member {
 
     /// Whether it was begun and has not ended.
     pub fn is_running(&self) -> bool {
-        locked(&self.node).is_some()
+        !self.is_inherited() && locked(&self.node).is_some()
+    }
+
+    /// Whether this process is a forked child of the one that created the node. The child must not
+    /// take any of its locks: a thread that it did not inherit may hold them.
+    pub fn is_inherited(&self) -> bool {
+        self.owner != std::process::id()
+    }
+
+    /// Fails if the broker is closed or belongs to the parent process.
+    pub fn check_open(&self) -> Result<(), Error> {
+        if self.is_inherited() {
+            let why = "this broker belongs to the process that this one was forked from: connect to it with a client, or start a new broker";
+            return Err(Error::new(ErrorKind::Stopped, why));
+        }
+        locked(&self.resources)
+            .as_ref()
+            .map(drop)
+            .ok_or_else(closed)
+    }
+
+    /// Frees its ports and its in-memory disk. It cannot be started again.
+    pub fn close(&self) {
+        *locked(&self.resources) = None;
+        // Another thread may have started it while it was being stopped.
+        drop(self.take());
+        self.clients.disconnect();
     }
 
     /// Whether it stands still.
@@ -102,7 +135,7 @@ impl Member {
 
     /// Whether its data outlives this program.
     pub fn has_directory(&self) -> bool {
-        matches!(self.disk, Disk::Directory)
+        matches!(self.configuration.data, Data::Directories(_))
     }
 
     /// Begins to run, unless it does. The addresses of its listeners, as clients are told of them.
@@ -117,7 +150,9 @@ impl Member {
     }
 
     fn begin_node(&self, log: &Log) -> Result<Node, Error> {
-        let place = match &self.disk {
+        let resources = locked(&self.resources);
+        let Resources { disk, ports } = resources.as_ref().ok_or_else(closed)?;
+        let place = match disk {
             Disk::Directory => Place::of(&self.configuration)?,
             Disk::Memory(memory) => Place::Memory(memory.clone()),
         };
@@ -126,14 +161,18 @@ impl Member {
             network: self.network.clone(),
         };
         let mut seed = [0; 32];
-        getrandom::fill(&mut seed)
-            .map_err(|error| Error::new(ErrorKind::Broken, format!("no randomness: {error}")))?;
+        getrandom::fill(&mut seed).map_err(|error| {
+            Error::new(
+                ErrorKind::Broken,
+                format!("cannot get a random seed: {error}"),
+            )
+        })?;
         let notes = notes(log, self.network.as_ref().map(|_| self.id()));
         let begin = || {
             let configuration = self.configuration.clone();
             Node::begin_on(place, Some(faults), configuration, seed, notes)
         };
-        Ok(lend(&self.ports, begin)??)
+        Ok(lend(ports, begin)??)
     }
 
     /// Waits so long for clients to be served; whether they are.
@@ -155,7 +194,8 @@ impl Member {
 
     /// Loses what was not synced. It has ended before.
     pub fn lose_power(&self) {
-        if let Disk::Memory(memory) = &self.disk {
+        let resources = locked(&self.resources);
+        if let Some(Disk::Memory(memory)) = resources.as_ref().map(|it| &it.disk) {
             memory.media().power_cut(|_| Fate::Old);
         }
     }
@@ -163,15 +203,16 @@ impl Member {
     /// The running node, for whoever needs an answer of it.
     pub fn running(&self) -> Result<NodeHandle, Error> {
         if self.is_paused() {
-            let why = "the broker is paused and answers nobody: resume it";
+            let why = "the broker is paused: call resume first";
             return Err(Error::new(ErrorKind::Stopped, why));
         }
         self.handle()
     }
 
     fn handle(&self) -> Result<NodeHandle, Error> {
+        self.check_open()?;
         let node = locked(&self.node);
-        let why = "the broker does not run: start it";
+        let why = "the broker is stopped: call start first";
         let node = node.as_ref().map(Node::handle);
         node.ok_or_else(|| Error::new(ErrorKind::Stopped, why))
     }
@@ -206,6 +247,10 @@ impl Member {
     }
 }
 
+fn closed() -> Error {
+    Error::new(ErrorKind::Stopped, "the broker is closed: create a new one")
+}
+
 /// E1: takes a listener's port, and says which it is.
 fn reserve(listener: &mut Listener, by: &str) -> Result<Port, Error> {
     let Address { host, port } = &listener.bind;
@@ -234,7 +279,7 @@ fn reachable(mut at: SocketAddr) -> SocketAddr {
 
 /// Lends all ports to what listens.
 fn lend<T>(ports: &[Port], listen: impl FnOnce() -> T) -> Result<T, Error> {
-    let broken = |error| Error::new(ErrorKind::Broken, format!("a port cannot be had: {error}"));
+    let broken = |error| Error::new(ErrorKind::Broken, format!("cannot reuse the port: {error}"));
     match ports {
         [] => Ok(listen()),
         [port, others @ ..] => port.lend(|| lend(others, listen)).map_err(broken)?,

@@ -1,8 +1,12 @@
-//! What a program writes into a topic ([`Message`]) and what it finds there ([`Record`]).
+//! The records that a program produces ([`Message`]) and reads ([`Record`]).
+
+use std::str::FromStr;
 
 use bytes::Bytes;
 
-/// What is to be stored. A plain value is one, too: `"text"`, `Vec<u8>`, [`Bytes`].
+use crate::error::Error;
+
+/// A record to produce. A plain value converts into one: `"text"`, `Vec<u8>` or [`Bytes`].
 ///
 /// ```
 /// use ottla::Message;
@@ -30,36 +34,36 @@ impl Message {
         }
     }
 
-    /// A message without a value: a compacted topic forgets its key.
+    /// A message with a null value, which deletes its key from a compacted topic.
     pub fn tombstone(key: impl Into<Bytes>) -> Message {
         Message::default().key(key)
     }
 
-    /// With this key. It decides the partition as in Kafka's Java client.
+    /// Sets the key, which selects the partition as in Kafka's Java client.
     pub fn key(mut self, key: impl Into<Bytes>) -> Message {
         self.key = Some(key.into());
         self
     }
 
-    /// With one more header.
+    /// Adds a header.
     pub fn header(mut self, name: &str, value: impl Into<Bytes>) -> Message {
         self.headers.push((name.to_owned(), Some(value.into())));
         self
     }
 
-    /// With one more header that has no value.
+    /// Adds a header with a null value.
     pub fn null_header(mut self, name: &str) -> Message {
         self.headers.push((name.to_owned(), None));
         self
     }
 
-    /// Of this time, in milliseconds since 1970. Otherwise it is of now.
+    /// Sets the timestamp in milliseconds since the epoch. The default is now.
     pub fn timestamp(mut self, ms: i64) -> Message {
         self.timestamp = Some(ms);
         self
     }
 
-    /// Into this partition.
+    /// Sets the partition.
     pub fn partition(mut self, partition: i32) -> Message {
         self.partition = Some(partition);
         self
@@ -89,14 +93,14 @@ pub struct Position {
     pub offset: i64,
 }
 
-/// Who may read a record.
+/// The outcome of a record's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordState {
-    /// Everybody: no transaction wrote it, or one that was committed.
+    /// Its transaction committed, or it was written outside a transaction.
     Committed,
-    /// Only consumers with `isolation.level=read_uncommitted`: its transaction was aborted.
+    /// Its transaction aborted. Only `read_uncommitted` consumers see it.
     Aborted,
-    /// The same, for now: its transaction goes on.
+    /// Its transaction is still open.
     Ongoing,
 }
 
@@ -111,7 +115,20 @@ impl RecordState {
     }
 }
 
-/// What is stored in a topic.
+impl FromStr for RecordState {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<RecordState, Error> {
+        let all = [Self::Committed, Self::Aborted, Self::Ongoing];
+        all.into_iter().find(|it| it.name() == name).ok_or_else(|| {
+            Error::invalid(format!(
+                "state must be committed, aborted or ongoing, not {name:?}"
+            ))
+        })
+    }
+}
+
+/// A stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The partition.
@@ -126,7 +143,7 @@ pub struct Record {
     pub value: Option<Bytes>,
     /// The headers in the order sent. A name that is not UTF-8 has its wrong bytes replaced.
     pub headers: Vec<(String, Option<Bytes>)>,
-    /// What has become of the transaction that wrote it.
+    /// The outcome of its transaction.
     pub state: RecordState,
 }
 

@@ -1,4 +1,4 @@
-//! Writing into topics without a client: batches of messages, acknowledged by `acks=all`. In: messages. Out: where they lie.
+//! Produces batches of records with `acks=all`, without a client.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -24,7 +24,8 @@ const VERSION: i16 = 9;
 const BATCH_BYTES: usize = 900_000;
 
 impl Broker {
-    /// Stores a message and says where. A topic that is not there is made, unless `auto.create.topics.enable` is `false`.
+    /// Produces a record and returns its position. A missing topic is created unless
+    /// `auto.create.topics.enable` is `false`.
     ///
     /// ```
     /// # let broker = ottla::Broker::new()?;
@@ -37,7 +38,8 @@ impl Broker {
         Ok(places[0])
     }
 
-    /// Stores many messages, in large batches; where each of them lies. On an error some may be stored.
+    /// Produces many records in large batches and returns their positions. After an error, some of
+    /// them may have been stored.
     pub fn produce_all(
         &self,
         topic: &str,
@@ -121,7 +123,7 @@ fn append(wire: &dyn Wire, topic: &str, partition: i32, batch: &Batch) -> Result
     let mut answers = answer.responses.iter();
     let answer = answers.find_map(|topic| topic.partition_responses.first());
     let refused = |code: i16, why: Option<&str>| {
-        let what = format!("nothing was stored in {topic}-{partition}");
+        let what = format!("cannot produce to {topic}-{partition}");
         Error::kafka(&what, code, why)
     };
     match answer {

@@ -3,8 +3,6 @@
 //! R1: a page is one fetch: memory is bounded by it, however large the topic is.
 
 use std::collections::VecDeque;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -16,7 +14,7 @@ use crate::broker::Broker;
 use crate::error::garbled;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Record, RecordState};
-use crate::topics;
+use crate::topics::{self, Partition};
 use crate::transactions::Undecided;
 use crate::wire::{To, Wire, ask_leaders};
 
@@ -32,11 +30,9 @@ const BATCH_BYTES: usize = 256 << 20;
 /// What was acknowledged with `acks=1` may still be on its way to the disk.
 const PATIENCE_MS: i32 = 10_000;
 
-/// How long somebody who waits for records waits before looking again.
-const PAUSE: Duration = Duration::from_millis(5);
-
 impl Broker {
-    /// All that is stored in a topic, partition after partition; [`Record::state`] says whether a transaction has committed it.
+    /// Returns a topic's records, ordered by partition and offset. [`Record::state`] has the
+    /// outcome of each record's transaction.
     ///
     /// ```
     /// # let broker = ottla::Broker::new()?;
@@ -49,46 +45,14 @@ impl Broker {
         self.read(topic)?.collect()
     }
 
-    /// The same once there are so many, and the topic itself: what a client is about to write.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # let broker = ottla::Broker::new()?;
-    /// # broker.produce("invoices", "an invoice")?;
-    /// let invoices = broker.wait_for_records("invoices", 1, Duration::from_secs(30))?;
-    /// # assert_eq!(invoices.len(), 1);
-    /// # Ok::<(), ottla::Error>(())
-    /// ```
-    pub fn wait_for_records(
-        &self,
-        topic: &str,
-        count: usize,
-        within: Duration,
-    ) -> Result<Vec<Record>, Error> {
-        let began = Instant::now();
-        loop {
-            let found = match self.count(topic)? {
-                Some(_) => self.records(topic)?,
-                None => Vec::new(),
-            };
-            if found.len() >= count {
-                return Ok(found);
-            }
-            if began.elapsed() >= within {
-                let (found, seconds) = (found.len(), within.as_secs_f32());
-                let why = format!("{topic} has {found} of {count} records after {seconds} seconds");
-                return Err(Error::new(ErrorKind::TimedOut, why));
-            }
-            thread::sleep(PAUSE);
-        }
-    }
-
-    /// The same one after the other, for topics that are larger than memory. What is written meanwhile is not among it.
+    /// Iterates over a topic's records in bounded memory. It skips records produced after this
+    /// call.
     pub fn read(&self, topic: &str) -> Result<Records<'_>, Error> {
         read(self, topic)
     }
 
-    /// The records of one partition from an offset on, about a megabyte of them; none at the end.
+    /// Reads about a megabyte of records from a partition, starting at `from`. The result is empty
+    /// at the end of the partition.
     pub fn page(&self, topic: &str, partition: i32, from: i64) -> Result<Vec<Record>, Error> {
         page(self, topic, partition, from)
     }
@@ -97,17 +61,26 @@ impl Broker {
 /// All that is stored in a topic now.
 pub(crate) fn read<'a>(wire: &'a dyn Wire, topic: &str) -> Result<Records<'a>, Error> {
     let partitions = topics::one(wire, topic)?.partitions;
+    Ok(read_ranges(wire, topic, &partitions))
+}
+
+/// Reads each partition of a topic between the given offsets.
+pub(crate) fn read_ranges<'a>(
+    wire: &'a dyn Wire,
+    topic: &str,
+    partitions: &[Partition],
+) -> Records<'a> {
     let ranges = (0..).zip(partitions).map(|(partition, at)| Range {
         partition,
         next: at.start,
         end: at.end,
     });
-    Ok(Records {
+    Records {
         wire,
         topic: topic.to_owned(),
         ranges: ranges.collect(),
         page: VecDeque::new(),
-    })
+    }
 }
 
 /// The records of one partition from an offset on.
@@ -123,7 +96,7 @@ pub(crate) fn page(
         .and_then(|at| partitions.get(at));
     let Some(at) = at else {
         let code = ErrorCode::UnknownTopicOrPartition.code();
-        let what = format!("{topic}-{partition} was not read");
+        let what = format!("cannot read {topic}-{partition}");
         return Err(Error::kafka(&what, code, None));
     };
     let mut range = Range {
@@ -203,7 +176,7 @@ fn fetch_once(
                 return Ok(());
             }
             _ => {
-                let what = format!("{topic}-{} was not read", range.partition);
+                let what = format!("cannot read {topic}-{}", range.partition);
                 return Err(Error::kafka(&what, partition.error_code, None));
             }
         }
@@ -218,7 +191,7 @@ fn fetch_once(
         }
         if range.next == before {
             let (of, at) = (range.partition, range.next);
-            let why = format!("{topic}-{of} showed nothing at offset {at}, which is stored");
+            let why = format!("offset {at} of {topic}-{of} did not become readable in time");
             return Err(Error::new(ErrorKind::TimedOut, why));
         }
     }
@@ -238,7 +211,7 @@ fn unpack(
     }
     let damaged = |error| {
         let (of, at) = (range.partition, header.base_offset);
-        let why = format!("the batch at offset {at} of partition {of} cannot be read: {error}");
+        let why = format!("cannot decode the batch at offset {at} of partition {of}: {error}");
         Error::new(ErrorKind::Broken, why)
     };
     let records = batch.records(BATCH_BYTES).map_err(damaged)?;
@@ -278,7 +251,7 @@ struct Range {
     end: i64,
 }
 
-/// The records of a topic, one after the other.
+/// An iterator over the records of a topic.
 pub struct Records<'a> {
     wire: &'a dyn Wire,
     topic: String,

@@ -1,4 +1,4 @@
-//! Letting time pass for what is stored. In: how much. Out: topics and groups as they would be then; the date comes back.
+//! Simulates the passage of time for stored data.
 
 use std::thread;
 use std::time::Duration;
@@ -18,10 +18,13 @@ const LOOKS: usize = 3;
 /// How long somebody waits for copies before looking again.
 const PAUSE: Duration = Duration::from_millis(1);
 
+/// Longer durations are clamped, so that adding one to the wall clock cannot overflow.
+const MAX_ADVANCE_MS: u128 = 1 << 62;
+
 impl Broker {
-    /// Does at once what the broker would do by itself if so much time passed without a client: retention deletes records; commits, groups and
-    /// transactional ids that nobody uses expire; transactions that last too long are aborted. Connections and the members of groups stay, and afterwards the date is what it was.
-    /// Of a cluster all nodes have to run, and to hear one another.
+    /// Applies what idle time would cause: retention, transaction timeouts, and expiry of offsets,
+    /// groups and transactional ids. Connections and group members stay, and the clock is unchanged
+    /// afterwards. In a cluster, all nodes must be running and connected.
     ///
     /// ```
     /// use std::time::Duration;
@@ -32,10 +35,11 @@ impl Broker {
     /// # Ok::<(), ottla::Error>(())
     /// ```
     pub fn advance(&self, by: Duration) -> Result<(), Error> {
+        self.check_open()?;
         let _alone = locked(&self.date);
         // Opens the logs that nobody has asked for since the start.
         self.topics()?;
-        let ms = i64::try_from(by.as_millis()).unwrap_or(i64::MAX / 2);
+        let ms = by.as_millis().min(MAX_ADVANCE_MS) as i64;
         let Some(network) = &self.network else {
             let node = self.members[0].running()?;
             node.set_ahead(ms);
@@ -44,7 +48,7 @@ impl Broker {
             return done.ok_or_else(gone);
         };
         if !self.is_whole() {
-            let why = "time passes for all nodes at once: start those that are stopped, and heal";
+            let why = "advance needs every node: start those that are stopped, and call heal";
             return Err(Error::invalid(why));
         }
         let nodes = self.members.iter().map(|member| member.running());

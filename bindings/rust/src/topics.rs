@@ -1,4 +1,4 @@
-//! Topics: which there are, where they begin and end, and how a program makes them.
+//! Creates topics and lists them with their offsets.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,6 +13,8 @@ use ottla_protocol::{ErrorCode, Reader};
 use crate::broker::Broker;
 use crate::error::Error;
 use crate::error::garbled;
+use crate::locked;
+use crate::new_topic::NewTopic;
 use crate::wire::{Counts, To, Wire, ask_leaders};
 
 /// Those of Kafka 3.0, which clusters elsewhere may be of.
@@ -29,31 +31,31 @@ pub(crate) const LATEST: i64 = -1;
 pub struct Topic {
     /// Its name.
     pub name: String,
-    /// Its partitions, from 0 on.
+    /// Its partitions, indexed by partition number.
     pub partitions: Vec<Partition>,
 }
 
 /// The offsets of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The first that is there.
+    /// The log start offset.
     pub start: i64,
-    /// The next that will be given.
+    /// The log end offset.
     pub end: i64,
 }
 
 impl Broker {
-    /// All topics by name, but those in which Kafka keeps its own data (`__consumer_offsets`).
+    /// Returns all topics except internal ones, sorted by name.
     pub fn topics(&self) -> Result<Vec<Topic>, Error> {
         all(self)
     }
 
-    /// One topic.
+    /// Returns one topic.
     pub fn topic(&self, name: &str) -> Result<Topic, Error> {
         one(self, name)
     }
 
-    /// Makes a topic.
+    /// Creates a topic. `settings` are Kafka topic configs.
     ///
     /// ```
     /// # let broker = ottla::Broker::new()?;
@@ -69,16 +71,18 @@ impl Broker {
         settings: &[(&str, &str)],
     ) -> Result<(), Error> {
         create(self, name, partitions, settings)?;
+        locked(&self.baseline).note_created(name);
         self.agree()
     }
 
-    /// Makes the topics that are not there.
-    pub(crate) fn create_missing(&self, topics: &[(String, i32)]) -> Result<(), Error> {
-        for (name, partitions) in topics {
-            match self.create_topic(name, *partitions, &[]) {
-                Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists.name()) => {}
-                made => made?,
+    /// Creates the topics that do not exist.
+    pub(crate) fn create_missing(&self, topics: &[NewTopic]) -> Result<(), Error> {
+        for topic in topics {
+            match create(self, &topic.name, topic.partitions, &topic.pairs()) {
+                Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {}
+                created => created?,
             }
+            self.agree()?;
         }
         Ok(())
     }
@@ -221,7 +225,7 @@ pub(crate) fn create(
         let answer = answer.map_err(garbled)?;
         match answer.topics.first() {
             Some(topic) if topic.error_code != 0 => Err(Error::kafka(
-                &format!("topic {name} was not created"),
+                &format!("cannot create topic {name}"),
                 topic.error_code,
                 topic.error_message.as_deref(),
             )),

@@ -1,6 +1,6 @@
 //! Who answers requests: the broker of this process, or a cluster elsewhere. What both can do is written once, over this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU32;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -42,6 +42,9 @@ pub(crate) type Counts = BTreeMap<String, usize>;
 /// Partitions, topic and index, with the node that leads them.
 pub(crate) type ByLeader = Vec<(i32, Vec<(String, i32)>)>;
 
+/// Client id, topic and partition of the fetches that wait for records.
+pub(crate) type Fetches = BTreeSet<(String, String, i32)>;
+
 pub(crate) trait Wire: Sync {
     /// Asks; the body of the answer.
     fn ask(&self, to: To<'_>, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error>;
@@ -60,6 +63,9 @@ pub(crate) trait Wire: Sync {
 
     /// The next offsets of partitions; none of those that nobody has written to.
     fn ends(&self, counts: &Counts) -> Result<Vec<(String, i32, i64)>, Error>;
+
+    /// The fetches that wait for records, as far as they can be observed.
+    fn waiting_fetches(&self) -> Result<Fetches, Error>;
 
     /// All nodes.
     fn nodes(&self) -> Result<Vec<i32>, Error>;
@@ -84,7 +90,7 @@ pub(crate) fn until<T>(
         }
         if began.elapsed() > PATIENCE {
             let seconds = PATIENCE.as_secs();
-            let why = format!("{who} was not ready in {seconds} seconds");
+            let why = format!("{who} was not ready after {seconds} seconds");
             return Err(Error::new(ErrorKind::TimedOut, why));
         }
         thread::sleep(pause);
@@ -110,7 +116,7 @@ pub(crate) fn ask_leaders<T>(
         return ask();
     }
     until("the leader", PAUSE, || match ask() {
-        Err(error) if MOVING.iter().any(|code| error.code() == Some(code.name())) => Ok(None),
+        Err(error) if MOVING.iter().any(|code| error.is(*code)) => Ok(None),
         answer => answer.map(Some),
     })
 }
@@ -135,5 +141,28 @@ pub(crate) fn coordinator(wire: &dyn Wire, group: &str) -> Result<Option<(i32, S
             let what = format!("group {group} has no coordinator");
             Err(Error::kafka(&what, answer.error_code, None))
         }
+    }
+}
+
+/// Repeats a request while its coordinator is loading or moving. Returns the last error code and
+/// result.
+pub(crate) fn when_loaded<T>(
+    wire: &dyn Wire,
+    mut ask: impl FnMut() -> Result<(i16, T), Error>,
+) -> Result<(i16, T), Error> {
+    let began = Instant::now();
+    loop {
+        let answer = ask()?;
+        let loads = match ErrorCode::from_code(answer.0) {
+            Some(ErrorCode::CoordinatorLoadInProgress) => true,
+            Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
+                !wire.is_alone()
+            }
+            _ => false,
+        };
+        if !loads || began.elapsed() > PATIENCE {
+            return Ok(answer);
+        }
+        thread::sleep(PAUSE);
     }
 }

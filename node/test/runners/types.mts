@@ -1,6 +1,6 @@
 // Not run: tsc says whether the declarations fit how the package is used.
 
-import { Broker, type KafkaError, type KafkaRecord } from 'ottla'
+import ottla, { Broker, type KafkaError, type KafkaRecord } from 'ottla'
 import { useKafka as useKafkaOfJest } from 'ottla/jest'
 import { useKafka } from 'ottla/vitest'
 
@@ -10,6 +10,10 @@ export const brokers: Broker[] = [useKafka(options), useKafkaOfJest({ topics: ['
 await using kafka = await Broker.start(options)
 const [order]: KafkaRecord[] = await kafka.records('orders', { count: 1 })
 export const isRead: boolean = order?.state === 'committed'
+await kafka.beginTest({ prices: { partitions: 2, settings: { 'cleanup.policy': 'compact' } } })
+await kafka.waitForAssignment('billing', { members: 2 })
+await kafka.waitUntilCaughtUp('billing', { timeout: 1000 })
+await (await ottla.Broker.start()).records('orders', { state: 'committed' })
 const old: number = await (await Broker.start({ nodes: 3 })).isolateLeader('orders')
 await kafka.stop(old)
 await kafka.refuse('Produce', 'NOT_ENOUGH_REPLICAS', { times: 1, topic: 'orders' })

@@ -6,8 +6,8 @@ use std::path::Path;
 use cbindgen::{Builder, Config};
 
 /// In the order in which a reader needs them.
-const SOURCES: [&str; 8] = [
-    "error", "broker", "topics", "records", "groups", "faults", "nodes", "log",
+const SOURCES: [&str; 9] = [
+    "error", "broker", "topics", "records", "groups", "wait", "faults", "nodes", "log",
 ];
 
 #[test]

@@ -61,7 +61,7 @@ pub(crate) fn configurations(
     count: usize,
 ) -> Result<Vec<(Configuration, Option<Port>)>, Error> {
     if count > MOST {
-        let why = format!("{count} nodes cannot be had: there may be 1 to {MOST}");
+        let why = format!("nodes must be between 1 and {MOST}, not {count}");
         return Err(Error::invalid(why));
     }
     if let Some((key, _)) = builder
@@ -69,13 +69,14 @@ pub(crate) fn configurations(
         .iter()
         .find(|(key, _)| TAKEN.contains(&&**key))
     {
-        let why = format!("several nodes have {key} of their own each: leave it out");
+        let why =
+            format!("{key} cannot be set for a cluster, because each node has its own: remove it");
         return Err(Error::invalid(why));
     }
     let mut ports = Vec::new();
     for _ in 0..count {
         let port = ottla_io::reserve("127.0.0.1:0");
-        let why = |error| Error::new(ErrorKind::Broken, format!("a port cannot be had: {error}"));
+        let why = |error| Error::new(ErrorKind::Broken, format!("cannot reserve a port: {error}"));
         ports.push(port.map_err(why)?);
     }
     let voters = (1..).zip(&ports);
@@ -140,7 +141,7 @@ pub(crate) fn check(directory: &Path, count: usize) -> Result<(), Error> {
         0 => Ok(()),
         held if held == count => Ok(()),
         held => Err(Error::invalid(format!(
-            "data directory {} holds the data of {held} nodes, not of {count}: ask for {held}, or name another directory",
+            "data directory {} holds the data of {held} nodes, not of {count}: set nodes to {held}, or use another directory",
             directory.display()
         ))),
     }
@@ -153,7 +154,7 @@ fn make_folders(directory: &Path, count: usize) -> Result<(), Error> {
         fs::create_dir_all(&folder).map_err(|error| {
             let folder = folder.display();
             Error::invalid(format!(
-                "data directory {folder}: {error}: name a directory that can be written"
+                "data directory {folder}: {error}: use a writable directory"
             ))
         })?;
     }
@@ -180,7 +181,7 @@ fn clients(settings: &Settings) -> Result<String, Error> {
     let listen = settings.find("listen").expect("there is a default");
     let list = Named::parse_list(&listen.value).map_err(|why| listen.wrong("listen", &why))?;
     if list.is_empty() || list.iter().any(|named| named.address.port != 0) {
-        let why = "several nodes cannot have the same port: 0 takes a free one for each";
+        let why = "the nodes of a cluster cannot share a port: use port 0 to give each a free one";
         return Err(listen.wrong("listen", why).into());
     }
     let list = list.into_iter().enumerate().map(|(at, named)| {

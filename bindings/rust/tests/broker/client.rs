@@ -154,6 +154,24 @@ impl Client {
         assert_eq!(answer.expect("an answer").error_code, 0);
     }
 
+    /// Sends a fetch that waits at offset 0 of partition 0. It does not read the response.
+    pub fn start_fetch(&mut self, topic: &str) {
+        let request = FetchRequest {
+            max_wait_ms: 30_000,
+            min_bytes: 1,
+            topics: vec![fetch_request::FetchTopic {
+                topic: topic.into(),
+                partitions: [fetch_request::FetchPartition::default()].into(),
+                ..fetch_request::FetchTopic::default()
+            }],
+            ..FetchRequest::default()
+        };
+        let frame =
+            ottla_protocol::request(ApiKey::Fetch, 4, 1, Some(self.id), |w| request.encode(w, 4));
+        let bytes = frame.expect("a request").bytes;
+        self.stream.write_all(&bytes).expect("it is sent");
+    }
+
     /// The error code of an answer to a heartbeat.
     pub fn heartbeat(&mut self, group: &str, (member, generation): &(String, i32)) -> i16 {
         let request = HeartbeatRequest {

@@ -90,7 +90,7 @@ fn nodes_find_one_another_again_in_their_directory() -> Result<(), Error> {
     };
     for (builder, count) in [(Broker::builder(), 1), (Broker::builder().nodes(5), 5)] {
         let why = wrong(builder).to_string();
-        let said = format!("holds the data of 3 nodes, not of {count}: ask for 3");
+        let said = format!("holds the data of 3 nodes, not of {count}: set nodes to 3");
         assert!(why.contains(&said), "{why}");
     }
     Ok(())
@@ -149,15 +149,15 @@ fn a_reset_heals_and_empties_a_cluster() -> Result<(), Error> {
 #[test]
 fn what_several_nodes_cannot_be_is_a_sentence() -> Result<(), Error> {
     for (builder, said) in [
-        (Broker::builder().nodes(0), "at least 1 node"),
-        (three().nodes(10), "there may be 1 to 9"),
+        (Broker::builder().nodes(0), "nodes must be at least 1"),
+        (three().nodes(10), "nodes must be between 1 and 9"),
         (
             three().set("node.id", "7"),
-            "several nodes have node.id of their own each",
+            "node.id cannot be set for a cluster",
         ),
         (
             three().listen("127.0.0.1:9092"),
-            "several nodes cannot have the same port",
+            "the nodes of a cluster cannot share a port",
         ),
     ] {
         let error = builder.start().err().expect("it cannot be had");
@@ -171,9 +171,9 @@ fn what_several_nodes_cannot_be_is_a_sentence() -> Result<(), Error> {
     );
     for error in [alone.cut(1, 2), alone.isolate(1), alone.cut_clients(1)] {
         let why = error.unwrap_err().to_string();
-        assert!(why.contains("ask for several nodes"), "{why}");
+        assert!(why.contains("set nodes to 2 or more"), "{why}");
     }
     let why = alone.stop_node(2).unwrap_err().to_string();
-    assert_eq!(why, "there is no node 2: there is 1");
+    assert_eq!(why, "there is no node 2: the node ids are 1");
     Ok(())
 }

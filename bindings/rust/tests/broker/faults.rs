@@ -51,14 +51,14 @@ fn names_that_are_none_are_a_sentence() {
         .refuse("Prodoce", "NONE", Requests::all())
         .unwrap_err();
     assert!(
-        api.to_string().contains("\"NONE\" is no error of Kafka's"),
+        api.to_string().contains("error must be a Kafka error name"),
         "{api}"
     );
     let api = broker
         .delay("Prodoce", Duration::ZERO, Requests::all())
         .unwrap_err();
     assert!(
-        api.to_string().contains("\"Prodoce\" is no API of Kafka's"),
+        api.to_string().contains("api must be a Kafka API name"),
         "{api}"
     );
 }

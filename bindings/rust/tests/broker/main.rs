@@ -3,6 +3,7 @@
 mod client;
 mod cluster;
 mod faults;
+mod fixtures;
 mod groups;
 mod life;
 mod scenarios;

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use ottla::{Broker, Error, Group, Message, Record, Requests};
+use ottla::{Broker, Error, Group, Message, Record, Requests, Wait};
 use serde_json::{Map, Value, json};
 
 #[test]
@@ -138,7 +138,7 @@ type Open = BTreeMap<String, TcpStream>;
 
 fn perform(broker: &Broker, open: &mut Open, step: &Step<'_>) -> Result<Value, Error> {
     let nothing = |()| Value::Null;
-    if let Some(done) = perform_on_nodes(broker, step) {
+    if let Some(done) = perform_on_nodes(broker, step).or_else(|| perform_for_tests(broker, step)) {
         return done;
     }
     match step.text("do") {
@@ -210,6 +210,28 @@ fn perform(broker: &Broker, open: &mut Open, step: &Step<'_>) -> Result<Value, E
         "hear" => Ok(hear(open.get_mut(step.text("over")).expect("it is open"))),
         other => panic!("no runner knows {other}"),
     }
+}
+
+/// The steps that fixtures and waiting tests use.
+fn perform_for_tests(broker: &Broker, step: &Step<'_>) -> Option<Result<Value, Error>> {
+    let count = |name: &str| step.number(name).expect("a count") as usize;
+    let done = match step.text("do") {
+        "begin_test" => broker.begin_test(&[]),
+        "end_test" => broker.end_test(),
+        "keep_group" => broker.keep_group(step.text("group")),
+        "wait_for_assignment" => {
+            broker.wait_for_assignment(step.text("group"), count("members"), step.time())
+        }
+        "wait_until_caught_up" => broker.wait_until_caught_up(step.text("group"), step.time()),
+        "wait_for_records" => {
+            let state = Some(step.text("state")).filter(|state| *state != "any");
+            let state = state.map(|state| state.parse().expect("a record state"));
+            let topic = step.text("topic");
+            broker.wait(Wait::records(topic, count("count"), state, step.time()))
+        }
+        _ => return None,
+    };
+    Some(done.map(|()| Value::Null))
 }
 
 /// What is about some nodes of a cluster, or who leads.

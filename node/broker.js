@@ -1,0 +1,250 @@
+// The class Broker. index.d.ts documents it.
+
+const check = require('./arguments.js')
+const native = require('./native.js')
+const { unpack } = require('./records.js')
+
+const { integer, milliseconds, object, optional, parameters, requests, string, timeout } = check
+const node = optional(integer)
+
+class KafkaError extends Error {
+  constructor({ kind, code, message }) {
+    super(message)
+    this.name = 'KafkaError'
+    this.kind = kind
+    this.code = code
+  }
+}
+
+/** The native module reports a broker's error as JSON in the message. */
+function fromNative(error) {
+  return error.message?.startsWith('{"') ? new KafkaError(JSON.parse(error.message)) : error
+}
+
+/** Awaits a promise of the native module. */
+async function settled(promise) {
+  try {
+    return await promise
+  } catch (error) {
+    throw fromNative(error)
+  }
+}
+
+function nativeOptions(method, given) {
+  const [{ directory, nodes = 1, topics, settings, listen = '127.0.0.1:0' }] = parameters(method, given, { options: object(check.BROKER_OPTIONS) })
+  return { directory, nodes, topics, settings: [{ name: 'listen', value: listen }, ...settings] }
+}
+
+/** Proves to the constructor that a static method has called it. */
+const STARTED = Symbol('started')
+
+/** The key of a method that only use-kafka.js needs. */
+const hasClients = Symbol('hasClients')
+
+class Broker {
+  #native
+
+  constructor(proof, started) {
+    if (proof !== STARTED) throw new TypeError('the constructor of Broker is private: use await Broker.start(options)')
+    this.#native = started
+  }
+
+  static async start(...given) {
+    return new Broker(STARTED, await settled(native.startBroker(nativeOptions('start', given))))
+  }
+
+  static startSync(...given) {
+    try {
+      return new Broker(STARTED, native.startBrokerSync(nativeOptions('startSync', given)))
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+
+  /** Checks the arguments and passes them to the native method of the same name. */
+  async #call(method, given, checks = {}) {
+    return settled(this.#native[method](...parameters(method, given, checks)))
+  }
+
+  async #wait(wait) {
+    let done = false
+    while (!done) done = await settled(wait.poll(this.#native))
+  }
+
+  async *#pages(topic) {
+    const { partitions } = await settled(this.#native.topic(topic))
+    for (const [partition, { start, end }] of partitions.entries()) {
+      let offset = start
+      while (offset < end) {
+        const page = unpack(await settled(this.#native.page(topic, partition, offset)), partition)
+        if (page.length === 0) break
+        yield page.filter((record) => record.offset < end)
+        offset = page.at(-1).offset + 1
+      }
+    }
+  }
+
+  get bootstrap() {
+    return this.#native.bootstrap
+  }
+
+  get running() {
+    return this.#native.running
+  }
+
+  start(...given) {
+    return this.#call('start', given, { node })
+  }
+
+  stop(...given) {
+    return this.#call('stop', given, { node })
+  }
+
+  crash(...given) {
+    return this.#call('crash', given, { node })
+  }
+
+  powerCut(...given) {
+    return this.#call('powerCut', given, { node })
+  }
+
+  close(...given) {
+    return this.#call('close', given)
+  }
+
+  createTopic(...given) {
+    const partitions = (name, value = 1) => integer(name, value)
+    return this.#call('createTopic', given, { name: string, partitions, settings: check.settings })
+  }
+
+  async topics(...given) {
+    const topics = await this.#call('topics', given)
+    return Object.fromEntries(topics.map(({ name, partitions }) => [name, partitions]))
+  }
+
+  produce(...given) {
+    return this.#call('produce', given, { topic: string, message: check.message })
+  }
+
+  async records(...given) {
+    const options = object({ count: optional(check.count), timeout, state: optional(check.state) })
+    const [topic, { count = 0, timeout: ms, state }] = parameters('records', given, { topic: string, options })
+    await this.#wait(native.Wait.records(topic, count, state === 'any' ? undefined : (state ?? 'committed'), ms))
+    const returnsAll = state === undefined || state === 'any'
+    const records = []
+    for await (const page of this.#pages(topic)) {
+      for (const record of page) if (returnsAll || record.state === state) records.push(record)
+    }
+    return records
+  }
+
+  async *read(...given) {
+    const [topic] = parameters('read', given, { topic: string })
+    for await (const page of this.#pages(topic)) yield* page
+  }
+
+  async groups(...given) {
+    const groups = await this.#call('groups', given)
+    return Object.fromEntries(groups.map((group) => [group.id, group]))
+  }
+
+  async waitForAssignment(...given) {
+    const options = object({ members: optional(check.positive), timeout })
+    const [group, { members = 1, timeout: ms }] = parameters('waitForAssignment', given, { group: string, options })
+    await this.#wait(native.Wait.assignment(group, members, ms))
+  }
+
+  async waitUntilCaughtUp(...given) {
+    const [group, { timeout: ms }] = parameters('waitUntilCaughtUp', given, { group: string, options: object({ timeout }) })
+    await this.#wait(native.Wait.caughtUp(group, ms))
+  }
+
+  refuse(...given) {
+    return this.#call('refuse', given, { api: string, error: string, which: requests })
+  }
+
+  delay(...given) {
+    return this.#call('delay', given, { api: string, ms: milliseconds, which: requests })
+  }
+
+  loseAnswer(...given) {
+    return this.#call('loseAnswer', given, { api: string, which: requests })
+  }
+
+  disconnect(...given) {
+    return this.#call('disconnect', given, { clientId: string })
+  }
+
+  pause(...given) {
+    return this.#call('pause', given, { node })
+  }
+
+  resume(...given) {
+    return this.#call('resume', given, { node })
+  }
+
+  leader(...given) {
+    return this.#call('leader', given, { topic: string, partition: (name, value = 0) => integer(name, value) })
+  }
+
+  cut(...given) {
+    return this.#call('cut', given, { one: integer, other: integer })
+  }
+
+  cutClients(...given) {
+    return this.#call('cutClients', given, { node: integer })
+  }
+
+  isolate(...given) {
+    return this.#call('isolate', given, { node: integer })
+  }
+
+  isolateLeader(...given) {
+    return this.#call('isolateLeader', given, { topic: string, partition: (name, value = 0) => integer(name, value) })
+  }
+
+  diskFull(...given) {
+    return this.#call('diskFull', given, { node })
+  }
+
+  slowDisk(...given) {
+    return this.#call('slowDisk', given, { ms: milliseconds, node })
+  }
+
+  heal(...given) {
+    return this.#call('heal', given)
+  }
+
+  advance(...given) {
+    return this.#call('advance', given, { ms: milliseconds })
+  }
+
+  expireMember(...given) {
+    return this.#call('expireMember', given, { group: string, clientId: string })
+  }
+
+  reset(...given) {
+    return this.#call('reset', given)
+  }
+
+  beginTest(...given) {
+    return this.#call('beginTest', given, { topics: check.topics })
+  }
+
+  endTest(...given) {
+    return this.#call('endTest', given)
+  }
+
+  keepGroup(...given) {
+    return this.#call('keepGroup', given, { group: string })
+  }
+
+  [hasClients]() {
+    return this.#call('hasClients', [])
+  }
+}
+
+// Early releases of Node 20 lack this symbol.
+if (Symbol.asyncDispose) Broker.prototype[Symbol.asyncDispose] = Broker.prototype.close
+
+module.exports = { Broker, KafkaError, hasClients }

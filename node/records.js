@@ -1,0 +1,30 @@
+// Unpacks a page of records. bindings/node/src/page.rs describes the format.
+
+const STATES = ['committed', 'aborted', 'ongoing']
+
+/** Returns the records of a page. Their keys and values are views of the page, which saves memory. */
+function unpack(page, partition) {
+  let at = 0
+  const take = (length) => {
+    at += length
+    return at - length
+  }
+  const bytes = () => {
+    const length = page.readInt32LE(take(4))
+    return length < 0 ? null : page.subarray(take(length), at)
+  }
+  const headers = () => {
+    const length = page.readInt32LE(take(4))
+    return length === 0 ? {} : Object.fromEntries(Array.from({ length }, () => [String(bytes()), bytes()]))
+  }
+  const records = []
+  while (at < page.length) {
+    const offset = page.readDoubleLE(take(8))
+    const timestamp = page.readDoubleLE(take(8))
+    const state = STATES[page[take(1)]]
+    records.push({ partition, offset, timestamp, state, key: bytes(), value: bytes(), headers: headers() })
+  }
+  return records
+}
+
+module.exports = { unpack }

@@ -1,0 +1,8 @@
+// Only type-checked, with `"module": "commonjs"`, which ignores the package's `exports`.
+
+import type { Broker } from 'ottla'
+import { useKafka } from 'ottla/jest'
+import { useKafka as useKafkaOfNode } from 'ottla/node-test'
+import { useKafka as useKafkaOfVitest } from 'ottla/vitest'
+
+export const brokers: Broker[] = [useKafka(), useKafkaOfNode(), useKafkaOfVitest()]

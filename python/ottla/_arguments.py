@@ -1,0 +1,128 @@
+"""Validates arguments and converts them to what the native module takes.
+
+A wrong type raises `TypeError` and a number out of range raises `ValueError`. Each message names the
+argument and what it must be.
+"""
+
+import operator
+import os
+import reprlib
+from collections.abc import Iterable, Mapping
+from datetime import timedelta
+from numbers import Real
+from typing import NoReturn, SupportsIndex
+
+INT32_MAX = 2**31 - 1
+INT64_MAX = 2**63 - 1
+
+Pairs = list[tuple[str, str]]
+NewTopic = tuple[str, int, Pairs]
+
+
+def reject(name: str, expected: str, value: object) -> NoReturn:
+    shown = "None" if value is None else f"{type(value).__name__} {reprlib.repr(value)}"
+    raise TypeError(f"{name} must be {expected}, not {shown}")
+
+
+def string(name: str, value: object) -> str:
+    return value if isinstance(value, str) else reject(name, "a str", value)
+
+
+def optional_string(name: str, value: object) -> str | None:
+    return None if value is None else string(name, value)
+
+
+def integer(name: str, value: object, least: int = -INT32_MAX - 1, most: int = INT32_MAX) -> int:
+    if isinstance(value, bool) or not isinstance(value, SupportsIndex):
+        reject(name, "an int", value)
+    number = operator.index(value)
+    if not least <= number <= most:
+        raise ValueError(f"{name} must be between {least} and {most}, not {number}")
+    return number
+
+
+def optional_integer(name: str, value: object, least: int = -INT32_MAX - 1, most: int = INT32_MAX) -> int | None:
+    return None if value is None else integer(name, value, least, most)
+
+
+def seconds(name: str, value: object) -> float:
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, bool) or not isinstance(value, Real):
+        reject(name, "a number of seconds or a timedelta", value)
+    return float(value)
+
+
+def timeout(value: object) -> float:
+    number = seconds("timeout", value)
+    if not number >= 0:
+        raise ValueError(f"timeout must be at least 0 seconds, not {number}")
+    return number
+
+
+def path(name: str, value: object) -> str | None:
+    if value is None:
+        return None
+    return os.fsdecode(value) if isinstance(value, str | os.PathLike) else reject(name, "a str or a path", value)
+
+
+def data(name: str, value: object) -> bytes | None:
+    if value is None or isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, bytearray | memoryview):
+        return bytes(value)
+    reject(name, "a str, bytes or None", value)
+
+
+def headers(value: object) -> list[tuple[str, bytes | None]]:
+    if value is None:
+        return []
+    expected = "a mapping or a list of (name, value) pairs"
+    if isinstance(value, str | bytes) or not isinstance(value, Iterable):
+        reject("headers", expected, value)
+    converted = []
+    for pair in value.items() if isinstance(value, Mapping) else value:
+        if not isinstance(pair, tuple | list) or len(pair) != 2:
+            reject("headers", expected, value)
+        converted.append((string("each name in headers", pair[0]), data(f"headers[{pair[0]!r}]", pair[1])))
+    return converted
+
+
+def settings(value: object, name: str = "settings") -> Pairs:
+    if value is None:
+        return []
+    if not isinstance(value, Mapping):
+        reject(name, "a mapping of keys to values", value)
+    return [(string(f"each key in {name}", key), _setting(f"{name}[{key!r}]", it)) for key, it in value.items()]
+
+
+def _setting(name: str, value: object) -> str:
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, os.PathLike):
+        return os.fsdecode(value)
+    return str(value) if isinstance(value, str | Real) else reject(name, "a str, a number or a bool", value)
+
+
+def topics(value: object) -> list[NewTopic]:
+    if isinstance(value, str):
+        raise TypeError(f"topics must be a list or a mapping, not one name: write [{value!r}]")
+    if isinstance(value, bytes) or not isinstance(value, Iterable):
+        reject("topics", "a list of names or a mapping", value)
+    described = value.items() if isinstance(value, Mapping) else ((name, 1) for name in value)
+    return [_topic(string("each name in topics", name), it) for name, it in described]
+
+
+def _topic(name: str, value: object) -> NewTopic:
+    label = f"topics[{name!r}]"
+    if isinstance(value, SupportsIndex):
+        return name, integer(label, value), []
+    if not isinstance(value, Mapping):
+        reject(label, "a partition count or a mapping with 'partitions' and 'settings'", value)
+    for key in value:
+        if key not in ("partitions", "settings"):
+            raise TypeError(f"{label} has the unknown key {key!r}: expected 'partitions' or 'settings'")
+    partitions = integer(f"{label}['partitions']", value.get("partitions", 1))
+    return name, partitions, settings(value.get("settings"), f"{label}['settings']")
