@@ -89,7 +89,7 @@ def test_what_cannot_be_had_is_said_in_one_sentence() -> None:
 
 def test_protection_that_is_not_there_is_given_up_in_so_many_words() -> None:
     settings = {"super.users": "User:admin"}
-    with pytest.raises(ottla.KafkaError, match='authorizer.class.name="" among the settings'):
+    with pytest.raises(ottla.KafkaError, match='authorizer.class.name="" in the settings'):
         ottla.Broker(settings=settings)
     ottla.Broker(settings={**settings, "authorizer.class.name": ""}).close()
 
