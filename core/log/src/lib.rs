@@ -53,7 +53,7 @@ mod segments;
 mod shutdown;
 mod transactions;
 
-pub use compaction::filter::{Chunk, Filtered, Filtering, Mapped, Mapping};
+pub use compaction::filter::{Chunk, Deletions, Filtered, Filtering, Mapped, Mapping};
 pub use config::LogConfig;
 pub use disk::load::{Load, Loading};
 pub use disk::rewrite::{Progress, Rewrite};

@@ -9,8 +9,9 @@
 //! | Compacting | it is over | Asking; Resting when it was given up |
 //!
 //! J1: one log is compacted at a time: one map, one chunk.
+//! J2: tombstones and transaction markers are removed only while every assigned replica is in sync.
 
-use ottla_log::LogProduct;
+use ottla_log::{Deletions, LogProduct};
 use ottla_machine::{Effects, Emit, Now, Offset, Spend};
 
 use crate::operations::OpKind;
@@ -26,6 +27,19 @@ pub(crate) enum Cleaner {
     Asking(u32, Option<(u32, u32)>),
     /// Slot and generation, and how far it was compacted before.
     Compacting(u32, u32, Offset),
+}
+
+impl Partition {
+    /// Whether every assigned replica has all records below the high watermark. A follower needs
+    /// this as much as the leader does: it may be the leader when the absent replica returns.
+    fn is_fully_replicated(&self) -> bool {
+        // The leader acts on a smaller ISR before the metadata image shows it.
+        let leader = self.replica().and_then(|replica| replica.leader());
+        self.metadata.replicas.iter().all(|node| {
+            self.metadata.isr.contains(node)
+                && leader.is_none_or(|leader| leader.isr().any(|member| member == *node))
+        })
+    }
 }
 
 impl Shard {
@@ -75,10 +89,15 @@ impl Shard {
             return;
         }
         let bytes = self.start.as_ref().map_or(0, |start| start.cleaner_bytes);
+        let partition = dirtiest.and_then(|(_, slot)| self.partitions.get(slot));
+        let deletions = match partition.is_some_and(Partition::is_fully_replicated) {
+            true => Deletions::Expire,
+            false => Deletions::Retain, // J2
+        };
         match dirtiest.and_then(|(_, slot)| Some((slot, self.compacted(slot)?))) {
             Some((slot, log)) => {
                 let before = log.cleaned();
-                log.clean(now, bytes, fx);
+                log.clean(now, bytes, deletions, fx);
                 let generation = self.partitions.generation(slot);
                 self.mark_dirty(slot);
                 self.cleaner = Cleaner::Compacting(slot, generation, before);

@@ -4,6 +4,7 @@
 //! A record goes when a later one of the map has its key; a tombstone too, once its batch's delete horizon has passed. The horizon is
 //! set (in the batch's header, KIP-534) by the first pass that meets the tombstone as its key's newest. What an aborted transaction wrote goes at once.
 //! A transaction's marker stays as long as a pass meets data of it, then it gets a horizon, then it goes.
+//! Under [`Deletions::Retain`] no horizon is set and none expires.
 //!
 //! Invariants
 //! - C1: a batch keeps its first and last offset, whatever it loses; no record changes its offset, timestamp, key, value or headers.
@@ -44,11 +45,23 @@ pub struct Chunk {
     pub(crate) end: i64,
 }
 
+/// What a compaction does with tombstones and transaction markers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletions {
+    /// Removes them after `delete.retention.ms`.
+    Expire,
+    /// Keeps them, because a replica may have the records they apply to but not them. Without the
+    /// tombstone that replica would keep a deleted key. Without the marker it would end the
+    /// transaction with the producer's next marker, or never.
+    Retain,
+}
+
 /// What holds for all chunks of one compaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Rules {
     pub(crate) now_ms: i64,
     pub(crate) delete_retention_ms: i64,
+    pub(crate) deletions: Deletions,
     /// By producer and marker.
     pub(crate) aborted: BTreeMap<(i64, i64), i64>,
     /// The newest batch of each producer.
@@ -61,6 +74,11 @@ impl Rules {
         aborted
             .map(|a| ((a.producer_id, a.last), a.first))
             .collect()
+    }
+
+    /// Whether the tombstones or the marker of a batch with this delete horizon may be removed.
+    fn has_expired(&self, horizon: Option<i64>) -> bool {
+        self.deletions == Deletions::Expire && horizon.is_some_and(|it| it <= self.now_ms)
     }
 
     fn is_aborted(&self, header: &Header) -> bool {
@@ -317,8 +335,7 @@ impl Filtering {
             }
             rules.is_aborted(header)
         };
-        let passed = horizon.is_some_and(|horizon| horizon <= rules.now_ms);
-        let goes = done_with && (!marker || passed);
+        let goes = done_with && (!marker || rules.has_expired(horizon));
         let kept_empty = rules.is_newest_of_producer(header)
             && !planted!(rules.switch, "newest-batch-of-producer-dropped")
             || last;
@@ -345,7 +362,10 @@ impl Filtering {
         if kept == 0 && !kept_empty {
             return Ok(Fate::Gone);
         }
-        let sets = horizon.is_none() && (tombstones || marker && done_with) && kept > 0;
+        let sets = rules.deletions == Deletions::Expire
+            && horizon.is_none()
+            && (tombstones || marker && done_with)
+            && kept > 0;
         if kept == stay.len() && !sets {
             return Ok(Fate::Whole);
         }
@@ -365,8 +385,8 @@ impl Filtering {
         };
         let newest = self.map.get(key).is_none_or(|newest| offset >= newest);
         let switch = self.rules.switch;
-        let expired = horizon.is_some_and(|horizon| horizon <= self.rules.now_ms)
-            || planted!(switch, "tombstone-dropped-at-once");
+        let expired =
+            self.rules.has_expired(horizon) || planted!(switch, "tombstone-dropped-at-once");
         let newest = newest != planted!(switch, "newest-value-dropped");
         newest && (record.value.is_some() || !expired)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_machine::{Emit, Now, Offset, sometimes};
 
-use super::filter::{Met, Open, Rules};
+use super::filter::{Deletions, Met, Open, Rules};
 use super::offset_map::OffsetMap;
 use super::{Compaction, LEFT, Step};
 use crate::segments::Certainty;
@@ -86,7 +86,7 @@ impl Log {
 
     /// Begins a compaction of what is dirty, with a map of `map_bytes`. Goes on in `settle`, [`Log::take_work`] and [`Log::on_product`] until
     /// [`crate::LogEvent::Cleaned`], which comes at once when there is nothing to do.
-    pub fn clean(&mut self, now: Now, map_bytes: usize, fx: &mut impl Emit) {
+    pub fn clean(&mut self, now: Now, map_bytes: usize, deletions: Deletions, fx: &mut impl Emit) {
         let Some((from, upto)) = self.dirty_range(now, fx) else {
             self.compaction.ended = true;
             return;
@@ -94,6 +94,7 @@ impl Log {
         let rules = Rules {
             now_ms: now.wall.0,
             delete_retention_ms: self.config.delete_retention_ms,
+            deletions,
             aborted: Rules::aborts(self.aborted.iter()),
             newest: self.producers.newest_batches(Offset(upto)).collect(),
             switch: self.switch,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_log::{LogConfig, LogEvent, Phase, Start};
+use ottla_log::{Deletions, LogConfig, LogEvent, Phase, Start};
 use ottla_machine::{Fault, Offset, Rng};
 use ottla_record::{
     ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, RecordHeader, TimestampType,
@@ -168,7 +168,9 @@ fn clean(world: &mut World, map_bytes: usize) -> i64 {
         let before = world.log.cleaned();
         let dirty = world.log.cleanable(world.now, &mut world.fx).is_some();
         world.events.clear();
-        world.log.clean(world.now, map_bytes, &mut world.fx);
+        world
+            .log
+            .clean(world.now, map_bytes, Deletions::Expire, &mut world.fx);
         world.run();
         assert!(world.events.contains(&LogEvent::Cleaned), "it ends");
         if !dirty {
@@ -271,7 +273,9 @@ fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
         model.grow(30);
         let world = &mut model.world;
         let point = world.log.recovery_point().0;
-        world.log.clean(world.now, 1 << 20, &mut world.fx);
+        world
+            .log
+            .clean(world.now, 1 << 20, Deletions::Expire, &mut world.fx);
         if rng.below(4) == 0 {
             let writes = rng.below(6);
             world.disk.write_fails = Some((writes, Fault::Full));
@@ -353,10 +357,12 @@ fn a_full_disk_or_damage_leaves_the_log_as_it_is() {
         model.grow(40);
         let before = records(&mut model.world);
         model.world.disk.write_fails = Some((writes, Fault::Full));
-        model
-            .world
-            .log
-            .clean(model.world.now, 1 << 20, &mut model.world.fx);
+        model.world.log.clean(
+            model.world.now,
+            1 << 20,
+            Deletions::Expire,
+            &mut model.world.fx,
+        );
         model.world.run();
         let failed = model.world.log.cleaned() == Offset(0);
         assert!(failed == (records(&mut model.world) == before) || writes > 0);
@@ -373,10 +379,12 @@ fn a_full_disk_or_damage_leaves_the_log_as_it_is() {
     bytes[300] ^= 1;
     put(&mut model.world.disk, path, &bytes);
     let notes = model.world.fx.notes.len();
-    model
-        .world
-        .log
-        .clean(model.world.now, 1 << 20, &mut model.world.fx);
+    model.world.log.clean(
+        model.world.now,
+        1 << 20,
+        Deletions::Expire,
+        &mut model.world.fx,
+    );
     model.world.run();
     let (_, note) = &model.world.fx.notes[notes];
     assert!(
@@ -407,7 +415,9 @@ fn a_batch_that_lies_about_its_place_supersedes_nothing() {
         put(&mut model.world.disk, path, &bytes);
         let world = &mut model.world;
         let notes = world.fx.notes.len();
-        world.log.clean(world.now, 1 << 20, &mut world.fx);
+        world
+            .log
+            .clean(world.now, 1 << 20, Deletions::Expire, &mut world.fx);
         world.run();
         let (_, note) = &world.fx.notes[notes];
         assert!(note.contains("not of this place"), "{note}");
@@ -654,7 +664,9 @@ fn a_lost_index_costs_no_record(map_bytes: usize) {
     let mut world = World::opened(disk, config(), start, 1);
     world.log.set_high_watermark(Offset(6));
     assert_eq!(world.log.aborted(Offset(0), Offset(5)), vec![]);
-    world.log.clean(world.now, map_bytes, &mut world.fx);
+    world
+        .log
+        .clean(world.now, map_bytes, Deletions::Expire, &mut world.fx);
     world.run();
     assert_eq!(world.log.cleaned(), Offset(0), "it was given up");
     assert_eq!(world.log.aborted(Offset(0), Offset(5)), vec![(2, 2)]);

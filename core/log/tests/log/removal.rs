@@ -1,6 +1,6 @@
 //! What is given up while it is under way: no file stays open, and nothing comes late.
 
-use ottla_log::{LogConfig, LogEvent, Phase, Start};
+use ottla_log::{Deletions, LogConfig, LogEvent, Phase, Start};
 use ottla_machine::{DiskOp, Fault, Offset};
 use ottla_record::{ABORT, COMMIT};
 use ottla_testdisk::Disk;
@@ -102,7 +102,9 @@ fn a_log_that_is_removed_while_it_rolls_or_is_compacted_leaves_no_file_open() {
         };
         let mut world = World::opened(stopped(), config, CLEAN, steps + 1);
         world.log.set_high_watermark(Offset(10));
-        world.log.clean(world.now, 1 << 20, &mut world.fx);
+        world
+            .log
+            .clean(world.now, 1 << 20, Deletions::Expire, &mut world.fx);
         for i in 0..3 {
             let batch = plain(1, 100, 991_000 + i);
             world.append(batch, 0).expect("appended");

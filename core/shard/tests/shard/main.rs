@@ -8,6 +8,7 @@ mod world;
 
 mod acknowledged;
 mod changes;
+mod compaction;
 mod crash;
 mod deletion;
 mod faults;

@@ -366,7 +366,7 @@ impl World {
             return false;
         };
         match pending {
-            Pending::Issued(op, DiskOp::Sync(file)) => {
+            Pending::Issued(op, DiskOp::Sync(file) | DiskOp::SyncAside(file)) => {
                 let (node, covered) = self.disk.sync_begins(file);
                 self.pending.push_back(Pending::Syncing(op, node, covered));
             }
