@@ -291,7 +291,9 @@ impl Producers {
         let Some(known) = self.by_id.get(&end.producer_id) else {
             return Ok(());
         };
+        // Epoch 32767 cannot be bumped, so a transaction that started there ends at the same epoch.
         let is_late = epoch_per_transaction
+            && known.epoch < i16::MAX
             && known.transaction.is_some()
             && end.producer_epoch == known.epoch;
         if end.producer_epoch < known.epoch || is_late {

@@ -45,10 +45,17 @@ pub(super) fn end<E: Emit>(
     };
     let bumps = version >= EPOCH_PER_TRANSACTION;
     if is_again(transaction, producer, bumps) {
-        return confirm(turn, ticket, transaction, commit);
+        return confirm(soft, turn, ticket, transaction, request);
+    }
+    if transaction.is_rotating_to(producer.0) {
+        return after_markers(soft, turn, ticket, request);
     }
     if producer.0 != transaction.producer_id {
-        return turn.refuse(ticket, ErrorCode::InvalidProducerIdMapping);
+        let error = match bumps && transaction.was_rotated_from(producer) {
+            true => ErrorCode::ProducerFenced,
+            false => ErrorCode::InvalidProducerIdMapping,
+        };
+        return turn.refuse(ticket, error);
     }
     if producer.1 != transaction.epoch && !planted!(turn.fx, "end-of-an-old-epoch-taken") {
         return turn.refuse(ticket, ErrorCode::ProducerFenced);
@@ -80,6 +87,9 @@ pub(super) fn end<E: Emit>(
         ended.started_ms = now;
         ended = ended.completed(now);
     }
+    if bumps {
+        soft.set_last_producer(id, Some(producer));
+    }
     turn.store(id, ended);
     if planted!(turn.fx, "end-answered-before-durable") {
         return turn.answer_after(ticket, Offset(-1), answer);
@@ -107,11 +117,22 @@ fn after_markers<E: Emit>(
 
 /// A client that asks again is told what it was told, if it asks for the same.
 fn confirm<E: Emit>(
+    soft: &mut Soft,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     transaction: &Transaction,
-    commit: bool,
+    request: Request,
 ) {
+    let Request::End {
+        ref id,
+        commit,
+        version,
+        fresh,
+        ..
+    } = request
+    else {
+        return;
+    };
     let was_so = matches!(
         (transaction.status, commit),
         (Status::PrepareCommit | Status::CompleteCommit, true)
@@ -120,8 +141,19 @@ fn confirm<E: Emit>(
     if !was_so && !planted!(turn.fx, "end-of-a-timed-out-transaction-confirmed") {
         return turn.refuse(ticket, ErrorCode::InvalidTxnState);
     }
-    let next = Response::Producer(transaction.next_producer());
-    turn.answer_after(ticket, transaction.at, next);
+    let next = transaction.next_producer();
+    if next.1 <= LAST_EPOCH || version < EPOCH_PER_TRANSACTION {
+        return turn.answer_after(ticket, transaction.at, Response::Producer(next));
+    }
+    // The coordinator fenced the producer at its last epoch, when it had no new id at hand (T5).
+    if transaction.status.is_prepared() {
+        return after_markers(soft, turn, ticket, request);
+    }
+    let Some(fresh) = fresh else {
+        return turn.refuse(ticket, ErrorCode::CoordinatorLoadInProgress);
+    };
+    turn.store(id, transaction.rotated(fresh, turn.wall()));
+    turn.answer(ticket, Response::Producer((fresh, 0)));
 }
 
 /// Whether a client asks again for what was decided already. Of an older client's transaction no newer one does: it would be given the epoch
@@ -130,9 +162,7 @@ fn is_again(transaction: &Transaction, (producer_id, epoch): Producer, bumps: bo
     let is_ended = !matches!(transaction.status, Status::Empty | Status::Ongoing)
         && (!bumps || transaction.version >= EPOCH_PER_TRANSACTION);
     let is_its = producer_id == transaction.producer_id;
-    let rotated = producer_id == transaction.previous_producer_id
-        && epoch == LAST_EPOCH
-        && transaction.epoch == 0;
+    let rotated = transaction.was_rotated_from((producer_id, epoch)) && transaction.epoch == 0;
     is_ended
         && match bumps {
             true => is_its && i32::from(epoch) + 1 == i32::from(transaction.epoch) || rotated,
@@ -143,7 +173,12 @@ fn is_again(transaction: &Transaction, (producer_id, epoch): Producer, bumps: bo
 /// What a producer has open is aborted, and it may not go on.
 pub(super) fn fence<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>, transaction: &Transaction) {
     let fenced = !planted!(turn.fx, "timed-out-producer-goes-on");
-    let aborted = transaction.prepared(false, fenced, NO_PRODUCER, turn.wall());
+    let mut aborted = transaction.prepared(false, fenced, NO_PRODUCER, turn.wall());
+    if fenced {
+        // The markers have a new epoch whatever the client's version is, so partitions can reject
+        // a late copy.
+        aborted.version = aborted.version.max(turn.view.transaction_version());
+    }
     turn.store(id, aborted);
 }
 
@@ -158,7 +193,7 @@ pub(super) fn time_left(transaction: &Transaction, now: Now) -> i64 {
 
 /// A transaction has lasted for too long: its timer was set when it began, or by the leader term that found it. The date is not asked again, for it
 /// may have been put back.
-pub(super) fn timed_out<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>) {
+pub(super) fn timed_out<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, id: &Arc<str>) {
     let lasts = |it: &&Transaction| {
         let decided = it.status.is_prepared() && planted!(turn.fx, "decided-transaction-timed-out");
         it.status == Status::Ongoing || decided
@@ -167,6 +202,10 @@ pub(super) fn timed_out<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>) {
         return;
     };
     sometimes!(turn.fx, "a transaction was aborted because its time was up");
+    // As in Kafka, the producer may resume with InitProducerId only from `transaction.version` 2.
+    let may_resume = turn.view.transaction_version() >= EPOCH_PER_TRANSACTION;
+    let producer = (transaction.producer_id, transaction.epoch);
+    soft.set_last_producer(id, may_resume.then_some(producer));
     fence(turn, id, transaction);
     turn.set(Timer::Timeout(Arc::clone(id)), limits::AGAIN_MS);
 }

@@ -32,7 +32,7 @@ pub(super) fn expire<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
         seen += 1;
         soft.expiring = Some(id.clone());
         if transaction.status == Status::Ongoing && end::time_left(transaction, turn.now) == 0 {
-            end::timed_out(turn, id);
+            end::timed_out(soft, turn, id);
             continue;
         }
         let is_used = transaction.status.is_prepared()
@@ -40,7 +40,7 @@ pub(super) fn expire<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
                 && !planted!(turn.fx, "open-transaction-forgotten");
         if !is_used && transaction.updated_ms <= oldest {
             sometimes!(turn.fx, "a transactional id was forgotten");
-            soft.last_epochs.remove(id);
+            soft.last_producers.remove(id);
             turn.forget(id);
         }
     }

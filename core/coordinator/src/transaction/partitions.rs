@@ -44,6 +44,9 @@ pub(super) fn add<E: Emit>(
     if transaction.status == Status::Ongoing && transaction.holds(partitions) {
         return turn.answer_after(ticket, transaction.at, Response::Added);
     }
+    if transaction.status != Status::Ongoing && !transaction.has_usable_epoch() {
+        return turn.refuse(ticket, ErrorCode::ProducerFenced);
+    }
     let now = turn.wall();
     let mut grown = transaction.grown(partitions, *version, now);
     if planted!(turn.fx, "only-newest-partitions-remembered") {
@@ -94,13 +97,17 @@ pub(super) fn verify<E: Emit>(
     turn.answer_after(ticket, transaction.at, verified);
 }
 
-/// The transaction of a producer, if it has the transactional id still.
+/// The transaction of a producer that still owns the transactional id. While the id rotates, the
+/// new producer id owns it too; the status is then prepared, so the request waits for the markers.
 pub(super) fn of_producer<'a, E: Emit>(
     turn: &Turn<'a, E>,
     id: &str,
     (producer_id, epoch): Producer,
 ) -> Result<&'a Transaction, ErrorCode> {
     let transaction = turn.hard.get(id);
+    if let Some(rotating) = transaction.filter(|it| it.is_rotating_to(producer_id)) {
+        return Ok(rotating);
+    }
     let transaction = transaction.filter(|it| it.producer_id == producer_id);
     let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
     match transaction.epoch == epoch {

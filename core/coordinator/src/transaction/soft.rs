@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_machine::{LeaderEpoch, Offset, Ticket};
 
 use super::describe::Listing;
-use super::messages::Request;
+use super::messages::{Producer, Request};
 
 /// What a leader term knows beside the log.
 #[derive(Clone, Debug)]
@@ -19,8 +19,9 @@ pub struct Soft {
     pub(super) marked: BTreeMap<Arc<str>, Offset>,
     /// Who waits for a transaction that is decided.
     pub(super) waiting: BTreeMap<Arc<str>, VecDeque<(Ticket, Request)>>,
-    /// The epoch that a producer had before its last InitProducerId: it may ask again (KIP-360).
-    pub(super) last_epochs: BTreeMap<Arc<str>, i16>,
+    /// The producer id and epoch before the last bump, unless a new producer caused it. The client
+    /// may not know of the bump, so InitProducerId accepts them (KIP-360).
+    pub(super) last_producers: BTreeMap<Arc<str>, Producer>,
     /// Where the search for ids that nobody uses goes on.
     pub(super) expiring: Option<Arc<str>>,
     /// Lists that are longer than one look.
@@ -34,10 +35,18 @@ impl Soft {
             called_to: Offset(0),
             marked: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            last_epochs: BTreeMap::new(),
+            last_producers: BTreeMap::new(),
             expiring: None,
             listings: BTreeMap::new(),
         }
+    }
+
+    /// Records which producer may resume after the epoch bump that is being written.
+    pub(super) fn set_last_producer(&mut self, id: &Arc<str>, producer: Option<Producer>) {
+        match producer {
+            Some(producer) => self.last_producers.insert(Arc::clone(id), producer),
+            None => self.last_producers.remove(id),
+        };
     }
 
     /// Everybody who waits for something else than a record.

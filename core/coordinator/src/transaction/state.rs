@@ -13,6 +13,8 @@
 //!
 //! T1: what is prepared is never decided otherwise.
 //! T2: an epoch never goes back, and no two producers get the same id and epoch.
+//! T5: no producer gets an epoch above [`LAST_EPOCH`]. Only markers use epoch 32767; the next
+//! request that needs an epoch moves the transactional id to a new producer id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,9 +129,50 @@ impl Transaction {
         }
     }
 
-    /// Whether no producer can be given another epoch.
+    /// Whether the producer id has no further epoch for a client. Earlier releases could store an
+    /// epoch that had wrapped around to a negative value.
     pub fn is_exhausted(&self) -> bool {
-        self.epoch >= LAST_EPOCH
+        !(0..LAST_EPOCH).contains(&self.epoch)
+    }
+
+    /// Whether a client may use the current producer id and epoch (T5).
+    pub(super) fn has_usable_epoch(&self) -> bool {
+        (0..=LAST_EPOCH).contains(&self.epoch)
+    }
+
+    /// Whether `producer_id` replaces the current id as soon as the markers are written. The client
+    /// learns the new id from EndTxn, so it can use it before then.
+    pub(super) fn is_rotating_to(&self, producer_id: ProducerId) -> bool {
+        producer_id != NO_PRODUCER && producer_id == self.next_producer_id
+    }
+
+    /// Whether `producer` is the exhausted predecessor of the current producer id.
+    pub(super) fn was_rotated_from(&self, (producer_id, epoch): (ProducerId, i16)) -> bool {
+        producer_id != NO_PRODUCER
+            && producer_id == self.previous_producer_id
+            && epoch >= LAST_EPOCH
+    }
+
+    /// The same state under a new producer id, at epoch 0.
+    pub(super) fn rotated(&self, producer_id: ProducerId, now_ms: i64) -> Transaction {
+        Transaction {
+            producer_id,
+            epoch: 0,
+            previous_producer_id: self.producer_id,
+            updated_ms: now_ms,
+            ..self.clone()
+        }
+    }
+
+    /// The same state at the next epoch, or under the id `fresh` if the epochs are exhausted.
+    pub(super) fn bumped(&self, fresh: ProducerId, now_ms: i64) -> Transaction {
+        match self.is_exhausted() {
+            true => self.rotated(fresh, now_ms),
+            false => Transaction {
+                epoch: self.epoch + 1,
+                ..self.clone()
+            },
+        }
     }
 
     /// Whether all of these are in it.
@@ -140,22 +183,13 @@ impl Transaction {
         })
     }
 
-    /// Its producer begins anew, with the next epoch; or with the first one of another id.
-    pub(super) fn renewed(
-        &self,
-        rotated: Option<ProducerId>,
-        timeout_ms: i32,
-        now_ms: i64,
-    ) -> Transaction {
-        let (producer_id, epoch, previous) = match rotated {
-            Some(next) => (next, 0, self.producer_id),
-            None => (self.producer_id, self.epoch + 1, self.previous_producer_id),
-        };
+    /// The same producer id and epoch with no transaction.
+    pub(super) fn emptied(&self, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
-            previous_producer_id: previous,
-            epoch,
+            previous_producer_id: self.previous_producer_id,
+            epoch: self.epoch,
             version: self.version,
-            ..Transaction::new(producer_id, timeout_ms, now_ms)
+            ..Transaction::new(self.producer_id, timeout_ms, now_ms)
         }
     }
 
@@ -189,7 +223,9 @@ impl Transaction {
     ) -> Transaction {
         Transaction {
             status: Status::prepare(commit),
-            epoch: self.epoch + i16::from(fenced),
+            // Kafka and earlier releases could start a transaction at epoch 32767. Partitions
+            // accept its marker at the same epoch.
+            epoch: self.epoch.saturating_add(i16::from(fenced)),
             next_producer_id,
             updated_ms: now_ms,
             ..self.clone()

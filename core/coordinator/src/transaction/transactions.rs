@@ -139,7 +139,7 @@ impl Replicated for Transactions {
             Cause::Request(ticket, request) => {
                 Transactions::on_request(soft, &mut turn, ticket, request);
             }
-            Cause::Expired(Timer::Timeout(id)) => end::timed_out(&mut turn, &id),
+            Cause::Expired(Timer::Timeout(id)) => end::timed_out(soft, &mut turn, &id),
             Cause::Expired(Timer::Completion(id)) => end::complete(soft, &mut turn, &id),
             Cause::Expired(Timer::Resume(id)) => Transactions::resume(soft, &mut turn, &id),
             Cause::Expired(Timer::Patience(id)) => {

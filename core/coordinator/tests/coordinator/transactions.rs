@@ -63,11 +63,35 @@ impl World {
         World::at(log, now)
     }
 
+    /// A coordinator that has loaded "tx" with this producer and status, under this
+    /// `transaction.version`.
+    fn loaded(producer: Producer, status: Status, version: i16) -> World {
+        let mut world = World::new();
+        world.init(None);
+        if status == Status::Ongoing {
+            world.say(add(FIRST));
+        }
+        let mut transaction = world.runtime.state().get("tx").expect("stored").clone();
+        (transaction.producer_id, transaction.epoch) = producer;
+        (transaction.status, transaction.version) = (status, version);
+        let record = Record {
+            id: Some("tx".into()),
+            transaction: Some(Arc::new(transaction)),
+            version: 1,
+        };
+        world.log.records.push(record.encode().expect("it fits"));
+        World::with_version(world.log, world.now, version)
+    }
+
     fn at(log: Log, now: Now) -> World {
+        World::with_version(log, now, 2)
+    }
+
+    fn with_version(log: Log, now: Now, feature_level: i16) -> World {
         let mut fold = Fold::new();
         let level = MetadataRecord::FeatureLevel(FeatureLevelRecord {
             name: "transaction.version".into(),
-            feature_level: 2,
+            feature_level,
         });
         let bytes = level.encode(level.write_version()).expect("a record");
         fold.apply(Offset(0), LeaderEpoch(0), &bytes)
@@ -214,7 +238,7 @@ fn end(producer: Producer, commit: bool, version: i16) -> Request {
         producer,
         commit,
         version,
-        fresh: (producer.1 == LAST_EPOCH).then_some(ProducerId(900)),
+        fresh: (producer.1 >= LAST_EPOCH).then_some(ProducerId(900)),
     }
 }
 
@@ -470,4 +494,128 @@ fn ids_that_nobody_uses_are_forgotten_and_the_others_listed() {
     assert_eq!(world.runtime.state().all().len(), 0);
     let gone = Response::Refused(ErrorCode::TransactionalIdNotFound);
     assert_eq!(world.say(Request::Describe("tx".into())), gone);
+}
+
+const LAST: Producer = (ProducerId(100), LAST_EPOCH);
+const ROTATED: Producer = (ProducerId(900), 0);
+const FENCED: Response = Response::Refused(ErrorCode::ProducerFenced);
+
+#[test]
+fn requests_with_the_next_producer_id_wait_for_the_markers() {
+    let verify = Request::Verify {
+        id: "tx".into(),
+        producer: ROTATED,
+        partitions: Partitions::new(),
+    };
+    let bumped = Response::Producer((ROTATED.0, 1));
+    for (request, expected) in [
+        (add(ROTATED), Response::Added),
+        (verify, Response::Verified(Vec::new())),
+        (end(ROTATED, false, 2), bumped.clone()),
+        (init(Some(ROTATED), ProducerId(7)), bumped),
+    ] {
+        for commit in [true, false] {
+            let mut world = World::loaded(LAST, Status::Ongoing, 2);
+            assert_eq!(world.say(end(LAST, commit, 2)), Response::Producer(ROTATED));
+            let mut world = World::over(world.log);
+            let ticket = world.ask(request.clone());
+            world.commit();
+            assert_eq!(world.told.get(&ticket), None, "{request:?}");
+            world.mark();
+            assert_eq!(world.told[&ticket], expected, "{request:?}");
+        }
+    }
+}
+
+#[test]
+fn abort_after_a_timeout_at_the_last_epoch_rotates_the_producer_id() {
+    for restart in [false, true] {
+        let mut world = World::loaded(LAST, Status::Ongoing, 2);
+        world.pass(61_000);
+        if restart {
+            world = World::over(world.log);
+        }
+        let too_late = Response::Refused(ErrorCode::InvalidTxnState);
+        assert_eq!(world.say(end(LAST, true, 2)), too_late);
+        let ticket = world.ask(end(LAST, false, 2));
+        assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
+        assert_eq!(world.told[&ticket], Response::Producer(ROTATED));
+        let mut world = World::over(world.log);
+        assert_eq!(world.say(end(LAST, false, 2)), Response::Producer(ROTATED));
+        assert_eq!(world.say(add(ROTATED)), Response::Added);
+        world.say(end(ROTATED, true, 2));
+        assert_eq!(world.mark().producer, (ROTATED.0, 1));
+    }
+}
+
+#[test]
+fn init_during_a_transaction_at_the_last_epoch_rotates_the_producer_id() {
+    for (version, known) in [(1, None), (1, Some(LAST)), (2, None), (2, Some(LAST))] {
+        let mut world = World::loaded(LAST, Status::Ongoing, version);
+        let ticket = world.ask(init(known, ROTATED.0));
+        world.commit();
+        assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
+        assert_eq!(world.told[&ticket], Response::Producer(ROTATED));
+        let retried = known.map_or(FENCED, |_| Response::Producer(ROTATED));
+        assert_eq!(world.init(Some(LAST)), retried);
+        assert_eq!(world.say(end(LAST, false, 2)), FENCED);
+    }
+}
+
+#[test]
+fn older_client_keeps_the_last_epoch_until_it_initializes() {
+    let mut world = World::loaded(LAST, Status::Ongoing, 1);
+    assert_eq!(world.say(end(LAST, true, 1)), Response::Producer(LAST));
+    assert_eq!(world.mark().producer, LAST);
+    for _ in 0..2 {
+        let response = world.say(init(Some(LAST), ROTATED.0));
+        assert_eq!(response, Response::Producer(ROTATED));
+    }
+}
+
+#[test]
+fn stored_epoch_beyond_the_last_one_recovers() {
+    let beyond = (LAST.0, i16::MAX);
+    let mut world = World::loaded(beyond, Status::Ongoing, 2);
+    assert_eq!(world.say(end(beyond, true, 2)), Response::Producer(ROTATED));
+    assert_eq!(world.mark().producer, beyond);
+    assert_eq!(world.say(end(beyond, true, 2)), Response::Producer(ROTATED));
+
+    let mut world = World::loaded(beyond, Status::Ongoing, 2);
+    world.pass(61_000);
+    assert_eq!(world.mark().producer, beyond);
+    assert_eq!(world.say(add(beyond)), FENCED);
+
+    let mut world = World::loaded((LAST.0, i16::MIN), Status::CompleteAbort, 2);
+    let response = world.say(init(None, ROTATED.0));
+    assert_eq!(response, Response::Producer(ROTATED));
+}
+
+#[test]
+fn timed_out_producer_resumes_with_init_from_version_2() {
+    for (version, producer, expected) in [
+        (2, FIRST, Response::Producer(SECOND)),
+        (2, LAST, Response::Producer(ROTATED)),
+        (1, FIRST, FENCED),
+        (1, LAST, FENCED),
+    ] {
+        let mut world = World::loaded(producer, Status::Ongoing, version);
+        world.pass(61_000);
+        world.mark();
+        for _ in 0..2 {
+            assert_eq!(world.say(init(Some(producer), ROTATED.0)), expected);
+        }
+        world.init(None);
+        assert_eq!(world.init(Some(producer)), FENCED, "it has a successor");
+    }
+}
+
+#[test]
+fn init_retried_after_a_failed_append_bumps_the_epoch() {
+    let mut world = World::new();
+    world.init(None);
+    world.log.refuse = Some(Refused::Full);
+    world.ask(init(Some(FIRST), ProducerId(7)));
+    world.log.refuse = None;
+    assert_eq!(world.init(Some(FIRST)), Response::Producer(SECOND));
 }
