@@ -39,9 +39,8 @@ pub struct BeginTransaction {
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// Whether nothing is known of the producer here, and something must have come before: a transaction that has an epoch of its own begins
-    /// with sequence 0 (KAFKA-18202).
-    pub lacks_first: bool,
+    /// The batch's first sequence number, if the log has no state of the producer to check it with.
+    pub unchecked_sequence: Option<i32>,
 }
 
 /// A transaction whose marker is in the log.
@@ -71,7 +70,8 @@ impl Log {
         (!came_before && !is_open).then_some(BeginTransaction {
             producer_id,
             producer_epoch,
-            lacks_first: header.base_sequence != 0 && !self.producers.knows(producer_id),
+            unchecked_sequence: (!self.producers.knows(producer_id))
+                .then_some(header.base_sequence),
         })
     }
 

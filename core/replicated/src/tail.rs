@@ -20,10 +20,10 @@ pub trait Tail<Record> {
 /// Why nothing was appended. The state is as it was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// No room now: the disk, or the queue. It may be tried again.
+    /// The disk or the queue is full, or too few replicas are in sync. The caller may retry.
     Full,
     /// The records do not fit one batch; trying again does not help.
     TooLarge,
-    /// The log is not led here any more, or has too few replicas in sync.
+    /// The log is not led here any more.
     NotLeader,
 }

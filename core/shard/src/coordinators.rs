@@ -89,6 +89,7 @@ impl Shard {
             return;
         };
         self.schedule.timers.set(Timer::Coordinator(slot), None);
+        self.disown_marker_calls(slot);
         let waiting = coordinator.hosted.end();
         sometimes!(fx, "a coordinator ended while somebody waited", if !waiting.is_empty());
         for ticket in waiting {

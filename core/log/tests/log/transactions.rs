@@ -101,7 +101,7 @@ fn a_marker_that_comes_late_ends_no_other_transaction() {
         .log
         .begins_transaction(&batch(9, 0, 4))
         .expect("a new one");
-    assert!(begin.lacks_first);
+    assert_eq!(begin.unchecked_sequence, Some(4));
     assert_eq!(
         world.log.begins_transaction(&batch(7, 1, 0)),
         None,

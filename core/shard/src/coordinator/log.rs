@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_machine::{Now, Offset, ProducerId};
 use ottla_metadata::Image;
+use ottla_protocol::ErrorCode;
 use ottla_record::{Builder, BuilderSettings, Compression};
 use ottla_replica::{Acks, Replica};
 use ottla_replicated::{Refused, Tail};
@@ -55,7 +56,10 @@ impl<R: Stored> Tail<R> for CoordinatorLog<'_> {
         producer: Option<(ProducerId, i16)>,
     ) -> Result<Offset, Refused> {
         let may = self.replica.validate_append(Acks::All);
-        may.map_err(|_| Refused::NotLeader)?;
+        may.map_err(|error| match error {
+            ErrorCode::NotEnoughReplicas => Refused::Full,
+            _ => Refused::NotLeader,
+        })?;
         let base = self.replica.log().assigned();
         let mut encoded = Vec::with_capacity(records.len());
         for record in records {

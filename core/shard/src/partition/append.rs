@@ -41,17 +41,22 @@ impl Partition {
             .replica()
             .filter(|_| self.is_open() && !self.relocating)?;
         let (ticket, append) = self.appends.front()?;
+        let begin = append.transaction.as_ref();
+        let begin = begin.and_then(|_| replica.log().begins_transaction(&append.records));
+        if let Some(begin) = &begin {
+            self.verifications.note_sequence(begin);
+        }
+        let replica = self.replica()?;
         if let Err(error) = replica.validate_append(acks(append.acks)) {
             let ticket = *ticket;
             self.appends.pop();
             return Some(Next::Refuse(ticket, error));
         }
-        if append.transaction.is_some()
-            && let Some(begin) = replica.log().begins_transaction(&append.records)
-        {
+        if let Some(begin) = begin {
             let producer = key(&begin);
             let waits = self.verifications.is_asked_for(producer);
-            if !waits && lacks_first(append, &begin) {
+            let overtakes = self.admits(producer) && self.verifications.overtakes(&begin);
+            if overtakes || (!waits && lacks_first(append, &begin)) {
                 let ticket = *ticket;
                 self.appends.pop();
                 return Some(Next::Refuse(ticket, ErrorCode::OutOfOrderSequenceNumber));

@@ -25,6 +25,8 @@ pub(crate) struct Caller {
 enum Called {
     /// The coordinator whose decision is carried out.
     Coordinator(ottla_coordinator::transaction::Markers),
+    /// A coordinator that has been unloaded since it made the call.
+    Unloaded,
     /// The producers' writes that wait here.
     Verification(Producer),
 }
@@ -51,6 +53,16 @@ impl Shard {
         fx.reply(ShardReply::Call(CallId(number), call));
     }
 
+    /// Keeps the results of an unloaded coordinator's calls from its successor. The successor sends
+    /// the markers again, and must not complete a transaction while those are in flight.
+    pub(crate) fn disown_marker_calls(&mut self, slot: u32) {
+        for caller in self.calls.values_mut() {
+            if caller.slot == slot && matches!(caller.what, Called::Coordinator(_)) {
+                caller.what = Called::Unloaded;
+            }
+        }
+    }
+
     /// What a call was for is done, or will not be.
     pub(crate) fn on_called(
         &mut self,
@@ -71,7 +83,7 @@ impl Shard {
                     hosted.on_marked(now, markers, log, fx)
                 });
             }
-            (Called::Coordinator(_), Err(_)) => {}
+            (Called::Coordinator(_), Err(_)) | (Called::Unloaded, _) => {}
             (Called::Verification(producer), Ok(())) => {
                 match self.partitions[slot].verifications.on_yes(producer, number) {
                     Some(Verified::Again(claim)) => {
@@ -287,5 +299,6 @@ pub(crate) fn key(begin: &BeginTransaction) -> Producer {
 /// Whether a client's batch came without those before it.
 pub(crate) fn lacks_first(append: &Append, begin: &BeginTransaction) -> bool {
     let claim = append.transaction.as_ref();
-    begin.lacks_first && claim.is_some_and(|claim| !claim.verify_only)
+    let is_first = begin.unchecked_sequence.is_none_or(|it| it == 0);
+    !is_first && claim.is_some_and(|claim| !claim.verify_only)
 }

@@ -1,5 +1,6 @@
 //! Transactions in partitions: none begins that its coordinator does not know of, and its end reaches records and commits alike.
 
+use ottla_coordinator::transaction::{self, Status};
 use ottla_coordinator::{CommitOffsets, Identity, NewCommit, Request, Response};
 use ottla_machine::{ProducerId, Ticket};
 use ottla_media::Media;
@@ -13,6 +14,7 @@ use crate::cluster::{Cluster, topic_id};
 use crate::world::{Setting, World, batch, partition, read_at};
 
 const OFFSETS: u8 = 9;
+const TRANSACTIONS: u8 = 8;
 
 fn world(seed: u64) -> World {
     let mut cluster = Cluster::new();
@@ -31,6 +33,10 @@ fn claim() -> Transactional {
 
 impl World {
     fn transact(&mut self, epoch: i16, sequence: i32) -> Ticket {
+        self.transact_as(claim(), epoch, sequence)
+    }
+
+    fn transact_as(&mut self, claim: Transactional, epoch: i16, sequence: i32) -> Ticket {
         let settings = BuilderSettings {
             producer_id: 7,
             producer_epoch: epoch,
@@ -46,7 +52,7 @@ impl World {
             pins: records.len(),
             records,
             acks: -1,
-            transaction: Some(claim()),
+            transaction: Some(claim),
         };
         self.ask(ShardCommand::Append(ticket, append));
         self.run();
@@ -221,4 +227,111 @@ impl World {
             other => panic!("{other:?}"),
         }
     }
+}
+
+#[test]
+fn batch_does_not_overtake_a_rejected_earlier_one() {
+    let mut world = world(6);
+    let verified = Transactional {
+        verify_only: true,
+        ..claim()
+    };
+    let first = world.transact_as(verified.clone(), 0, 3);
+    let (id, _) = world.asked_for();
+    world.called(id, Err(ErrorCode::NotCoordinator));
+    assert_eq!(world.refusal(first), Some(ErrorCode::NotCoordinator));
+    let second = world.transact_as(verified.clone(), 0, 4);
+    let (id, _) = world.asked_for();
+    world.called(id, Ok(()));
+    let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(world.refusal(second), out_of_order);
+    for sequence in [3, 4] {
+        let retried = world.transact_as(verified.clone(), 0, sequence);
+        assert!(matches!(world.answers[&retried], Answer::Appended(_)));
+    }
+}
+
+#[test]
+fn transaction_at_the_highest_epoch_ends_at_that_epoch() {
+    let mut world = world(7);
+    world.transact(i16::MAX, 0);
+    let (id, _) = world.asked_for();
+    world.called(id, Ok(()));
+    assert!(matches!(world.end(1, i16::MAX, true), Answer::Appended(_)));
+    assert_eq!(world.stable(), (2, 0));
+}
+
+impl World {
+    fn ask_coordinator(&mut self, request: transaction::Request) -> transaction::Response {
+        let ticket = self.ticket();
+        let log = partition(TRANSACTIONS, 0);
+        self.ask(ShardCommand::Transact(ticket, log, request));
+        self.run();
+        match &self.answers[&ticket] {
+            Answer::Transaction(response) => response.clone(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn status(&mut self) -> Status {
+        match self.ask_coordinator(transaction::Request::Describe("tx".into())) {
+            transaction::Response::Described(transaction) => transaction.status,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn init() -> transaction::Request {
+    transaction::Request::InitProducerId {
+        id: "tx".into(),
+        timeout_ms: 60_000,
+        known: None,
+        fresh: ProducerId(7),
+    }
+}
+
+#[test]
+fn reloaded_coordinator_completes_a_transaction_only_after_its_own_markers() {
+    let mut world = world(8);
+    world.cluster.topic("__transaction_state", TRANSACTIONS, 1);
+    world.follow();
+    world.run();
+    world.ask_coordinator(init());
+    world.ask_coordinator(transaction::Request::AddPartitions {
+        id: "tx".into(),
+        producer: (ProducerId(7), 0),
+        partitions: [("t".into(), [0].into())].into(),
+        version: 1,
+    });
+    world.ask_coordinator(transaction::Request::End {
+        id: "tx".into(),
+        producer: (ProducerId(7), 0),
+        commit: true,
+        version: 1,
+        fresh: None,
+    });
+    world.cluster.elect(TRANSACTIONS, 0, 1);
+    world.follow();
+    world.run();
+    let [(earlier, _), (own, _)] = world.calls[..] else {
+        panic!("each coordinator writes the markers: {:?}", world.calls);
+    };
+    world.called(earlier, Ok(()));
+    assert_eq!(world.status(), Status::PrepareCommit);
+    world.called(own, Ok(()));
+    assert_eq!(world.status(), Status::CompleteCommit);
+}
+
+#[test]
+fn coordinator_below_min_isr_is_not_available() {
+    let mut world = world(9);
+    let topic = "__transaction_state";
+    world
+        .cluster
+        .topic_on(topic, TRANSACTIONS, 1, &[1, 2], &[1]);
+    world.cluster.config(topic, "min.insync.replicas", "2");
+    world.follow();
+    world.run();
+    let unavailable = transaction::Response::Refused(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(world.ask_coordinator(init()), unavailable);
 }
