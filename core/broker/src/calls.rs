@@ -1,38 +1,103 @@
-//! What partitions of this node want done elsewhere, until it is done; `api/own_calls` makes requests of it.
+//! The requests that this node makes for its partitions ([`ottla_shard::Call`]), until they have a
+//! response. `api/own_calls` creates them and handles the responses.
+
+pub(crate) mod markers;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{NodeId, ProducerId, Time, Timers};
-use ottla_shard::{Call, CallId};
+use bytes::Bytes;
+use ottla_coordinator::transaction::Markers;
+use ottla_machine::{Conn, NodeId, Time};
+use ottla_protocol::{ApiKey, data};
+use ottla_shard::CallId;
 
+use self::markers::{Decision, MarkerQueue, decision};
 use crate::connection::Reply;
 use crate::peers::transactions::TransactionRequest;
-use crate::pending_request;
+use crate::pending_request::{self, Home, RequestId};
 
-/// All that a partition can tell a marker by: producer id and epoch, whether it commits, the coordinator's epoch.
-pub(crate) type Decision = ((ProducerId, i16), bool, i32);
+/// What a request in flight was sent for.
+#[derive(Clone, Debug)]
+pub(crate) enum Purpose {
+    /// AddPartitionsToTxn, for this call of the shard.
+    Verification(CallId),
+    /// WriteTxnMarkers to this broker, with one part of each decision.
+    Markers(NodeId, Vec<Decision>),
+}
 
-/// The calls that are not done.
+impl Purpose {
+    /// The purpose of a request with these parts.
+    pub fn markers(leader: NodeId, parts: &[Markers]) -> Purpose {
+        Purpose::Markers(leader, parts.iter().map(decision).collect())
+    }
+
+    /// The API of the request.
+    pub fn key(&self) -> ApiKey {
+        match self {
+            Purpose::Verification(_) => ApiKey::AddPartitionsToTxn,
+            Purpose::Markers(..) => ApiKey::WriteTxnMarkers,
+        }
+    }
+}
+
+/// The calls that are not complete.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Calls {
-    pub open: BTreeMap<CallId, Call>,
-    /// When one is made again.
-    pub again: Timers<CallId>,
+    /// The markers that remain to be written.
+    pub markers: MarkerQueue,
+    /// The requests that have no response yet.
+    pub in_flight: BTreeMap<RequestId, Purpose>,
     /// Requests to this node, to be served in this step.
     pub own: VecDeque<pending_request::Call>,
     /// Requests to other nodes, to be sent in this step.
-    pub others: VecDeque<(NodeId, CallId, TransactionRequest)>,
-    /// Answers of this node.
-    pub answered: VecDeque<(CallId, Reply)>,
-    /// How many answers each call waits for.
-    pub asked: BTreeMap<CallId, usize>,
-    /// Markers that are being written: the calls that want them, of which the first writes them.
-    pub marking: BTreeMap<Decision, Vec<CallId>>,
+    pub others: VecDeque<(NodeId, RequestId, TransactionRequest)>,
+    /// Responses of this node.
+    pub answered: VecDeque<(RequestId, Reply)>,
+    /// For each other broker, the newest connection on which it has sent markers to this one.
+    pub marker_senders: BTreeMap<NodeId, Conn>,
+    requests: u64,
 }
 
 impl Calls {
-    /// When one is made again.
-    pub fn deadline(&self) -> Option<Time> {
-        self.again.next()
+    /// Sends a request to another node.
+    pub fn send(&mut self, node: NodeId, purpose: Purpose, request: TransactionRequest) {
+        let id = self.register(purpose);
+        self.others.push_back((node, id, request));
     }
+
+    /// Submits a request to this node, as if it had arrived on a connection.
+    pub fn submit(&mut self, now: Time, purpose: Purpose, request: &TransactionRequest) {
+        let (key, version) = (request.key(), local_version(request.key()));
+        let body = data(|w| request.encode(w, version));
+        let body = body.expect("values from a request or a record fit a request");
+        let home = Home::Called(self.register(purpose));
+        self.own.push_back(pending_request::Call {
+            home,
+            key,
+            version,
+            since: now,
+            correlation_id: 0,
+            listener: 0,
+            head: Bytes::new(),
+            pins: body.len(),
+            body,
+        });
+    }
+
+    fn register(&mut self, purpose: Purpose) -> RequestId {
+        self.requests += 1;
+        let id = RequestId(self.requests);
+        self.in_flight.insert(id, purpose);
+        id
+    }
+
+    /// When the next retry is due.
+    pub fn deadline(&self) -> Option<Time> {
+        self.markers.deadline()
+    }
+}
+
+/// The version in which this node serves its own requests.
+pub(crate) fn local_version(key: ApiKey) -> i16 {
+    *ottla_protocol::versions(key).end()
 }

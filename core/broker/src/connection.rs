@@ -11,13 +11,14 @@
 //!
 //! C1: answers leave in the order of the response slots, whatever order they came in.
 //! C2: a request starts when all earlier ones are answered, except that consecutive ones of an overlapping kind (Produce, OffsetCommit) run together.
-//! C3: at most one `Receive` is outstanding, and none while a whole frame lies unread.
+//! C3: at most one `Receive` is outstanding, and none while a whole frame lies unread,
+//! except under [`Connection::watch_for_close`].
 //! C4: a length prefix is judged before room for its frame is asked for.
 //! C5: the kernel takes what was queued and no more.
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use ottla_machine::{NodeId, Parts, Switch, Time, Want, planted};
 
 use crate::counters::Client;
@@ -96,6 +97,10 @@ pub(crate) struct Connection {
     /// The last frame was large, and so may be the next: its prefix is read alone, so that the rest comes to where it stays.
     large: bool,
     asked: Option<usize>,
+    /// Whether to keep reading although a complete frame waits.
+    watches_close: bool,
+    /// How many bytes of the outstanding `Receive`'s carry have been taken as frames.
+    carry_taken: usize,
     pinned: usize,
     charges: VecDeque<(u64, usize)>,
     slots: VecDeque<ResponseSlot>,
@@ -129,6 +134,8 @@ impl Connection {
             input: Bytes::new(),
             large: false,
             asked: None,
+            watches_close: false,
+            carry_taken: 0,
             pinned: 0,
             charges: VecDeque::new(),
             slots: VecDeque::new(),
@@ -151,7 +158,13 @@ impl Connection {
             None if self.large => (4, 0),
             None => (4, limits::READ_AHEAD.of(self.switch)),
             Some(length) if length <= 0 || length > most => return None,
-            Some(length) if 4 + length as usize <= self.input.len() => return None,
+            Some(length) if 4 + length as usize <= self.input.len() => {
+                let buffered = self.input.len();
+                if !self.watches_close || buffered >= limits::CLOSE_WATCH_BYTES {
+                    return None;
+                }
+                (buffered + 1, buffered + limits::READ_AHEAD.of(self.switch))
+            }
             Some(length) => (4 + length as usize, limits::READ_AHEAD.of(self.switch)),
         };
         let want = Want {
@@ -163,11 +176,19 @@ impl Connection {
         Some((want, if least > 4 { least } else { 0 }))
     }
 
+    /// Keeps reading if the next request is one that must not run after its sender has closed the
+    /// connection. The driver reports a close only to a `Receive`, and the close drops all requests
+    /// that have not started. Other requests, such as produces with acks=0, still run after a close.
+    pub fn watch_for_close(&mut self, is_unsafe_late: impl Fn(&[u8]) -> bool) {
+        self.watches_close = self.input.get(4..).is_some_and(is_unsafe_late);
+    }
+
     /// The `Receive` was issued.
     pub fn asked(&mut self, charge: usize, now: Time) {
         assert!(self.asked.is_none(), "C3: one Receive at a time");
         self.asked = Some(charge);
         self.asked_at = now;
+        self.carry_taken = 0;
         self.pinned = 0;
     }
 
@@ -186,6 +207,7 @@ impl Connection {
         self.pinned = bytes.len();
         self.buffer = bytes.len();
         self.input = bytes;
+        self.input.advance(self.carry_taken);
         (released, self.pinned)
     }
 
@@ -222,6 +244,9 @@ impl Connection {
             return Taken::Nothing;
         }
         let frame = self.input.split_to(whole).slice(4..);
+        if self.asked.is_some() {
+            self.carry_taken += whole;
+        }
         self.overlapping = overlapping;
         self.large = whole > limits::LARGE_FRAME.of(self.switch);
         Taken::Frame(self.sit(), frame)

@@ -219,6 +219,13 @@ impl Connections {
         }
     }
 
+    /// See [`Connection::watch_for_close`].
+    pub fn watch_for_close(&mut self, conn: Conn, is_unsafe_late: impl Fn(&[u8]) -> bool) {
+        if let Some(connection) = self.all.get_mut(&conn) {
+            connection.watch_for_close(is_unsafe_late);
+        }
+    }
+
     /// The request of this response slot waits as this, or elsewhere.
     pub fn waits(&mut self, conn: Conn, slot: u64, waiter: Option<Waiter>) {
         if let Some(connection) = self.all.get_mut(&conn) {

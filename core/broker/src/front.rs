@@ -15,7 +15,7 @@ use ottla_machine::{
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader};
 use ottla_quorum::PeerResponse;
-use ottla_shard::{CallId, ShardCommand, ShardReply};
+use ottla_shard::{ShardCommand, ShardReply};
 
 use crate::Broker;
 use crate::api::{self, Outcome};
@@ -26,7 +26,7 @@ use crate::fetch_session::Verdict;
 use crate::foreign::Foreign;
 use crate::forwarding;
 use crate::limits;
-use crate::pending_request::{Call, Home, PendingRequest};
+use crate::pending_request::{Call, Home, PendingRequest, RequestId};
 use crate::reconfiguration;
 use crate::request_context::{Answer, RequestContext};
 use crate::request_faults::{Fate, RequestFault, RequestFaults};
@@ -201,6 +201,7 @@ impl Front {
             .on_image(now.mono, &context.image, &image);
         reconfiguration::on_image(context, &image);
         context.image = image;
+        api::own_calls::markers::on_image(context, now);
     }
 
     /// The quorum has answered another node.
@@ -227,9 +228,9 @@ impl Front {
     }
 
     /// Another node has done what a partition of this one wants, or cannot be reached.
-    pub fn on_called(&mut self, now: Now, id: CallId, response: Option<(i16, Bytes)>) {
+    pub fn on_called(&mut self, now: Now, id: RequestId, response: Option<(i16, Bytes)>) {
         let response = response.as_ref().map(|(version, body)| (*version, &**body));
-        api::own_calls::on_body(&mut self.context, now, id, response);
+        api::own_calls::on_response(&mut self.context, now, id, response);
     }
 
     /// Whether another node asks: it takes this one for the controller, and is told when it is none.
@@ -306,7 +307,11 @@ impl Front {
             .min(limits::REQUESTS_IN_A_ROW.of(self.context.switch))
         {
             match self.context.connections.take(conn, api::overlaps) {
-                Taken::Nothing => return self.context.connections.read(now, conn, fx),
+                Taken::Nothing => {
+                    let connections = &mut self.context.connections;
+                    connections.watch_for_close(conn, api::write_txn_markers::is_request);
+                    return connections.read(now, conn, fx);
+                }
                 Taken::BadLength(length) if self.is_foreign(now, conn, length) => {
                     return self.context.connections.end(conn);
                 }
@@ -490,7 +495,7 @@ impl Front {
 
     /// Takes what is due: fetches and pending requests whose time is up, watches to be given up.
     pub fn on_time(&mut self, now: Now) {
-        api::own_calls::make_again(&mut self.context, now);
+        api::own_calls::markers::retry(&mut self.context, now);
         self.context.sessions.on_time(now.mono);
         let at_once = limits::UNWATCHES_AT_ONCE.of(self.context.switch);
         self.context

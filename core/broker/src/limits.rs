@@ -178,5 +178,19 @@ pub const FORWARD_AGAIN_MS: i64 = 50;
 /// When a partition's call is made again that could not be done: its partition has no leader, or a log is being loaded.
 pub const CALL_AGAIN_MS: i64 = 50;
 
+/// The backoff after a partition has rejected a marker with an error that is not retriable.
+pub const REJECTED_MARKER_BACKOFF_MS: i64 = 1_000;
+
+/// How long WriteTxnMarkers waits for replication. It is below the sender's timeout of 30 s, so the
+/// sender learns which markers were written and does not have to abandon the request.
+pub const MARKER_REPLICATION_TIMEOUT_MS: i64 = 20_000;
+
+/// Markers in one WriteTxnMarkers request to another broker, which appends them in few steps.
+pub const MARKERS_PER_REQUEST: usize = 1_000;
+
+/// How many bytes of waiting requests are buffered in order to notice that their sender has closed
+/// the connection.
+pub const CLOSE_WATCH_BYTES: usize = 256 << 10;
+
 /// Answers whose client waits for nothing are given up after this long (a controller that does not answer).
 pub const INTERNAL_TIMEOUT_MS: i64 = 30_000;

@@ -32,7 +32,7 @@ use ottla_machine::{
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
-use ottla_shard::{CallId, FetchRound, Fetched, Follower, PartitionId};
+use ottla_shard::{FetchRound, Fetched, Follower, PartitionId};
 
 use self::bounds::Bounds;
 use self::end_offsets::EndOffsetsRequest;
@@ -45,6 +45,7 @@ use crate::boot::founding::Belongs;
 use crate::failure_detector::{Probe, ProbeResult};
 use crate::forwarding::Forwarded;
 use crate::limits;
+use crate::pending_request::RequestId;
 use crate::request_faults::PROBE_CLIENT;
 
 /// What is asked of another node.
@@ -57,7 +58,7 @@ pub(crate) enum PeerCall {
     /// A client's request, in the client's version.
     Forwarded(Forwarded),
     /// What a partition of this node wants done there.
-    Called(CallId, TransactionRequest),
+    Called(RequestId, TransactionRequest),
     /// To which cluster does whoever listens there belong?
     Cluster(Endpoint),
     /// Checks whether a broker is listening at an address.
@@ -86,7 +87,7 @@ pub(crate) enum PeerAnswered {
     /// The high watermarks that a leader has reported; none if the request failed.
     EndOffsets(NodeId, Vec<(PartitionId, Offset)>),
     /// The version and the body of the response.
-    Called(CallId, Option<(i16, Bytes)>),
+    Called(RequestId, Option<(i16, Bytes)>),
     /// What it says of its cluster, if it says anything.
     Cluster(Endpoint, Option<Belongs>),
     Probed(Probe, ProbeResult),

@@ -15,7 +15,10 @@
 use bytes::Bytes;
 use ottla_machine::{Conn, Ticket, Time, Timers};
 use ottla_protocol::ApiKey;
-use ottla_shard::CallId;
+
+/// Identifies a request that this node makes for one of its partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestId(pub u64);
 
 /// Where an answer is to go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub(crate) enum Home {
     /// To nobody: the connection ends where it would have been.
     Unheard(Conn, u64),
     /// To a partition of this node, which has made this call.
-    Called(CallId),
+    Called(RequestId),
     /// To nobody: the broker itself has asked.
     Nobody,
 }

@@ -6,7 +6,6 @@
 //! Version notes: 2: PRODUCER_FENCED. 4: from brokers, many transactions, and the question alone. 5: TRANSACTION_ABORTABLE.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_coordinator::transaction::{Partitions, Request, Response};
@@ -104,11 +103,13 @@ fn add(
             .pending
             .settle(pending, refused(ErrorCode::OperationNotAttempted));
     } else {
-        let partitions = topics.iter().map(|topic| {
-            let indexes: BTreeSet<i32> = topic.partitions.iter().copied().collect();
-            (Arc::from(&*topic.name), indexes)
-        });
-        let request = request(id.into(), partitions.collect());
+        // A request may list a topic more than once.
+        let mut partitions = Partitions::new();
+        for topic in topics {
+            let indexes = partitions.entry(Arc::from(&*topic.name)).or_default();
+            indexes.extend(&topic.partitions);
+        }
+        let request = request(id.into(), partitions);
         ask(context, pending, id, request);
     }
 }

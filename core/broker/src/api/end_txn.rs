@@ -13,7 +13,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::coordinate::code;
 use super::transact::{ask, fenced, heard, patience, refused, transaction_version};
-use super::{Api, Outcome, when_complete};
+use super::{Api, Outcome, init_producer_id, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{Call, PendingRequest};
 use crate::request_context::{Answer, RequestContext};
@@ -42,10 +42,12 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         return Ok(when_complete(context, now, pending));
     }
     // Ids are many, but not so many that every transaction could bring one along.
-    let fresh = match request.producer_epoch >= LAST_EPOCH {
-        true => context.producer_ids.take(),
-        false => None,
-    };
+    let mut fresh = None;
+    if version >= FIRST_WITH_EPOCHS && request.producer_epoch >= LAST_EPOCH {
+        fresh = context.producer_ids.take();
+        // Without an id the response is COORDINATOR_LOAD_IN_PROGRESS, and the retry needs one.
+        init_producer_id::lease(context, now);
+    }
     let end = Request::End {
         id: (**id).into(),
         producer: (ProducerId(request.producer_id), request.producer_epoch),

@@ -98,7 +98,7 @@ fn say(
 }
 
 /// Asks the controller for a block, if one will be needed soon.
-fn lease(context: &mut RequestContext, now: Now) {
+pub(super) fn lease(context: &mut RequestContext, now: Now) {
     if !context.producer_ids.wants_more() {
         return;
     }

@@ -133,12 +133,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     for topic in &request.topic_data {
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for partition in &topic.partition_data {
-            let mut said = say(partition.index, answers.next().flatten());
-            if call.version < FIRST_WITH_ABORTABLE
-                && said.error_code == ErrorCode::TransactionAbortable.code()
-            {
-                said.error_code = ErrorCode::InvalidTxnState.code();
-            }
+            let mut said = say(call.version, partition.index, answers.next().flatten());
             match ErrorCode::from_code(said.error_code) {
                 Some(ErrorCode::None) => {
                     context.counters.produced_bytes +=
@@ -190,8 +185,28 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     }
 }
 
+/// Translates an error of the transaction coordinator, which verifies the first batch of a
+/// transaction, into one that a producer of this version handles.
+fn producer_error(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        // Every client retries NOT_ENOUGH_REPLICAS, and does so without a metadata refresh.
+        ErrorCode::NetworkException
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
+        ErrorCode::ConcurrentTransactions if version < FIRST_THAT_JOINS => {
+            ErrorCode::NotEnoughReplicas
+        }
+        ErrorCode::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
+            ErrorCode::InvalidTxnState
+        }
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        error => error,
+    }
+}
+
 /// One partition's answer; without one its time is up.
-fn say(index: i32, answer: Option<Answer>) -> PartitionProduceResponse<'static> {
+fn say(version: i16, index: i32, answer: Option<Answer>) -> PartitionProduceResponse<'static> {
     let none = PartitionProduceResponse {
         index,
         base_offset: -1,
@@ -214,7 +229,7 @@ fn say(index: i32, answer: Option<Answer>) -> PartitionProduceResponse<'static> 
             record_errors,
             log_start_offset,
         }))) => PartitionProduceResponse {
-            error_code: error.code(),
+            error_code: producer_error(error, version).code(),
             log_start_offset: log_start_offset.0,
             error_message: message.map(Cow::Owned),
             record_errors: record_errors

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_coordinator::partition_of;
 use ottla_coordinator::transaction::{Partitions, Request, Response};
-use ottla_machine::{NodeId, Now, Ticket, Time};
+use ottla_machine::{LeaderEpoch, NodeId, Now, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_metadata::levels::TRANSACTION_VERSION;
 use ottla_protocol::ErrorCode;
@@ -30,6 +30,12 @@ pub(super) fn coordinator(image: &Image, id: &str) -> Option<NodeId> {
     let home = home(image, id)?;
     let leader = image.partition(home.topic_id, home.index)?.leader;
     (leader.0 >= 0).then_some(leader)
+}
+
+/// The leader epoch of the partition that stores a transactional id.
+pub(super) fn coordinator_epoch(image: &Image, id: &str) -> Option<LeaderEpoch> {
+    let home = home(image, id)?;
+    Some(image.partition(home.topic_id, home.index)?.leader_epoch)
 }
 
 /// Asks the coordinator of a transactional id.
@@ -62,7 +68,13 @@ pub(super) fn refused(error: ErrorCode) -> Answer {
 /// What a coordinator has said; of one that has said nothing in time, what Kafka says of it.
 pub(super) fn heard(answer: Option<Answer>) -> Response {
     match answer {
-        Some(Answer::Shard(ottla_shard::Answer::Transaction(response))) => response,
+        Some(Answer::Shard(ottla_shard::Answer::Transaction(response))) => match response {
+            // The coordinator's own record was too large, not anything that the client sent.
+            Response::Refused(ErrorCode::MessageTooLarge) => {
+                Response::Refused(ErrorCode::UnknownServerError)
+            }
+            response => response,
+        },
         _ => Response::Refused(ErrorCode::CoordinatorNotAvailable),
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! Version notes: 3: members (KIP-447). 5: the group's partition joins the transaction by itself (KIP-890). 6: topics by id.
 
-use ottla_coordinator::{CommitOffsets, Request, Transactional};
+use ottla_coordinator::{CommitOffsets, Request, Response, Transactional};
 use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::TxnOffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
@@ -33,6 +33,8 @@ pub(super) const API: Api = Api {
     finish,
 };
 
+const FIRST_WITH_LOAD_IN_PROGRESS: i16 = 2;
+const FIRST_WITH_ABORTABLE: i16 = 4;
 const FIRST_THAT_JOINS: i16 = 5;
 const FIRST_WITH_TOPIC_IDS: i16 = 6;
 
@@ -89,9 +91,38 @@ fn plain(topic: TxnOffsetCommitRequestTopic<'_>) -> OffsetCommitRequestTopic<'_>
     }
 }
 
+/// Translates an error of the transaction coordinator or of the group's partition into one that a
+/// client of this version handles for an offset commit.
+fn commit_error(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        // The client retries COORDINATOR_LOAD_IN_PROGRESS without looking up the coordinator.
+        ErrorCode::NetworkException | ErrorCode::CoordinatorLoadInProgress => {
+            match version >= FIRST_WITH_LOAD_IN_PROGRESS {
+                true => ErrorCode::CoordinatorLoadInProgress,
+                false => ErrorCode::CoordinatorNotAvailable,
+            }
+        }
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
+        ErrorCode::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
+            ErrorCode::InvalidTxnState
+        }
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        error => error,
+    }
+}
+
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+    let (call, mut answers) = (pending.call, pending.answers);
     let (body, version) = (call.body.clone(), call.version);
+    if let Some(Some(Answer::Shard(ottla_shard::Answer::Group(Response::Refused(error))))) =
+        answers.first_mut()
+    {
+        *error = commit_error(*error, version);
+    }
     // It was read once before, so it can be read again.
     let Ok(request) = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)
     else {

@@ -3,9 +3,13 @@
 //! A coordinator tells partitions how a transaction has ended; an operator ends one so that its coordinator has forgotten
 //! (`kafka-transactions abort`). Answered when every in-sync replica has the markers.
 //!
+//! Below `transaction.version` 2 a partition cannot tell a late marker from one for the producer's
+//! next transaction. So a request is dropped if its sender has given up on it, which shows in two
+//! ways: the sender has closed the connection, or has sent markers on a newer one.
+//!
 //! Version notes: 2: by which `transaction.version` it was decided.
 
-use ottla_machine::{Now, ProducerId};
+use ottla_machine::{NodeId, Now, ProducerId};
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -18,6 +22,7 @@ use super::coordinate::code;
 use super::{Api, Outcome, refused, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
+use crate::limits;
 use crate::pending_request::{Call, PendingRequest};
 use crate::request_context::{Answer, RequestContext};
 
@@ -33,7 +38,17 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = WriteTxnMarkersRequest::decode(&mut Reader::of_request(&body), version)?;
-    let pending = context.pending.open(call, None);
+    if is_superseded(context, &call) {
+        let text = format!(
+            "dropped a late WriteTxnMarkers request from {}: that broker has since sent markers on \
+             a newer connection",
+            context.client(&call)
+        );
+        context.warn_sometimes(now, "late transaction markers", text);
+        return Ok(Outcome::Now(Reply::Close));
+    }
+    let deadline = now.mono.after_ms(limits::MARKER_REPLICATION_TIMEOUT_MS);
+    let pending = context.pending.open(call, Some(deadline));
     for marker in &request.markers {
         let end = EndTransaction {
             producer_id: ProducerId(marker.producer_id),
@@ -58,12 +73,43 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
+/// Whether a frame is a WriteTxnMarkers request.
+pub(crate) fn is_request(frame: &[u8]) -> bool {
+    let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
+    key.and_then(ApiKey::from_i16) == Some(API.key)
+}
+
+/// Whether the broker that sent this request has sent markers on a newer connection. A broker uses
+/// one connection for markers at a time, and resends whatever was in flight when it replaces it.
+fn is_superseded(context: &mut RequestContext, call: &Call) -> bool {
+    let Some(conn) = call.home.conn() else {
+        return false;
+    };
+    let connection = context.connections.get(conn);
+    let sender = connection.and_then(|it| broker_of(&it.client_id));
+    let Some(sender) = sender.filter(|id| context.image.broker(*id).is_some()) else {
+        return false;
+    };
+    // The driver numbers accepted connections in ascending order.
+    let newest = context.calls.marker_senders.entry(sender).or_insert(conn);
+    *newest = conn.max(*newest);
+    conn < *newest
+}
+
+/// The broker that sends markers under this client id, in Ottla's or Kafka's spelling.
+fn broker_of(client_id: &str) -> Option<NodeId> {
+    let id = client_id.strip_prefix("broker-")?;
+    let id = id.strip_suffix("-txn-marker-sender").unwrap_or(id);
+    id.parse().ok().map(NodeId)
+}
+
 /// What a coordinator of transactions waits for. Apache Kafka's gives up at an error that only clients of groups are told, and the transaction never ends.
 fn told(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
+        ErrorCode::UnknownTopicId => ErrorCode::UnknownTopicOrPartition,
         error => error,
     }
 }

@@ -208,7 +208,10 @@ fn markers() -> PeerCall {
         version: 2,
         partitions: BTreeMap::new(),
     };
-    PeerCall::Called(CallId(1), TransactionRequest::WriteMarkers(vec![markers]))
+    PeerCall::Called(
+        RequestId(1),
+        TransactionRequest::WriteMarkers(vec![markers]),
+    )
 }
 
 fn reassignment(version: i16) -> PeerCall {

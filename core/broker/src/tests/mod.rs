@@ -48,4 +48,5 @@ mod moves;
 mod produces;
 mod recorded;
 mod topics;
+mod transactions;
 mod walks;

@@ -21,7 +21,7 @@ pub fn produce(correlation_id: i32, topic: &str, partition: i32, acks: i16) -> V
     )
 }
 
-fn produce_as(
+pub fn produce_as(
     version: i16,
     correlation_id: i32,
     topic: (&str, Uuid),
