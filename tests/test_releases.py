@@ -4,17 +4,22 @@ stop and after SIGKILL. A running Apache Kafka 4.4.0 takes a directory over and 
 `vectors/README.md` says how the directories were made. What a broker holds is printed by `vectors/read.py`, which needs no JVM.
 """
 
+import re
+import shutil
 import subprocess
 import sys
 import tarfile
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 import brokers
+from brokers import wait_until
 from directories import complains
 from jvm import NEWEST_JARS
+from test_cluster import Cluster, serving
 from wire import Connection
 
 VECTORS = brokers.ROOT / "vectors"
@@ -74,3 +79,31 @@ def test_kafka_4_4_takes_a_directory_over_and_gives_it_back(own: Nodes, release:
     kafka.stop()
     ottla.start()
     assert holds(ottla) == says
+
+
+def test_cluster_of_the_first_release_keeps_its_id_and_replaces_a_disk(tmp_path: Path) -> None:
+    stored = VECTORS / "ottla-ca99e2c"
+    expected = (stored / "expected.txt").read_text().splitlines()
+    with tarfile.open(stored / "nodes.tar.gz") as archive:
+        archive.extractall(tmp_path / "stored", filter="tar")
+    cluster = Cluster(tmp_path)
+    for number, node in cluster.nodes.items():
+        node.data = tmp_path / "stored" / f"node-{number}"
+        node.settings |= {**AGELESS, **SOON, "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
+        # That release ignored the variable, so existing compose files contradict their volumes.
+        node.environment["CLUSTER_ID"] = "set-but-never-used"
+    third = cluster.nodes[3]
+
+    def cluster_id() -> list[str]:
+        return re.findall("cluster.id=.*", (third.data / "meta.properties").read_text())
+
+    founded_as = cluster_id()
+    for _ in serving(cluster):
+        wait_until(lambda: cluster.whole("ledger"), "all replicas of ledger")
+        assert holds(cluster.nodes[1]) == expected
+        assert "keeps its id" in third.log()
+        assert third.stop() == third.CLEAN_EXIT, third.log()
+        shutil.rmtree(third.data)
+        third.start()
+        wait_until(lambda: cluster.whole("ledger"), "the replicas on the new disk")
+        assert cluster_id() == founded_as
