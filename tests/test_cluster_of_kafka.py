@@ -180,7 +180,7 @@ def test_a_directory_of_another_cluster_is_told(cluster: Guest, tmp_path: Path) 
     names = ("process.roles", "controller.listener.names", "controller.quorum.voters")
     stray.settings.update({name: cluster.ours.settings[name] for name in names})
     stray.launch()
-    wait_until(lambda: "the controllers that are named are of another" in stray.stderr(), "the warning")
+    wait_until(lambda: "belongs to another cluster than this node" in stray.stderr(), "the warning")
     assert stray.stop() == Ottla.CLEAN_EXIT
 
 

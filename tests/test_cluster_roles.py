@@ -1,5 +1,6 @@
 """Nodes that only vote, and nodes that only serve clients, by Kafka's own sample files: what differs from node to node is overridden."""
 
+import shutil
 from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection
@@ -219,3 +220,26 @@ def test_monitoring_with_a_dedicated_controller(nodes: Nodes) -> None:
     wait_until(lambda: "quorum" in http_get(coordinator, "/readyz"), "the broker to be unready", pause=0.1)
     controller.start()
     wait_until(lambda: http_get(coordinator, "/readyz") == "ready\n", "the broker to recover", pause=0.1)
+
+
+def test_only_voter_stops_when_its_bootstrap_servers_are_another_cluster(nodes: Nodes) -> None:
+    first, second = nodes.add(1, "broker,controller"), nodes.add(2, "broker,controller")
+    second.settings["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{nodes.controllers[2]}"
+    first.environment["CLUSTER_ID"], second.settings["cluster.id"] = "first", "second"
+    nodes.start(1, 2)
+    assert second.stop() == Ottla.CLEAN_EXIT, second.log()
+    second.settings["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{nodes.controllers[1]}"
+    second.launch()
+    assert second.process.wait(30) != Ottla.CLEAN_EXIT
+    assert "only voter of cluster second" in second.log() and "controllers of cluster first" in second.log()
+
+
+def test_node_of_another_cluster_is_named_without_advice_to_discard_data(nodes: Nodes) -> None:
+    controller, broker = nodes.add(1, "controller"), nodes.add(2, "broker")
+    nodes.start(1, 2)
+    assert controller.stop() == Ottla.CLEAN_EXIT, controller.log()
+    shutil.rmtree(controller.data)
+    nodes.start(1)
+    wait_until(lambda: f"127.0.0.1:{nodes.controllers[1]} belongs to another cluster" in broker.log(), "the broker to name the controller")
+    assert "empty directory" not in broker.log()
+    broker.kill()

@@ -469,11 +469,6 @@ fn start_of(
         ),
         dirs: place.dirs(),
         dir_names: place.names(),
-        cluster_id: configuration
-            .quorum
-            .founders
-            .as_deref()
-            .map(ottla_broker::cluster_of),
         quorum: configuration.quorum.settings.clone(),
         seed,
     }

@@ -24,8 +24,6 @@ pub struct Quorum {
     pub without_clients: bool,
     /// Whether the controller's listener is served: other nodes connect to it.
     pub listens: bool,
-    /// What all nodes of a fresh cluster agree on: its voters, as text.
-    pub founders: Option<String>,
 }
 
 impl Quorum {
@@ -78,25 +76,20 @@ const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quorum, Misuse> {
     let roles = roles::read(settings)?;
     let mut voters = voters(settings)?;
-    let mut founders = None;
-    if voters.iter().any(|(id, _)| *id != NodeId(node)) {
+    let is_static = voters.iter().any(|(id, _)| *id != NodeId(node));
+    if is_static {
         check_place(settings, node, &voters, roles)?;
-        let named = voters.iter();
-        let named = named.map(|(id, at)| format!("{id}@{}:{}", at.host, at.port));
-        let mut named: Vec<String> = named.collect();
-        named.sort();
-        founders = Some(named.join(","));
     } else {
         voters.clear();
     }
     let mut servers = servers(settings)?;
     let own = |at: &Endpoint| roles.controller && is_own(at, listeners, servers.len());
     let others = servers.iter().any(|at| !own(at));
-    if !others || founders.is_some() {
+    if !others || is_static {
         servers.clear();
     }
-    let listens = roles.controller && (founders.is_some() || listeners.controller_bind.is_some());
-    let named = founders.is_some() || others;
+    let listens = roles.controller && (is_static || listeners.controller_bind.is_some());
+    let named = is_static || others;
     if !roles.controller && !named {
         let roles = settings.find("process.roles").expect("only it says so");
         return Err(roles.wrong(
@@ -117,12 +110,11 @@ pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quo
             voters,
             bootstrap_servers: servers,
             open: listens,
-            auto_join: others && founders.is_none() && joins_voters(settings),
+            auto_join: others && !is_static && joins_voters(settings),
             ..patience(settings)
         },
         without_clients: !roles.broker,
         listens,
-        founders,
     })
 }
 
@@ -269,7 +261,7 @@ mod tests {
             vec![(SERVERS, "localhost:9093")],
         ] {
             let open = of(&alone, 1).unwrap();
-            assert!(open.listens && open.founders.is_none());
+            assert!(open.listens && open.settings.voters.is_empty());
             assert!(open.settings.open && open.settings.bootstrap_servers.is_empty());
             let drawn = ("listeners", "PLAINTEXT://:0,CONTROLLER://127.0.0.1:0");
             let drawn = of(&[&alone[..], &[drawn]].concat(), 1).unwrap();
@@ -302,15 +294,13 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_of_a_fresh_cluster_agree() {
+    fn static_voters_are_read_by_controllers_and_brokers() {
         let first = of(&[THREE], 1).unwrap();
-        let second = of(&[(VOTERS, "3@c:9093,1@a:9093,2@b:9093")], 2).unwrap();
         assert!(first.listens && first.settings.controller);
         assert_eq!(first.settings.voters.len(), 3);
-        assert_eq!(first.founders, second.founders);
         let broker = of(&[THREE, ("process.roles", "broker")], 9).unwrap();
         assert!(!broker.listens && !broker.settings.controller);
-        assert_eq!(broker.founders, first.founders);
+        assert_eq!(broker.settings.voters, first.settings.voters);
     }
 
     #[test]

@@ -45,7 +45,7 @@ mod request_faults;
 mod tests;
 mod waiter;
 
-pub use boot::{MetaProperties, clean_shutdown, cluster_of};
+pub use boot::{MetaProperties, clean_shutdown};
 pub use messages::{BrokerCommand, BrokerReply, Cause, QuorumSettings, StartBroker};
 pub use metadata_node::MetadataLogView;
 pub use node::Broker;

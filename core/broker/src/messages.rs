@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ottla_machine::{Dir, Time};
 use ottla_metadata::config::StaticConfig;
-use ottla_protocol::Uuid;
 pub use ottla_quorum::QuorumSettings;
 
 use crate::config::ListenerAddress;
@@ -51,8 +50,6 @@ pub struct StartBroker {
     pub dirs: Vec<Dir>,
     /// What these are called, for people.
     pub dir_names: Vec<String>,
-    /// The cluster's id, for a directory that is formatted now; drawn when there is none.
-    pub cluster_id: Option<Uuid>,
     /// Randomness for everything that is drawn. Another one in each life: the incarnation comes from it.
     pub seed: [u8; 32],
 }

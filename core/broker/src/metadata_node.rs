@@ -10,6 +10,7 @@ mod acls;
 mod altering;
 mod controller;
 mod controller_channel;
+mod history;
 mod lifecycle;
 mod loader;
 mod look;
@@ -20,7 +21,7 @@ mod upgrading;
 
 pub use look::MetadataLogView;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ottla_controller::{Controller, ControllerView, Response};
@@ -37,6 +38,7 @@ use crate::boot::Booted;
 use crate::config::ListenerAddress;
 use crate::peers::PeerCall;
 use altering::{Altered, Altering};
+use history::SnapshotCheck;
 use membership::Membership;
 use raft::Shown;
 use snapshots::Snapshots;
@@ -98,6 +100,8 @@ pub(crate) struct MetadataNode {
     /// The fold has moved since the image was told.
     stale: bool,
     membership: Membership,
+    /// The registration waits for `may_register`.
+    join_deferred: bool,
     /// The controller, when it is another node.
     elsewhere: Option<Endpoint>,
     /// How many controllers there have been.
@@ -107,8 +111,10 @@ pub(crate) struct MetadataNode {
     failed: Vec<Uuid>,
     snapshots: Snapshots,
     upgrade: Option<Upgrade>,
-    /// The operator knows that the controllers belong to another cluster.
-    other_cluster_told: bool,
+    /// The controllers that were reported to belong to another cluster.
+    strangers: BTreeSet<Endpoint>,
+    /// The check of the snapshot that is being downloaded from the leader.
+    offered: SnapshotCheck,
     /// The operator knows that there are ACLs.
     acls_told: bool,
     /// Records of the snapshot that the log joins on to, so far.
@@ -159,13 +165,15 @@ impl MetadataNode {
         let incarnation = Uuid::from_random(rng.next_16());
         MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
+            join_deferred: false,
             elsewhere: None,
             controllers: 0,
             altering: Altering::default(),
             failed: Vec::new(),
             snapshots: Snapshots::new(&settings.statics, fx.switch()),
             upgrade: None,
-            other_cluster_told: false,
+            strangers: BTreeSet::new(),
+            offered: SnapshotCheck::default(),
             acls_told: false,
             told: 0,
             settings,

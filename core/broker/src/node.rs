@@ -185,6 +185,7 @@ impl Broker {
             MetadataNodeEvent::Leading => {
                 self.front_mut().context.controller_is_elsewhere = false;
                 self.detector.on_leading(now.mono);
+                self.check_bootstrap_servers(now);
             }
             MetadataNodeEvent::Altered((partition, epoch, answer)) => {
                 self.ask_shard(now, ShardCommand::Altered(partition, epoch, answer));

@@ -7,6 +7,7 @@ use ottla_protocol::Uuid;
 use ottla_record::{Builder, BuilderSettings, control_batch};
 
 use crate::open::Stage;
+use crate::raft::continuity::Anchor;
 use crate::raft::role::Role;
 use crate::voter_set::{Voter, leader_change};
 use crate::{CommittedBatch, KRAFT_VERSION, Quorum, QuorumEvent, SnapshotId, limits};
@@ -221,8 +222,17 @@ impl Quorum {
             "Q3: {reached} < {}",
             self.high_watermark
         );
-        self.high_watermark = reached;
-        let high_watermark = self.high_watermark;
+        self.commit(reached, out);
+        sometimes!(fx, "one flush committed several batches of metadata", if out.len() > 2);
+        if self.epoch_start.take_if(|start| *start < reached).is_some() {
+            self.others.was_current = true;
+            out.push(QuorumEvent::Leading(self.state.epoch));
+        }
+    }
+
+    /// Moves the high watermark, and reports the batches that it passes.
+    pub(crate) fn commit(&mut self, high_watermark: Offset, out: &mut Vec<QuorumEvent>) {
+        self.high_watermark = high_watermark;
         let log = self
             .log
             .as_mut()
@@ -233,19 +243,12 @@ impl Quorum {
             .pop_front_if(|batch| batch.next_offset <= high_watermark)
         {
             self.last_ms = batch.timestamp;
+            self.others.anchor = Anchor::of(&batch);
             out.push(QuorumEvent::Committed(batch));
         }
-        sometimes!(fx, "one flush committed several batches of metadata", if out.len() > 2);
         let snapshot = self.snapshots.newest.map_or(Offset(0), |id| id.end);
         let changes = &mut self.others.voters_before;
         changes.retain(|(at, _)| *at >= snapshot.min(high_watermark));
-        if self
-            .epoch_start
-            .take_if(|start| *start < high_watermark)
-            .is_some()
-        {
-            out.push(QuorumEvent::Leading(self.state.epoch));
-        }
     }
 
     pub(crate) fn append_batch(&mut self, now: Now, batch: Bytes) -> Result<(), AppendError> {

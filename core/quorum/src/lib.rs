@@ -63,7 +63,8 @@ pub use committed::CommittedBatch;
 pub use leader::{AppendError, Replica, View};
 pub use quorum_state::QuorumState;
 pub use raft::{
-    Peer, PeerAnswer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey, Unreachable,
+    OTHER_HISTORY, Peer, PeerAnswer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey,
+    Unreachable,
 };
 pub use snapshot::{Snapshot, SnapshotId};
 pub use voter_set::{KRAFT_VERSION, Voter, VoterEndpoint, VoterSet};
@@ -141,6 +142,16 @@ pub enum QuorumEvent {
     Leader(Option<Peer>, LeaderEpoch),
     /// What lay uncommitted at the log's end was another leader's, and is cut off from here on.
     Truncated(Offset),
+    /// The next record values of a snapshot that is being downloaded from the leader. The local log
+    /// is still intact: an owner that finds them to be from another history stops the node.
+    Offered {
+        /// The values in this piece.
+        values: Vec<bytes::Bytes>,
+        /// Whether a download starts with this piece.
+        first: bool,
+        /// Whether the snapshot ends with it.
+        last: bool,
+    },
     /// Everything that was told is void: this node was too far behind, and a leader's snapshot follows, as at a start.
     Reset,
     /// Ask another node this, and answer with the number.

@@ -56,3 +56,6 @@ pub const JOIN_AGAIN_MS: i64 = 200;
 /// A voter that starts and knows of no leader stands so much later at most, milliseconds. Of voters that start together mostly one is the first; Apache Kafka's
 /// wait for a whole election timeout (`controller.quorum.election.timeout.ms`), and as long again by chance.
 pub const FIRST_MS: u64 = 250;
+
+/// The committed offset in `quorum-state` is rewritten at most this often, in milliseconds.
+pub const COMMITTED_PAUSE_MS: i64 = 100;

@@ -13,6 +13,7 @@ use ottla_machine::{
 use ottla_protocol::Uuid;
 use ottla_record::{Batch, control_kind};
 
+use crate::raft::continuity::Anchor;
 use crate::snapshot::{Reading, SnapshotId};
 use crate::{CommittedBatch, Quorum, QuorumEvent, QuorumState, limits};
 
@@ -73,7 +74,7 @@ pub(crate) enum Reopening {
 }
 
 pub(crate) const DIR: &str = "__cluster_metadata-0";
-const STATE: &str = "quorum-state";
+const STATE: &str = QuorumState::FILE;
 
 impl Quorum {
     /// Begins to read the directory.
@@ -128,10 +129,14 @@ impl Quorum {
     }
 
     fn on_state(&mut self, loaded: Loading, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+        let configured: Vec<_> = self.others.configured.iter().map(|it| it.id).collect();
+        let configured = self.others.any.then_some(&configured[..]);
         let state = match loaded {
-            Loading::Failed(Fault::Gone) => Ok(QuorumState::default()),
-            Loading::Done(bytes) if self.others.any => QuorumState::parse(&bytes),
-            Loading::Done(bytes) => QuorumState::parse_alone(&bytes),
+            Loading::Failed(Fault::Gone) => {
+                self.others.preformatted = true;
+                Ok(QuorumState::default())
+            }
+            Loading::Done(bytes) => QuorumState::parse_for(&bytes, self.identity.node, configured),
             other => Err(format!("{DIR}/{STATE} cannot be read ({other:?})")),
         };
         match state {
@@ -214,7 +219,8 @@ impl Quorum {
                 Ok(batch)
             });
         match read {
-            Ok(batch) if batch.next_offset <= below => {} // below the snapshot: it is in there
+            Ok(batch) if batch.next_offset < below => {} // below the snapshot: it is in there
+            Ok(batch) if batch.next_offset == below => self.others.anchor = Anchor::of(&batch),
             Ok(batch) => self.pending.push_back(batch),
             Err(why) => self.offline(
                 format!("{DIR} holds a batch that cannot be read ({why}): restore the directory from a backup"),
@@ -339,9 +345,9 @@ impl Quorum {
         let lost = begun.is_some_and(|begun| self.state.epoch > begun);
         sometimes!(fx, "an epoch was voted in and never begun", if lost);
         self.state = QuorumState {
-            leader: None,
             epoch,
             voted: Some((self.identity.node, self.identity.directory_id)),
+            ..QuorumState::default()
         };
         self.stage = Stage::Voting(self.persist(fx));
     }
@@ -437,7 +443,7 @@ impl Quorum {
         match progress {
             Some(Progress::Going) | None => return,
             Some(Progress::Failed(Fault::Full | Fault::Busy)) if self.others.any => {
-                self.others.keep_at = Some(now.mono.after_ms(limits::TROUBLE_MS));
+                self.on_no_room_for_state(now);
             }
             Some(Progress::Failed(fault)) => self.offline(not_written(fault), out),
             Some(Progress::Done) if self.others.any => self.on_kept(now, out),

@@ -3,9 +3,12 @@
 //!
 //! Version 1 belongs to kraft.version 1 (voters in the log); version 0 to a static quorum and is kept for directories that have it.
 //!
+//! `catchingUp` and `committedOffset` are Ottla's own fields. Kafka ignores them, and they are left
+//! out while they have their default values.
+//!
 //! Q1: an epoch or vote leaves this node only after it was written and synced here.
 
-use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +21,10 @@ pub struct QuorumState {
     pub epoch: LeaderEpoch,
     /// For whom this node voted in the epoch.
     pub voted: Option<(NodeId, Uuid)>,
+    /// The log may lack records that this node once acknowledged, so the node must not vote.
+    pub catching_up: bool,
+    /// A lower bound of the high watermark. The log is never truncated below it.
+    pub committed: Offset,
 }
 
 impl Default for QuorumState {
@@ -26,8 +33,20 @@ impl Default for QuorumState {
             leader: None,
             epoch: LeaderEpoch(0),
             voted: None,
+            catching_up: false,
+            committed: Offset(0),
         }
     }
+}
+
+/// The fields that Ottla adds to both versions.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OwnFields {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    catching_up: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    committed_offset: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -37,6 +56,8 @@ struct Version1 {
     leader_epoch: i32,
     voted_id: i32,
     voted_directory_id: String,
+    #[serde(flatten)]
+    own: OwnFields,
     #[serde(rename = "data_version")]
     data_version: i16,
 }
@@ -50,6 +71,8 @@ struct Version0 {
     voted_id: i32,
     applied_offset: i64,
     current_voters: Vec<StaticVoter>,
+    #[serde(flatten)]
+    own: OwnFields,
     #[serde(rename = "data_version")]
     data_version: i16,
 }
@@ -70,11 +93,26 @@ struct AnyVersion {
     voted_directory_id: Option<String>,
     #[serde(default)]
     current_voters: Vec<StaticVoter>,
+    #[serde(default)]
+    catching_up: bool,
+    #[serde(default)]
+    committed_offset: i64,
     #[serde(rename = "data_version")]
     data_version: i16,
 }
 
 impl QuorumState {
+    /// The file's name in the metadata log's directory.
+    pub const FILE: &str = "quorum-state";
+
+    /// The state of a controller that starts on an empty disk.
+    pub fn of_empty_disk() -> QuorumState {
+        QuorumState {
+            catching_up: true,
+            ..QuorumState::default()
+        }
+    }
+
     /// Reads the file's bytes; a sentence when they are not what they should be.
     pub fn parse(bytes: &[u8]) -> Result<QuorumState, String> {
         let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| {
@@ -97,22 +135,31 @@ impl QuorumState {
             leader: known(file.leader_id),
             epoch: LeaderEpoch(file.leader_epoch.max(0)),
             voted: known(file.voted_id).map(|id| (id, directory)),
+            catching_up: file.catching_up,
+            committed: Offset(file.committed_offset.max(0)),
         })
     }
 
-    /// The same of a node that is configured to be alone. Had it voted among others, it would go on without them, and they without it.
-    pub(crate) fn parse_alone(bytes: &[u8]) -> Result<QuorumState, String> {
+    /// Like `parse`, but also checks that `node` does not change between being the only static
+    /// voter and being one of several. Either change would let two quorums elect a leader each.
+    pub(crate) fn parse_for(
+        bytes: &[u8],
+        node: NodeId,
+        configured: Option<&[NodeId]>,
+    ) -> Result<QuorumState, String> {
         let state = QuorumState::parse(bytes)?;
         let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| why.to_string())?;
-        if file.current_voters.len() > 1 {
-            let voters = file.current_voters.iter();
-            let voters: Vec<String> = voters.map(|it| it.voter_id.to_string()).collect();
-            return Err(format!(
-                "quorum-state says that nodes {} vote together: name them in controller.quorum.voters",
-                voters.join(", ")
-            ));
+        match (&file.current_voters[..], configured) {
+            (voters @ [_, _, ..], None) => {
+                let voters: Vec<String> = voters.iter().map(|it| it.voter_id.to_string()).collect();
+                Err(format!(
+                    "quorum-state says that nodes {} vote together: name them in controller.quorum.voters",
+                    voters.join(", ")
+                ))
+            }
+            ([only], Some([_, _, ..])) if only.voter_id == node.0 => Err(was_only_voter(node)),
+            _ => Ok(state),
         }
-        Ok(state)
     }
 
     /// The file's bytes when voters are in the log (kraft.version 1).
@@ -123,6 +170,7 @@ impl QuorumState {
             leader_epoch: self.epoch.0,
             voted_id: voted_id.0,
             voted_directory_id: directory.to_string(),
+            own: self.own_fields(),
             data_version: 1,
         })
     }
@@ -144,13 +192,30 @@ impl QuorumState {
                 .iter()
                 .map(|id| StaticVoter { voter_id: id.0 })
                 .collect(),
+            own: self.own_fields(),
             data_version: 0,
         })
+    }
+
+    fn own_fields(&self) -> OwnFields {
+        OwnFields {
+            catching_up: self.catching_up.then_some(true),
+            committed_offset: Some(self.committed.0).filter(|offset| *offset > 0),
+        }
     }
 
     fn leader_id(&self) -> i32 {
         self.leader.map_or(-1, |id| id.0)
     }
+}
+
+/// The error for a former single node that is started with other static voters.
+pub(crate) fn was_only_voter(node: NodeId) -> String {
+    format!(
+        "node {node} is the only voter of the cluster in this data directory, but controller.quorum.voters lists other voters: \
+         remove that setting to keep serving this cluster, and add nodes to it with controller.quorum.bootstrap.servers; \
+         to join another cluster, use another data directory"
+    )
 }
 
 fn json(file: &impl Serialize) -> Vec<u8> {
@@ -173,7 +238,7 @@ mod tests {
             QuorumState {
                 leader: Some(NodeId(1)),
                 epoch: LeaderEpoch(2),
-                voted: None
+                ..QuorumState::default()
             }
         );
         assert_eq!(dynamic.print(), DYNAMIC.as_bytes());
@@ -185,12 +250,32 @@ mod tests {
     fn one_of_several_does_not_go_on_alone() {
         let several = QuorumState::default().print_configured(&[NodeId(1), NodeId(2)]);
         assert!(QuorumState::parse(&several).is_ok());
-        let why = QuorumState::parse_alone(&several).unwrap_err();
+        let why = QuorumState::parse_for(&several, NodeId(1), None).unwrap_err();
         assert!(
             why.contains("nodes 1, 2") && why.contains("controller.quorum.voters"),
             "{why}"
         );
-        assert!(QuorumState::parse_alone(STATIC.as_bytes()).is_ok());
+        assert!(QuorumState::parse_for(STATIC.as_bytes(), NodeId(1), None).is_ok());
+    }
+
+    #[test]
+    fn only_static_voter_is_not_given_other_voters() {
+        let three = [1, 2, 3].map(NodeId);
+        let why = QuorumState::parse_for(STATIC.as_bytes(), NodeId(1), Some(&three)).unwrap_err();
+        assert!(why.contains("node 1 is the only voter"), "{why}");
+    }
+
+    #[test]
+    fn own_fields_survive_in_both_versions() {
+        let state = QuorumState {
+            committed: Offset(7),
+            ..QuorumState::of_empty_disk()
+        };
+        assert_eq!(QuorumState::parse(&state.print()), Ok(state));
+        assert_eq!(
+            QuorumState::parse(&state.print_static(NodeId(1))),
+            Ok(state)
+        );
     }
 
     #[test]

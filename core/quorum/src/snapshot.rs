@@ -136,7 +136,7 @@ impl Reading {
         }
     }
 
-    /// Looks at the next piece of a file that comes bit by bit, and forgets what was looked at. Afterwards `is_whole` says whether that was all.
+    /// Looks at the next piece of a file that comes bit by bit. Afterwards `is_whole` says whether that was all.
     pub(crate) fn feed(&mut self, piece: &[u8]) -> Result<(), String> {
         let mut rest = BytesMut::from(&self.file[self.at..]);
         rest.extend_from_slice(piece);
@@ -144,9 +144,13 @@ impl Reading {
         let whole = |rest: &[u8]| Header::parse(rest).is_ok_and(|it| it.size() <= rest.len());
         while whole(&self.file[self.at..]) {
             self.batch()?;
-            self.snapshot.values.clear();
         }
         Ok(())
+    }
+
+    /// The record values that were read since the last call.
+    pub(crate) fn take_values(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.snapshot.values)
     }
 
     /// Whether everything was read, up to the footer.

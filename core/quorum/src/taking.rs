@@ -66,15 +66,20 @@ impl Taking {
 }
 
 impl Quorum {
-    /// Begins a snapshot of everything below `id.end`. `false`: nothing of it is new, it is not committed, another is under way, or this
-    /// node does not lead.
+    /// Whether a snapshot can be taken now: the log is open, and a new leader has committed its
+    /// first record.
+    pub fn takes_snapshots(&self) -> bool {
+        self.leading().is_some() || matches!(self.stage, Stage::Member)
+    }
+
+    /// Begins a snapshot of everything below `id.end`. Returns `false` if nothing in it is new, it
+    /// is not committed, another one is in progress, or the log is not open.
     pub fn begin_snapshot(&mut self, now: Now, id: SnapshotId, fx: &mut impl Emit) -> bool {
         let news = self
             .snapshots
             .newest
             .is_none_or(|newest| newest.end < id.end);
-        let open = self.leading().is_some() || matches!(self.stage, Stage::Member);
-        let committed = id.end <= self.high_watermark && open;
+        let committed = id.end <= self.high_watermark && self.takes_snapshots();
         if self.taking.is_some() || !news || !committed {
             return false;
         }
@@ -117,13 +122,25 @@ impl Quorum {
     }
 
     /// The next piece; `over`: it was the last. Q5: whether it may be one of a whole snapshot; it is written then.
-    pub(crate) fn write_piece(&mut self, bytes: Bytes, over: bool, fx: &mut impl Emit) -> bool {
+    pub(crate) fn write_piece(
+        &mut self,
+        bytes: Bytes,
+        over: bool,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) -> bool {
         let Some(taking) = &mut self.taking else {
             return false;
         };
         let reading = taking.received.as_mut();
         let fits = reading.is_some_and(|it| it.feed(&bytes).is_ok() && (!over || it.is_whole()));
         if fits || planted!(fx, "leaders-snapshot-not-checked") {
+            let reading = taking.received.as_mut();
+            out.push(QuorumEvent::Offered {
+                values: reading.map(Reading::take_values).unwrap_or_default(),
+                first: taking.at == 0,
+                last: over,
+            });
             taking.sealed = over;
             self.write_snapshot(vec![bytes], fx);
             return true;
@@ -156,7 +173,7 @@ impl Quorum {
     pub fn wants_snapshot_records(&self) -> bool {
         let taking = self.taking.as_ref();
         taking.is_some_and(|taking| taking.step == Step::Ready && taking.received.is_none())
-            && (self.leading().is_some() || matches!(self.stage, Stage::Member))
+            && self.takes_snapshots()
     }
 
     /// The next records of the snapshot, in one batch; `over`: these were the last. To be called when they are wanted.

@@ -116,7 +116,6 @@ fn start(settings: &[(&str, &str)], port: u16, life: u8) -> StartBroker {
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),
-        cluster_id: None,
         seed: [life; 32],
     }
 }

@@ -179,7 +179,6 @@ fn start(number: u8, port: u16, root: Dir) -> StartBroker {
         dirs: vec![root],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),
-        cluster_id: None,
         seed: [number; 32],
     }
 }

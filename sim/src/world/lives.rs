@@ -73,7 +73,6 @@ pub(super) fn start_of(settings: &BTreeMap<String, String>, draw: Draw, life: u3
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),
-        cluster_id: None,
         seed,
     }
 }

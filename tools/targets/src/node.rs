@@ -90,7 +90,6 @@ fn start(life: u8, overrides: &[(&str, i64)]) -> StartBroker {
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),
-        cluster_id: None,
         seed: [life; 32],
     }
 }

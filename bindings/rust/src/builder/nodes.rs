@@ -111,15 +111,10 @@ fn configuration(
     ] {
         settings.set(key, value, Source::Program);
     }
-    let Some(path) = &builder.directory else {
-        return builder.judge(&settings);
-    };
-    settings.set("data-dir", name(&folder(path, node))?, Source::Program);
-    let mut configuration = builder.judge(&settings)?;
-    // Ports are others at every start.
-    let whole = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-    configuration.quorum.founders = Some(whole.display().to_string());
-    Ok(configuration)
+    if let Some(path) = &builder.directory {
+        settings.set("data-dir", name(&folder(path, node))?, Source::Program);
+    }
+    builder.judge(&settings)
 }
 
 fn folder(directory: &Path, node: usize) -> PathBuf {

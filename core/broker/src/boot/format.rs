@@ -2,9 +2,9 @@
 //! `bootstrap.checkpoint`, the one voter in the 0-0 snapshot, and `meta.properties` last.
 
 use bytes::Bytes;
-use ottla_machine::LeaderEpoch;
+use ottla_machine::{DirEntry, LeaderEpoch};
 use ottla_protocol::Uuid;
-use ottla_quorum::{Snapshot, SnapshotId, Voter, VoterEndpoint, VoterSet};
+use ottla_quorum::{QuorumState, Snapshot, SnapshotId, Voter, VoterEndpoint, VoterSet};
 
 use super::meta_properties::MetaProperties;
 
@@ -20,10 +20,12 @@ pub struct FreshFile {
 }
 
 /// The files of a fresh directory, in the order in which they must become durable. `features` are the values of the bootstrap
-/// feature records; `now` is wall time in milliseconds.
+/// feature records; `now` is wall time in milliseconds. With `catching_up` the node starts without
+/// the right to vote.
 pub fn fresh_files(
     meta: &MetaProperties,
     endpoint: Option<VoterEndpoint>,
+    catching_up: bool,
     features: Vec<Bytes>,
     now: i64,
 ) -> Vec<FreshFile> {
@@ -41,9 +43,28 @@ pub fn fresh_files(
         name: SnapshotId::BOOTSTRAP.file_name(),
         bytes: only_voter(meta, endpoint).print(LeaderEpoch(0), now, now),
     });
+    let state = catching_up.then(|| FreshFile {
+        in_metadata_dir: true,
+        name: QuorumState::FILE.to_owned(),
+        bytes: QuorumState::of_empty_disk().print().into(),
+    });
     let first = top(super::BOOTSTRAP, bootstrap.print(LeaderEpoch(0), now, 0));
     let last = top("meta.properties", Bytes::from(meta.print()));
-    std::iter::once(first).chain(zero).chain([last]).collect()
+    std::iter::once(first)
+        .chain(zero)
+        .chain(state)
+        .chain([last])
+        .collect()
+}
+
+/// Whether an interrupted format may have left this entry in the metadata log's directory.
+pub fn is_leftover(entry: &DirEntry) -> bool {
+    let name = entry.name.as_str();
+    match name.strip_prefix(QuorumState::FILE) {
+        Some("") => entry.len == QuorumState::of_empty_disk().print().len() as u64,
+        Some(suffix) => suffix == ".tmp",
+        None => name.starts_with(&SnapshotId::BOOTSTRAP.file_name()),
+    }
 }
 
 fn only_voter(meta: &MetaProperties, endpoint: VoterEndpoint) -> Snapshot {
@@ -61,14 +82,16 @@ fn only_voter(meta: &MetaProperties, endpoint: VoterEndpoint) -> Snapshot {
     }
 }
 
-/// The id of a cluster that nodes found together without having spoken: it comes from what all of them know.
-pub fn cluster_of(founders: &str) -> Uuid {
-    let mut id = [0; 16];
-    for (salt, part) in (0u8..).zip(id.chunks_mut(4)) {
-        let salted = [&[salt], founders.as_bytes()].concat();
-        part.copy_from_slice(&ottla_record::crc32c(&salted).to_be_bytes());
+/// Checks a configured cluster id. Kafka accepts any text, so ids need not be UUIDs, but they have to
+/// survive in `meta.properties` without escaping.
+pub fn check_cluster_id(id: &str) -> Result<(), String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.+/=".contains(c);
+    if id.len() <= 255 && id.chars().all(is_plain) {
+        return Ok(());
     }
-    Uuid::from_random(id)
+    Err(format!(
+        "cluster.id (or CLUSTER_ID) is {id:?}, which is not a valid cluster id: use up to 255 letters, digits and -_.+/=, or unset it to get a random id"
+    ))
 }
 
 /// A random id as Kafka makes them: never reserved, never starting with `-`.

@@ -1,18 +1,21 @@
-//! Whose a fresh directory is, where `controller.quorum.bootstrap.servers` names other nodes, or `controller.quorum.voters` those that a broker is to
-//! find. In: what these answer to DescribeCluster. Out: whom to ask, and a [`Verdict`].
+//! Decides which cluster an empty directory belongs to. In: the DescribeCluster responses of the
+//! configured controllers. Out: the controllers to query next, and a [`Verdict`].
 //!
-//! | the others say | this node |
+//! | the controllers report | this node |
 //! |---|---|
-//! | one belongs to a cluster | joins it |
-//! | all are there, none belongs to any, and this one has the lowest `node.id` of them | founds a cluster |
-//! | anything else | asks again |
+//! | a majority has the same cluster id | joins that cluster |
+//! | each was tried, and the ids that were reported agree | joins that cluster |
+//! | all are up, none has an id, and this node has the lowest `node.id` | founds a cluster |
+//! | anything else | queries them again |
 //!
-//! G1: a cluster is founded when every named node has said that it has none. So who has lost its disk comes back to its cluster, or waits for it.
+//! G1: a cluster is founded only when every configured controller has reported an empty directory.
+//! So a node that has lost its disk rejoins its cluster, or waits for it.
 
 use ottla_machine::{Endpoint, NodeId, Now, Time};
 
-/// How long a node that has not helped is left alone, milliseconds.
-const PAUSE_MS: i64 = 200;
+/// The pause between two queries of a controller doubles from the first value to the second, in
+/// milliseconds. Nodes that start together should not wait long for each other.
+const PAUSE_MS: (i64, i64) = (10, 200);
 
 /// What a node says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,35 +39,50 @@ pub(crate) enum Verdict {
     Refused(String),
 }
 
+/// This node's part in founding a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Founder {
+    /// It only joins.
+    Never,
+    /// It may found one if it turns out to be among the bootstrap servers.
+    IfListed,
+    /// It is a static voter, and the servers are the other ones.
+    Voter,
+}
+
 #[derive(Clone, Debug)]
 struct Server {
     at: Endpoint,
-    /// What it said last.
-    fresh: Option<NodeId>,
-    /// When it is asked; `None`: it was.
+    /// Whether a query has ended, with or without a response.
+    tried: bool,
+    /// Its latest response.
+    belongs: Option<Belongs>,
+    /// When it is queried next; `None` while a query is in flight.
     ask_at: Option<Time>,
+    pause_ms: i64,
 }
 
-/// Asking around.
+/// The queries of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Founding {
     node: NodeId,
-    /// Whether this node may be a cluster's first voter.
-    votes: bool,
+    founder: Founder,
     servers: Vec<Server>,
 }
 
 impl Founding {
-    /// Nobody was asked yet.
-    pub fn new(node: NodeId, votes: bool, servers: &[Endpoint]) -> Founding {
+    /// Starts with a query to every server due.
+    pub fn new(node: NodeId, founder: Founder, servers: &[Endpoint]) -> Founding {
         let server = |at: &Endpoint| Server {
             at: at.clone(),
-            fresh: None,
+            tried: false,
+            belongs: None,
             ask_at: Some(Time::ZERO),
+            pause_ms: PAUSE_MS.0,
         };
         Founding {
             node,
-            votes,
+            founder,
             servers: servers.iter().map(server).collect(),
         }
     }
@@ -87,33 +105,56 @@ impl Founding {
 
     /// Somebody has answered, or not.
     pub fn on_answer(&mut self, now: Now, from: &Endpoint, answer: Option<Belongs>) -> Verdict {
-        let fresh = match answer {
-            Some(Belongs::To(cluster)) => return Verdict::Joins(cluster),
-            Some(Belongs::Nowhere(node)) => Some(node),
-            None => None,
-        };
         for server in self.servers.iter_mut().filter(|server| server.at == *from) {
-            server.fresh = fresh;
-            server.ask_at = Some(now.mono.after_ms(PAUSE_MS));
+            (server.tried, server.belongs) = (true, answer.clone());
+            server.ask_at = Some(now.mono.after_ms(server.pause_ms));
+            server.pause_ms = PAUSE_MS.1.min(2 * server.pause_ms);
         }
-        self.judge()
+        match self.existing_cluster() {
+            Some(cluster) => Verdict::Joins(cluster.to_owned()),
+            None => self.judge(),
+        }
+    }
+
+    /// The controllers that belong to a cluster, each with its id.
+    pub fn members(&self) -> impl Iterator<Item = (&Endpoint, &str)> {
+        self.servers
+            .iter()
+            .filter_map(|server| match &server.belongs {
+                Some(Belongs::To(cluster)) => Some((&server.at, cluster.as_str())),
+                _ => None,
+            })
+    }
+
+    /// The first response is not enough: it may come from a controller with the wrong directory.
+    fn existing_cluster(&self) -> Option<&str> {
+        let ids: Vec<&str> = self.members().map(|(_, id)| id).collect();
+        let all_tried = self.servers.iter().all(|server| server.tried);
+        ids.iter().copied().find(|id| {
+            let count = ids.iter().filter(|other| *other == id).count();
+            2 * count > self.servers.len() || all_tried && count == ids.len()
+        })
     }
 
     /// G1.
     fn judge(&self) -> Verdict {
-        let fresh: Option<Vec<NodeId>> = self.servers.iter().map(|server| server.fresh).collect();
-        let Some(mut fresh) = fresh else {
+        let fresh = self.servers.iter().map(|server| match server.belongs {
+            Some(Belongs::Nowhere(node)) => Some(node),
+            _ => None,
+        });
+        let Some(mut fresh) = fresh.collect::<Option<Vec<NodeId>>>() else {
             return Verdict::Waits;
         };
+        fresh.extend((self.founder == Founder::Voter).then_some(self.node));
         fresh.sort_unstable();
         if let Some(twice) = fresh.windows(2).find(|two| two[0] == two[1]) {
             return Verdict::Refused(format!(
-                "two of controller.quorum.bootstrap.servers say that they are node {}: give each node a node.id of its own, and name it once",
+                "two of the configured controllers report node.id {}: give each node its own node.id, and list it once",
                 twice[0]
             ));
         }
         match fresh.first() {
-            Some(first) if *first == self.node && self.votes => Verdict::Founds,
+            Some(first) if *first == self.node && self.founder != Founder::Never => Verdict::Founds,
             _ => Verdict::Waits,
         }
     }
@@ -137,7 +178,7 @@ mod tests {
     }
 
     fn three(node: i32) -> Founding {
-        let mut founding = Founding::new(NodeId(node), true, &[at(1), at(2), at(3)]);
+        let mut founding = Founding::new(NodeId(node), Founder::IfListed, &[at(1), at(2), at(3)]);
         assert_eq!(founding.due(NOW), [at(1), at(2), at(3)]);
         assert_eq!(founding.deadline(), None);
         founding
@@ -163,7 +204,7 @@ mod tests {
         founding.on_answer(NOW, &at(1), fresh(1));
         founding.on_answer(NOW, &at(2), fresh(2));
         assert_eq!(founding.on_answer(NOW, &at(3), None), Verdict::Waits);
-        assert_eq!(founding.deadline(), Some(NOW.mono.after_ms(PAUSE_MS)));
+        assert_eq!(founding.deadline(), Some(NOW.mono.after_ms(PAUSE_MS.0)));
         let there = Some(Belongs::To("theirs".to_owned()));
         let joins = Verdict::Joins("theirs".to_owned());
         assert_eq!(founding.on_answer(NOW, &at(3), there), joins);
@@ -179,11 +220,30 @@ mod tests {
     }
 
     #[test]
+    fn static_voter_founds_only_when_all_other_voters_are_empty() {
+        let mut founding = Founding::new(NodeId(1), Founder::Voter, &[at(2), at(3)]);
+        assert_eq!(founding.on_answer(NOW, &at(2), fresh(2)), Verdict::Waits);
+        assert_eq!(founding.on_answer(NOW, &at(3), None), Verdict::Waits);
+        assert_eq!(founding.on_answer(NOW, &at(3), fresh(3)), Verdict::Founds);
+    }
+
+    #[test]
+    fn empty_node_joins_the_majority_when_controllers_disagree() {
+        let of = |id: &str| Some(Belongs::To(id.to_owned()));
+        let mut founding = three(4);
+        assert_eq!(founding.on_answer(NOW, &at(1), of("other")), Verdict::Waits);
+        assert_eq!(founding.on_answer(NOW, &at(2), of("ours")), Verdict::Waits);
+        assert_eq!(founding.on_answer(NOW, &at(3), None), Verdict::Waits);
+        let joins = Verdict::Joins("ours".to_owned());
+        assert_eq!(founding.on_answer(NOW, &at(3), of("ours")), joins);
+    }
+
+    #[test]
     fn one_number_for_two_nodes_is_refused() {
         let mut founding = three(1);
         founding.on_answer(NOW, &at(1), fresh(1));
         founding.on_answer(NOW, &at(2), fresh(1));
         let verdict = founding.on_answer(NOW, &at(3), fresh(3));
-        assert!(matches!(verdict, Verdict::Refused(why) if why.contains("node 1")));
+        assert!(matches!(verdict, Verdict::Refused(why) if why.contains("node.id 1")));
     }
 }

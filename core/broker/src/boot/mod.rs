@@ -36,7 +36,6 @@ use ottla_protocol::Uuid;
 use ottla_quorum::{Snapshot, VoterEndpoint};
 
 use format::FreshFile;
-pub use format::cluster_of;
 pub use meta_properties::MetaProperties;
 use other_dirs::Looking;
 pub use other_dirs::OtherDir;
@@ -47,8 +46,11 @@ pub const BOOT: u16 = 1;
 const METADATA_DIR: &str = "__cluster_metadata-0";
 const META: &str = "meta.properties";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
+/// The root of a new ext4 volume holds this directory.
+const LOST_AND_FOUND: &str = "lost+found";
 /// What a crash while formatting may have left, and what is always there.
-const HALF_MADE: [&str; 5] = [
+const HALF_MADE: [&str; 6] = [
+    LOST_AND_FOUND,
     ".lock",
     BOOTSTRAP,
     "bootstrap.checkpoint.tmp",
@@ -66,8 +68,8 @@ const SEQS: u64 = 16;
 pub struct BootSettings {
     /// This node.
     pub node: NodeId,
-    /// The cluster's id for a fresh directory; drawn when there is none.
-    pub cluster_id: Option<Uuid>,
+    /// `cluster.id`: the id of a cluster that this node founds. Without it the id is random.
+    pub cluster_id: Option<String>,
     /// Where its controller is recorded to listen, if this node may found a cluster as its first voter; others are named by the configuration.
     pub endpoint: Option<VoterEndpoint>,
     /// Whether a fresh directory may be another cluster's: other nodes know.
@@ -413,15 +415,21 @@ impl Boot {
         let Ok(DiskOutput::Listed(entries)) = result else {
             return refused(format!("{METADATA_DIR} cannot be listed ({result:?})"));
         };
-        let foreign =
-            |name: &str| !name.starts_with(&ottla_quorum::SnapshotId::BOOTSTRAP.file_name());
-        if let Some(entry) = entries.iter().find(|entry| foreign(entry.name.as_str())) {
+        if let Some(entry) = entries.iter().find(|entry| !format::is_leftover(entry)) {
             return refused(format!(
                 "the directory has no {META} but {METADATA_DIR} holds {:?}: restore {META} from a backup",
                 entry.name
             ));
         }
         sometimes!(fx, "a half made directory was formatted again", if !entries.is_empty());
+        if let Some(Err(why)) = self
+            .settings
+            .cluster_id
+            .as_deref()
+            .map(format::check_cluster_id)
+        {
+            return refused(why);
+        }
         if self.settings.asks {
             self.stage = Stage::Asking;
             return Booting::Asking;
@@ -437,15 +445,21 @@ impl Boot {
 
     fn format(&mut self, now: Now, joins: Option<String>, fx: &mut impl Emit) -> Booting {
         let drawn = format::random_id(&mut self.rng);
-        let own = self.settings.cluster_id.unwrap_or(drawn).to_string();
+        let own = self
+            .settings
+            .cluster_id
+            .clone()
+            .unwrap_or_else(|| drawn.to_string());
         let endpoint = self.settings.endpoint.clone().filter(|_| joins.is_none());
         let meta = MetaProperties {
             cluster_id: joins.unwrap_or(own),
             node_id: self.settings.node,
             directory_id: format::random_id(&mut self.rng),
         };
-        self.fresh =
-            format::fresh_files(&meta, endpoint, self.settings.features.clone(), now.wall.0).into();
+        // Only a node that founds a cluster as its sole voter knows that it has lost nothing.
+        let catching_up = self.settings.asks && endpoint.is_none();
+        let features = self.settings.features.clone();
+        self.fresh = format::fresh_files(&meta, endpoint, catching_up, features, now.wall.0).into();
         self.meta = Some(meta);
         self.format_next(fx)
     }

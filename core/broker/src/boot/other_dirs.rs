@@ -15,12 +15,12 @@ use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, sometimes};
 use ottla_protocol::Uuid;
 
 use super::{
-    Boot, Booting, LIST, META, MetaProperties, SMALL_FILE, Stage, clean_shutdown, format, name,
-    owner, refused,
+    Boot, Booting, LIST, LOST_AND_FOUND, META, MetaProperties, SMALL_FILE, Stage, clean_shutdown,
+    format, name, owner, refused,
 };
 
 /// What may lie in a directory that is about to be formatted.
-const UNFORMATTED: [&str; 2] = [".lock", "meta.properties.tmp"];
+const UNFORMATTED: [&str; 3] = [LOST_AND_FOUND, ".lock", "meta.properties.tmp"];
 
 /// What is known of a further log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 
 use ottla_machine::{DiskOp, Emit, Level, Now, Op, Spend, Time, WallMs};
 use ottla_media::Media;
-use ottla_quorum::Snapshot;
+use ottla_quorum::{QuorumState, Snapshot};
 use ottla_testdisk::{Disk, EXPECTED, Files, ROOT, Underway, fates, recorded};
 
 use super::*;
@@ -66,6 +66,10 @@ fn boot(
         if let Some((op, result)) = ended {
             match boot.on_done(NOW, op.seq, result, &mut fx) {
                 Booting::Going => {}
+                Booting::Asking => {
+                    let joins = Some("existing".to_owned());
+                    assert_eq!(boot.belongs(NOW, joins, &mut fx), Booting::Going);
+                }
                 end => return end,
             }
         }
@@ -400,5 +404,67 @@ fn kafkas_directories_boot() {
             Some(&files[META][..]),
             "{which}"
         );
+    }
+}
+
+#[test]
+fn directory_with_only_lost_and_found_is_empty() {
+    let mut disk = empty();
+    disk.put("lost+found", "#12", b"recovered");
+    ready(boot(&mut disk, settings(), 1, |_| {}));
+    assert!(disk.bytes("lost+found/#12").is_some());
+}
+
+fn with_cluster_id(id: &str) -> BootSettings {
+    BootSettings {
+        cluster_id: Some(id.to_owned()),
+        ..settings()
+    }
+}
+
+#[test]
+fn configured_cluster_id_applies_only_to_a_new_cluster() {
+    // Common in compose files, and not the canonical form of any UUID.
+    let id = "MkU3OEVBNTcwNTJENDM2Qk";
+    let mut disk = empty();
+    let booted = ready(boot(&mut disk, with_cluster_id(id), 1, |_| {}));
+    assert_eq!(booted.meta.cluster_id, id);
+    for other in ["another", "not valid"] {
+        let next = ready(boot(&mut again(&disk), with_cluster_id(other), 2, |_| {}));
+        assert_eq!(next.meta, booted.meta);
+    }
+}
+
+#[test]
+fn malformed_cluster_id_founds_nothing() {
+    let mut disk = empty();
+    let settings = with_cluster_id("$(kafka-storage random-uuid)");
+    refusal(
+        boot(&mut disk, settings, 1, |_| {}),
+        &["CLUSTER_ID", "not a valid"],
+    );
+    assert!(disk.bytes(META).is_none());
+}
+
+#[test]
+fn joined_directory_never_has_an_identity_without_catching_up() {
+    let joins = BootSettings {
+        asks: true,
+        ..settings()
+    };
+    let mut moments = Vec::new();
+    boot(&mut empty(), joins.clone(), 1, |disk| {
+        moments.push(disk.media.clone())
+    });
+    for media in moments {
+        for subset in 0..6 {
+            let mut disk = cut(&media, subset, &mut rng(subset));
+            let booted = ready(boot(&mut disk, joins.clone(), 2, |_| {}));
+            assert_eq!(booted.meta.cluster_id, "existing");
+            let state = disk
+                .bytes("__cluster_metadata-0/quorum-state")
+                .expect("written first");
+            assert!(QuorumState::parse(&state).expect("complete").catching_up);
+        }
     }
 }

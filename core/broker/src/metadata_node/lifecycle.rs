@@ -30,12 +30,23 @@ impl MetadataNode {
     /// This broker makes itself known to the controller. What an earlier one was asked nobody answers any more.
     pub(super) fn join(&mut self, now: Now, fx: &mut impl Emit) {
         self.on_altered(now, None, fx);
+        self.join_deferred = self.membership.is_unknown() && !self.may_register();
+        if self.join_deferred {
+            return self.on_silence(now, fx);
+        }
         let interval = self.settings.statics.whole("broker.heartbeat.interval.ms");
         let is_alone = self.elsewhere.is_none() && !self.settings.quorum.among_others();
         let keeps_session = (!is_alone).then_some(interval);
         for request in self.membership.begin(now, &self.settings, keeps_session) {
             self.ask(now, request, fx);
         }
+    }
+
+    /// A registration in a foreign history would leave this node's directory ids there, which
+    /// `history` takes for proof that it is its own. And a controller must not look ready before it
+    /// votes, or an operator would go on to replace the next disk.
+    pub(super) fn may_register(&self) -> bool {
+        self.quorum.shares_history() && !self.quorum.is_catching_up()
     }
 
     pub(super) fn beat(&mut self, now: Now, fx: &mut impl Emit) {

@@ -53,17 +53,38 @@ impl MetadataNode {
     ) {
         self.due = Some(Time::ZERO);
         let refusal = response.as_ref().map(|it| it.error);
-        if refusal == Ok(ErrorCode::InconsistentClusterId) && !self.other_cluster_told {
-            self.other_cluster_told = true;
-            let text = format!(
-                "this data directory is of the cluster {0}, and the controllers that are named are of another: name those of {0}, or start on an empty directory",
-                self.settings.booted.meta.cluster_id
-            );
-            self.tells.push_back(MetadataNodeEvent::Warning(text));
+        if refusal == Ok(ErrorCode::InconsistentClusterId) {
+            self.warn_of_stranger(number);
         }
         self.quorum
             .on_response(now, number, response, fx, &mut self.events);
         self.on_events(now, fx);
+    }
+
+    /// Both sides log this, and neither can tell which one is misplaced, so it gives no advice that
+    /// would cost the healthy one its data.
+    fn warn_of_stranger(&mut self, number: u64) {
+        let Some(Peer { endpoint, .. }) = self.quorum.addressee(number) else {
+            return;
+        };
+        if self.strangers.insert(endpoint.clone()) {
+            let text = format!(
+                "the controller at {}:{} belongs to another cluster than this node (cluster {}), so they ignore each other: \
+                 compare cluster.id in meta.properties on all nodes, and check that each has its own volume mounted and the right controller addresses",
+                endpoint.host, endpoint.port, self.settings.booted.meta.cluster_id
+            );
+            self.tells.push_back(MetadataNodeEvent::Warning(text));
+        }
+    }
+
+    /// Whether this controller abstains from elections because its disk was empty.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.quorum.is_catching_up()
+    }
+
+    /// Whether this node, which leads the quorum, is its only voter.
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.leads() && self.quorum.view().voters.len() == 1
     }
 
     /// Nobody listens where the quorum's leader did.
@@ -134,6 +155,11 @@ impl MetadataNode {
                 }
                 // Only what is committed was folded.
                 QuorumEvent::Truncated(_) => Ok(()),
+                QuorumEvent::Offered {
+                    values,
+                    first,
+                    last,
+                } => self.on_offered(&values, first, last),
                 QuorumEvent::Reset => {
                     self.on_reset();
                     Ok(())
@@ -142,6 +168,14 @@ impl MetadataNode {
             if let Err(why) = fits {
                 self.tells.push_back(MetadataNodeEvent::Offline(why));
             }
+        }
+        self.resume_waiting(now, fx);
+    }
+
+    /// Continues the work that waits for the quorum to make progress.
+    fn resume_waiting(&mut self, now: Now, fx: &mut impl Emit) {
+        if self.join_deferred && self.may_register() {
+            self.join(now, fx);
         }
         if self.runtime.leads() {
             self.skip_voters();

@@ -1,3 +1,5 @@
+//! Every node takes its own snapshots, whether or not it leads.
+//!
 //! When a snapshot of the metadata is taken, and of what: the image that is committed, printed a slice per turn. In: committed batches, the
 //! time, and the quorum's word that it wants more. Out: calls to the quorum, which writes.
 //!
@@ -17,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_machine::{Emit, Now, Switch, Time, planted, sometimes};
 use ottla_metadata::config::StaticConfig;
+use ottla_metadata::levels::METADATA_VERSION;
 use ottla_metadata::{Image, Records};
 use ottla_quorum::{CommittedBatch, LogSettings, SnapshotId};
 
@@ -160,16 +163,18 @@ impl MetadataNode {
         self.snapshots.due().filter(|_| self.is_whole())
     }
 
-    /// Whether the image stands at the high watermark: it does not within a transaction.
+    /// Whether the image stands at the high watermark: it does not within a transaction. Kafka cannot
+    /// load a snapshot without a `metadata.version`.
     fn is_whole(&self) -> bool {
-        self.runtime.leads()
+        self.quorum.takes_snapshots()
+            && self.fold.image().feature(METADATA_VERSION) > 0
             && !self.fold.in_transaction()
             && self.fold.image().offset.plus(1) == self.quorum.high_watermark()
     }
 
     /// Begins a snapshot that is due, or goes on with one.
     pub(super) fn settle_snapshot(&mut self, now: Now, fx: &mut impl Emit) {
-        if self.runtime.leads() && self.snapshots.since.is_none() {
+        if self.quorum.takes_snapshots() && self.snapshots.since.is_none() {
             self.snapshots.since = Some(now.mono);
             if self.quorum.passed_over_a_snapshot() {
                 // One that is whole takes its place: Apache Kafka would believe the other.

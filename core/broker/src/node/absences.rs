@@ -4,6 +4,7 @@
 //! | this node | says, after five seconds and then once a minute |
 //! |---|---|
 //! | has a new directory, and nobody knows its cluster | that it does not serve yet |
+//! | is a controller that started on an empty disk | that it does not vote yet |
 //! | knows of no controller | that there is none |
 //! | stops, and leads what nobody else can lead yet | until when it waits |
 //!
@@ -36,6 +37,7 @@ pub(super) struct Absences {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Waits {
     ToBelong,
+    ToCatchUp,
     ForAController,
     ForSuccessors,
 }
@@ -80,6 +82,9 @@ impl Broker {
             Life::Booting(_) if self.founding.is_some() => Some(Waits::ToBelong),
             Life::Opening | Life::Serving if start.quorum.among_others() => {
                 let node = self.metadata_node.as_ref()?;
+                if node.is_catching_up() {
+                    return Some(Waits::ToCatchUp);
+                }
                 let peers = self.peers.as_ref()?;
                 let answers = node
                     .elsewhere()
@@ -96,7 +101,11 @@ impl Broker {
         let serves = matches!(self.life, Life::Serving);
         let text = match waits {
             Waits::ToBelong => {
-                "this node does not serve yet: its data directory is new, and nobody has said to which cluster it belongs"
+                return self.with_unreached(&self.empty_directory_text());
+            }
+            Waits::ToCatchUp => {
+                "this controller does not vote yet: it started without metadata, and waits for the other voters to elect a leader that it can copy from. \
+                 If a majority of the voters has lost its disks, see docs/controllers.md"
             }
             Waits::ForAController if serves => {
                 "the cluster has no controller: topics do not change, and partitions get no new leaders, until more than half of its voters are there"
@@ -114,6 +123,25 @@ impl Broker {
                 );
             }
         };
+        self.with_unreached(text)
+    }
+
+    fn empty_directory_text(&self) -> String {
+        let members = self.founding.iter().flat_map(|it| it.members());
+        let members = members.map(|(at, id)| format!("{}:{} is in {id}", at.host, at.port));
+        let members: Vec<String> = members.collect();
+        let why = if members.len() > 1 {
+            format!(
+                "the controllers belong to different clusters ({})",
+                members.join(", ")
+            )
+        } else {
+            "no controller has reported a cluster id. A new cluster starts when all of its controllers are up".to_owned()
+        };
+        format!("this node does not serve yet: its data directory is empty, and {why}")
+    }
+
+    fn with_unreached(&self, text: &str) -> String {
         let unreached = self.unreached_controllers();
         if unreached.is_empty() {
             return text.to_owned();

@@ -3,7 +3,7 @@
 use ottla_machine::{Effects, Emit, Endpoint, Level, Now, Rng};
 
 use crate::Broker;
-use crate::boot::founding::{Belongs, Founding, Verdict};
+use crate::boot::founding::{Belongs, Founder, Founding, Verdict};
 use crate::messages::Cause;
 use crate::peers::{PeerCall, Peers};
 
@@ -25,8 +25,14 @@ impl Broker {
     /// The directory is fresh: whose it is, the others know. They may ask this node the same.
     pub(super) fn ask_around(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.connect();
-        let start = self.start.as_ref().expect("a boot follows a start");
-        let (votes, servers) = (start.quorum.controller, start.quorum.know_the_cluster());
+        let node = self.front_mut().context.config.node_id;
+        let quorum = &self.start.as_ref().expect("a boot follows a start").quorum;
+        let servers = quorum.know_the_cluster(node);
+        let founder = match (quorum.controller, quorum.voters.is_empty()) {
+            (false, _) => Founder::Never,
+            (true, true) => Founder::IfListed,
+            (true, false) => Founder::Voter,
+        };
         let named: Vec<String> = servers
             .iter()
             .map(|at| format!("{}:{}", at.host, at.port))
@@ -36,13 +42,36 @@ impl Broker {
             named.join(", ")
         );
         fx.note(Level::Info, text);
-        let node = self.front.as_ref().map(|it| it.context.config.node_id);
-        let node = node.expect("the front is there from the start on");
-        self.founding = Some(Founding::new(node, votes, &servers));
-        if votes {
+        self.founding = Some(Founding::new(node, founder, &servers));
+        if founder != Founder::Never {
             self.front_mut().serve_nodes(now, fx);
         }
         self.go_on_asking(now);
+    }
+
+    /// The only voter of a cluster never contacts its bootstrap servers, so it would not notice that
+    /// they form another cluster. This queries them once it leads.
+    pub(super) fn check_bootstrap_servers(&mut self, now: Now) {
+        let node = self.front_mut().context.config.node_id;
+        let is_only_voter = self.metadata_node_mut().is_only_voter();
+        let start = self.start.as_ref().expect("a leader was started");
+        let servers = &start.quorum.bootstrap_servers;
+        if is_only_voter && !servers.is_empty() {
+            self.founding = Some(Founding::new(node, Founder::Never, servers));
+            self.go_on_asking(now);
+        }
+    }
+
+    fn on_bootstrap_servers_checked(&mut self, theirs: &str, fx: &mut Effects<Broker>) {
+        self.founding = None;
+        let own = self.front_mut().context.cluster_id.clone();
+        if *own != *theirs && self.metadata_node_mut().is_only_voter() {
+            let why = format!(
+                "this node is the only voter of cluster {own}, but controller.quorum.bootstrap.servers lists controllers of cluster {theirs}: \
+                 remove them from that setting to keep serving cluster {own}, or use another data directory to join cluster {theirs}"
+            );
+            self.end(Cause::Refused(why), fx);
+        }
     }
 
     /// Asks whom it is time to ask.
@@ -68,6 +97,9 @@ impl Broker {
         let joins = match founding.on_answer(now, from, answer) {
             Verdict::Waits => return,
             Verdict::Refused(why) => return self.end(Cause::Refused(why), fx),
+            Verdict::Joins(cluster) if self.metadata_node.is_some() => {
+                return self.on_bootstrap_servers_checked(&cluster, fx);
+            }
             Verdict::Joins(cluster) => {
                 fx.note(
                     Level::Info,

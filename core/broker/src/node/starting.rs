@@ -39,13 +39,13 @@ impl Broker {
         let rng = Rng::new(start.seed);
         let settings = BootSettings {
             node: config.node_id,
-            cluster_id: start.cluster_id,
+            cluster_id: configured_cluster_id(&start).map(str::to_owned),
             endpoint: start
                 .quorum
                 .voters
                 .is_empty()
                 .then(|| endpoint(&start.controller)),
-            asks: !start.quorum.know_the_cluster().is_empty(),
+            asks: !start.quorum.know_the_cluster(config.node_id).is_empty(),
             among_others: start.quorum.among_others(),
             features: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
         };
@@ -107,6 +107,7 @@ impl Broker {
         let start = self.start.clone().expect("a boot follows a start");
         let settings = &start.settings;
         self.front_mut().context.cluster_id = booted.meta.cluster_id.as_str().into();
+        warn_of_ignored_cluster_id(&start, &booted.meta.cluster_id, fx);
         self.dirs = vec![(start.dirs[0], booted.meta.directory_id)];
         for other in &booted.others {
             match &other.id {
@@ -179,6 +180,23 @@ impl Broker {
             self.on_connection(now, event, fx);
         }
         fx.reply(BrokerReply::Ready);
+    }
+}
+
+/// `cluster.id`. Compose files pass an unset variable as an empty one.
+fn configured_cluster_id(start: &StartBroker) -> Option<&str> {
+    let id = start.settings.configured("cluster.id").map(str::trim);
+    id.filter(|id| !id.is_empty())
+}
+
+/// This is not an error: earlier releases ignored `CLUSTER_ID`, and their clusters keep their ids.
+fn warn_of_ignored_cluster_id(start: &StartBroker, actual: &str, fx: &mut impl Emit) {
+    if let Some(id) = configured_cluster_id(start).filter(|id| *id != actual) {
+        let text = format!(
+            "cluster.id (or CLUSTER_ID) is {id}, but this node belongs to the existing cluster {actual}, which keeps its id: \
+             check the data directory and the controllers, or set cluster.id={actual}"
+        );
+        fx.note(Level::Warn, text);
     }
 }
 

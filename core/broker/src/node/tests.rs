@@ -69,7 +69,6 @@ fn starting(settings: &[(&str, &str)], seed: u64) -> StartBroker {
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: QuorumSettings::default(),
-        cluster_id: None,
         seed: [seed as u8 + 1; 32],
     }
 }

@@ -54,7 +54,8 @@ pub(super) fn versions(request: &PeerRequest) -> RangeInclusive<i16> {
 /// The response that stands in for a pre-vote to a voter that has only real votes (Kafka 3.9).
 ///
 /// It counts as granted. Otherwise a node that needs that voter for a majority could never become a
-/// candidate. This is safe, because the real vote decides.
+/// candidate. This is safe, because the real vote decides. The error code shows that the grant says
+/// nothing about the voter's log, which matters to a node with an empty disk.
 pub(super) fn without_pre_vote(
     request: &PeerRequest,
     offered: Option<(i16, i16)>,
@@ -70,7 +71,7 @@ pub(super) fn without_pre_vote(
         ) => Some(PeerResponse {
             epoch: *epoch,
             body: PeerAnswer::Vote { granted: true },
-            ..PeerResponse::refusal(ErrorCode::None)
+            ..PeerResponse::refusal(ErrorCode::UnsupportedVersion)
         }),
         _ => None,
     }

@@ -61,6 +61,62 @@ fn killed_broker_is_fenced_without_waiting_for_its_session() {
     none_fails(sample(1_000, 6), World::fail_over);
 }
 
+/// Runs a scenario of `world::empty_disks` for a few seeds.
+fn scenario(seeds: usize, snapshots: bool, run: impl Fn(&mut World) -> Result<(), String>) {
+    let first = seed("empty disks");
+    for nth in sample(100, seeds) {
+        let seed = first * 1_000 + nth as u64;
+        let mut world = World::with_fixed_id(seed, snapshots);
+        if let Err(why) = run(&mut world) {
+            panic!("seed {seed}: {why}\n{}", world.story(100));
+        }
+    }
+}
+
+#[test]
+fn founding_survives_power_cuts() {
+    scenario(4, false, World::interrupt_founding);
+}
+
+#[test]
+fn wiped_voter_does_not_elect_a_stale_one() {
+    scenario(1, false, World::wipe_one_of_two_current_voters);
+}
+
+#[test]
+fn empty_majority_waits_for_its_volumes() {
+    scenario(1, false, World::unmount_a_majority);
+}
+
+#[test]
+fn broker_keeps_its_data_when_all_voters_are_wiped() {
+    for (snapshots, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        scenario(1, snapshots, |world| {
+            let why = world.replace_history(false, restarts)?;
+            assert_eq!(
+                why.contains("snapshot does not continue"),
+                snapshots,
+                "{why}"
+            );
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn broker_keeps_its_data_when_all_voters_are_rolled_back() {
+    for restarts in [false, true] {
+        scenario(1, false, |world| {
+            world.replace_history(true, restarts).map(drop)
+        });
+    }
+}
+
+#[test]
+fn every_node_snapshots_and_trims_its_metadata_log() {
+    scenario(1, true, World::trim_metadata_logs);
+}
+
 fn none_fails(seeds: Vec<usize>, run: fn(&mut World) -> Result<(), String>) {
     let first = seed("brokers");
     let seeds = seeds.into_iter();

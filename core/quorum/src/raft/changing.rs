@@ -5,14 +5,18 @@
 //! |---|---|---|
 //! | (asked for) | a new voter that has all that the leader has | Reaching (it is told who leads) |
 //! | Reaching | it answers, and is who it should be | Appended |
-//! | (asked for) | a voter that goes, or has moved | Appended |
+//! | (asked for) | a voter that goes | Confirming |
+//! | Confirming | a majority of the remaining voters has fetched since | Appended |
+//! | Confirming | fetch timeout | over, and rejected |
+//! | (asked for) | a voter that has moved | Appended |
 //! | Appended | committed | over, and answered; a leader that is no voter any more resigns |
 //! | any | this node leads no longer | over: the next leader may know how it ended |
 //!
 //! V1: voters change only when a record of the leader's own epoch is committed, and all earlier changes are.
 //! V2: who is added has just had everything: its promise counts at once.
+//! V3: a voter is removed only while the remaining voters can commit the removal.
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, Time, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::control_batch;
 
@@ -36,6 +40,8 @@ pub(crate) struct Change {
 enum Step {
     /// This voter is to be added, and whoever asked waits until that is committed.
     Reaching(Voter, bool),
+    /// This voter is to be removed. The request arrived at this time.
+    Confirming(ReplicaKey, Time),
     /// Its record is at this offset.
     Appended(Offset),
 }
@@ -66,7 +72,7 @@ impl Quorum {
                 };
                 self.add_voter(now, (ticket, when_committed), voter, fx, out)
             }
-            PeerRequest::RemoveVoter { voter } => self.remove_voter(now, ticket, voter, fx),
+            PeerRequest::RemoveVoter { voter } => self.remove_voter(now, ticket, voter),
             PeerRequest::UpdateVoter {
                 voter,
                 epoch,
@@ -241,32 +247,79 @@ impl Quorum {
         }
     }
 
-    fn remove_voter(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        voter: ReplicaKey,
-        fx: &mut impl Emit,
-    ) -> Result<(), Refusal> {
+    fn remove_voter(&mut self, now: Now, ticket: Ticket, voter: ReplicaKey) -> Result<(), Refusal> {
         self.may_change()?;
-        let mut voters = self.voters.voters.clone();
-        let Some(at) = voters.iter().position(|known| key_of(known) == voter) else {
+        let voters = &self.voters.voters;
+        if !voters.iter().any(|known| key_of(known) == voter) {
             let why = format!(
                 "no voter is node {} with directory {}",
                 voter.id, voter.directory_id
             );
             return Err((ErrorCode::VoterNotFound, why));
-        };
+        }
         if voters.len() == 1 {
             let why = "it is the only voter: add another one first".to_owned();
             return Err((ErrorCode::InvalidRequest, why));
         }
-        voters.remove(at);
-        sometimes!(fx, "a leader removed itself from the voters", if voter == self.me());
-        let text = format!("node {} is no voter any more", voter.id);
-        let offset = self.append_voters(now, voters, text, fx)?;
-        self.note_change(Some(ticket), Step::Appended(offset));
+        self.note_change(Some(ticket), Step::Confirming(voter, now.mono));
+        if let Role::Leader(leadership) = &mut self.others.role {
+            // Responding now makes the live voters fetch again right away.
+            for waiting in &mut leadership.waiting {
+                waiting.until = now.mono;
+            }
+        }
         Ok(())
+    }
+
+    /// V3: appends a requested removal once enough of the remaining voters have fetched, or rejects
+    /// it. Earlier fetches prove nothing: a voter may have died since.
+    fn confirm_removal(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+        let (me, timeout) = (self.me(), self.others.settings.fetch_timeout_ms);
+        let Role::Leader(leadership) = &mut self.others.role else {
+            return;
+        };
+        let [
+            Change {
+                ticket: Some(ticket),
+                step: Step::Confirming(voter, since),
+            },
+        ] = leadership.changes[..]
+        else {
+            return;
+        };
+        let mut remaining = self.voters.voters.clone();
+        remaining.retain(|known| key_of(known) != voter);
+        let has_fetched = |key| {
+            leadership
+                .progress
+                .get(&key)
+                .is_some_and(|it| it.fetched_at > since)
+        };
+        let silent = remaining
+            .iter()
+            .map(key_of)
+            .filter(|key| *key != me && !has_fetched(*key));
+        let silent: Vec<String> = silent.map(|key| key.id.to_string()).collect();
+        let appended = if 2 * silent.len() < remaining.len() {
+            leadership.changes.clear();
+            sometimes!(fx, "a leader removed itself from the voters", if voter == me);
+            let text = format!("node {} is no voter any more", voter.id);
+            self.append_voters(now, remaining, text, fx)
+        } else if since.after_ms(timeout) <= now.mono {
+            leadership.changes.clear();
+            let why = format!(
+                "voter {} was not removed, because the remaining voters have no live majority: start node {} and try again",
+                voter.id,
+                silent.join(", ")
+            );
+            Err((ErrorCode::RequestTimedOut, why))
+        } else {
+            return;
+        };
+        match appended {
+            Ok(offset) => self.note_change(Some(ticket), Step::Appended(offset)),
+            Err(refusal) => self.answer_change(ticket, Err(refusal), fx, out),
+        }
     }
 
     fn move_voter(
@@ -336,7 +389,7 @@ impl Quorum {
     pub(crate) fn replace_voters(&mut self, at: Offset, after: VoterSet) {
         let me = self.me();
         let names = |set: &VoterSet| set.voters.iter().any(|voter| key_of(voter) == me);
-        if self.is_member() && names(&self.voters) && !names(&after) {
+        if self.others.was_current && names(&self.voters) && !names(&after) {
             // Somebody wanted it so: it does not come back by itself in this life.
             self.others.removed = true;
         }
@@ -351,6 +404,7 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
+        self.confirm_removal(now, fx, out);
         let committed = self.high_watermark;
         let Role::Leader(leadership) = &mut self.others.role else {
             return;

@@ -180,6 +180,10 @@ impl Quorum {
         if !self.is_meant(asked.voter) {
             return self.answer(ticket, ErrorCode::InvalidVoterKey, body, fx, out);
         }
+        if self.state.catching_up {
+            let (error, body) = self.abstain(&asked);
+            return self.answer(ticket, error, body, fx, out);
+        }
         let granted = self.grants(&asked, fx);
         if granted && !asked.pre_vote {
             let candidate = (asked.candidate.id, asked.candidate.directory_id);

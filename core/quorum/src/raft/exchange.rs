@@ -165,7 +165,10 @@ impl Quorum {
         }
         match (asked.purpose, asked.to.id) {
             (Purpose::PreVote | Purpose::Vote, Some(from)) => self.on_vote(now, from, None),
-            (Purpose::Fetch(_) | Purpose::FetchSnapshot(..), _) => self.pause_fetching(now, 0),
+            (Purpose::Fetch(_) | Purpose::FetchSnapshot(..) | Purpose::Compare(_), _) => {
+                self.on_fetch_failed(now);
+            }
+            (Purpose::Survey, Some(from)) => self.on_surveyed(from, None),
             (Purpose::Reach, id) => self.on_reached(now, id, None, fx, out),
             _ => {}
         }
@@ -206,6 +209,10 @@ impl Quorum {
             (Purpose::Fetch(offset), ..) if from_leader => {
                 self.on_fetched(now, offset, response, fx, out);
             }
+            (Purpose::Compare(anchor), ..) if from_leader => {
+                self.on_compared(now, anchor, response, out);
+            }
+            (Purpose::Survey, _, Some(from)) => self.on_surveyed(from, Some(&response)),
             (Purpose::Change, ..) if from_leader => self.on_changed(response.error),
             (Purpose::FetchSnapshot(id, position), ..) if from_leader => {
                 self.on_snapshot_piece(now, (id, position), response, fx, out);

@@ -10,6 +10,7 @@ use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 
 use crate::open::DIR;
+use crate::raft::continuity::Continuity;
 use crate::raft::others::{Asked, Purpose};
 use crate::raft::role::{Following, Role};
 use crate::{
@@ -32,6 +33,9 @@ impl Quorum {
             retry_at: None,
             join_at: None,
             is_told: false,
+            since: now.mono,
+            fetched_at: now.mono,
+            continuity: Continuity::Unknown,
         });
         out.push(QuorumEvent::Leader(Some(leader), self.state.epoch));
     }
@@ -86,7 +90,7 @@ impl Quorum {
             return self.ask_for_snapshot(leader, fx, out);
         }
         let promised = is_durable || planted!(fx, "fetch-before-flush");
-        if promised && !self.is_receiving() {
+        if promised && !self.is_receiving() && !self.compare_first(now, fx, out) {
             self.ask_for_records(leader, epoch, end, fx, out);
         }
     }
@@ -95,7 +99,7 @@ impl Quorum {
         let fetches = |asked: &Asked| {
             matches!(
                 asked.purpose,
-                Purpose::Fetch(_) | Purpose::FetchSnapshot(..)
+                Purpose::Fetch(_) | Purpose::FetchSnapshot(..) | Purpose::Compare(_)
             )
         };
         let mut asked = self.others.asked.values();
@@ -186,7 +190,7 @@ impl Quorum {
             ..
         } = response.body
         else {
-            return self.pause_fetching(now, 0);
+            return self.on_fetch_failed(now);
         };
         let until = self.fetch_timeout(now);
         let (_, end) = self.tail();
@@ -194,7 +198,7 @@ impl Quorum {
             return;
         };
         if response.error != ErrorCode::None || offset != end {
-            return self.pause_fetching(now, 0);
+            return self.on_fetch_failed(now);
         }
         following.until = until;
         following.has_fetched = true;
@@ -202,11 +206,20 @@ impl Quorum {
             return self.on_diverging(now, epoch, end, fx, out);
         }
         if let Some(id) = snapshot {
-            return self.on_snapshot_named(now, id, fx);
+            return self.on_snapshot_named(now, id, fx, out);
         }
+        following.continuity = Continuity::Confirmed;
         self.take_records(now, &records, fx, out);
         self.others.leader_high_watermark = high_watermark;
         self.advance(now, fx, out);
+    }
+
+    /// The leader may have been restarted with another disk, so the histories are compared again.
+    pub(crate) fn on_fetch_failed(&mut self, now: Now) {
+        if let Role::Follower(following) = &mut self.others.role {
+            following.continuity = Continuity::Unknown;
+        }
+        self.pause_fetching(now, 0);
     }
 
     /// The leader is asked again a little later, and not before `least_ms`.
@@ -279,13 +292,8 @@ impl Quorum {
             _ => own_end,
         };
         if to < self.high_watermark {
-            let committed = self.high_watermark;
-            let why = format!(
-                "the leader of epoch {} wants {DIR} to be cut at offset {to}, but it is committed up to {committed}: \
-                 its own directory has lost what was committed, or is another cluster's",
-                self.state.epoch
-            );
-            return self.offline(why, out); // R4
+            let found = format!("its log diverges at offset {to}");
+            return self.reject_history(&found, out); // R4
         }
         self.cut(now, to, fx, out);
     }

@@ -28,9 +28,13 @@ impl Quorum {
         if waits || !following.has_fetched {
             return;
         }
+        // A leader without a majority resigns within 1.5 fetch timeouts. One that outlasts this
+        // grace period can commit the removal of the previous disk, even if it does not check.
+        let grace = 2 * self.others.settings.fetch_timeout_ms;
+        let may_replace = following.since.after_ms(grace) <= now.mono;
         let request = match self.voters.kraft_version < KRAFT_VERSION {
             true => (self.is_voter() && !following.is_told).then(|| self.introduction()),
-            false => self.wish().filter(|_| has_all),
+            false => self.wish(may_replace).filter(|_| has_all),
         };
         let Some(request) = request else {
             return;
@@ -66,7 +70,7 @@ impl Quorum {
         }
     }
 
-    fn wish(&self) -> Option<PeerRequest> {
+    fn wish(&self, may_replace: bool) -> Option<PeerRequest> {
         let me = self.me();
         let own = vec![self.identity.endpoint.clone()];
         let mut voters = self.voters.voters.iter();
@@ -79,7 +83,7 @@ impl Quorum {
                 moved.then(|| self.introduction())
             }
             _ if !joins => None,
-            Some(old) => Some(PeerRequest::RemoveVoter { voter: key_of(old) }),
+            Some(old) => may_replace.then(|| PeerRequest::RemoveVoter { voter: key_of(old) }),
             None => Some(PeerRequest::AddVoter {
                 voter: me,
                 endpoints: own,

@@ -28,6 +28,19 @@ pub struct ReplicaKey {
     pub directory_id: Uuid,
 }
 
+impl ReplicaKey {
+    /// The sender of a fetch that only reads: the leader does not count it as progress.
+    pub const ANONYMOUS: ReplicaKey = ReplicaKey {
+        id: NodeId(-1),
+        directory_id: Uuid::ZERO,
+    };
+
+    /// Whether it names no node.
+    pub fn is_anonymous(&self) -> bool {
+        self.id.0 < 0
+    }
+}
+
 /// A request to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRequest {

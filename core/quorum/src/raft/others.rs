@@ -10,6 +10,8 @@ use ottla_machine::{
 };
 use ottla_protocol::{ErrorCode, Uuid};
 
+use crate::raft::catching_up::Survey;
+use crate::raft::continuity::Anchor;
 use crate::raft::role::{Role, Wanted};
 use crate::{
     Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, QuorumSettings, QuorumState,
@@ -27,6 +29,10 @@ pub(crate) enum Purpose {
     Reach,
     /// Another place among the voters.
     Change,
+    /// Does this voter hold a history, and in which epoch is it?
+    Survey,
+    /// Does the leader have this committed batch?
+    Compare(Anchor),
     /// From this offset on.
     Fetch(Offset),
     /// This snapshot, from this byte on.
@@ -117,6 +123,18 @@ pub(crate) struct Others {
     pub(crate) stopping: bool,
     /// It was a voter in this life, until somebody took it out.
     pub(crate) removed: bool,
+    /// It has been up to date since it started, so a change of the voters is news and not a replay.
+    pub(crate) was_current: bool,
+    /// The log has been opened once since the start.
+    pub(crate) has_joined: bool,
+    /// There was no `quorum-state` at the start, as in a directory that `kafka-storage.sh` formatted.
+    pub(crate) preformatted: bool,
+    /// The survey of the other voters, while it runs.
+    pub(crate) survey: Option<Survey>,
+    /// The last committed batch, if it is in the log.
+    pub(crate) anchor: Option<Anchor>,
+    /// The committed offset in `quorum-state` is not rewritten before this time.
+    pub(crate) store_committed_at: Time,
 }
 
 impl Others {
@@ -158,6 +176,12 @@ impl Others {
             switch: Switch::default(),
             stopping: false,
             removed: false,
+            was_current: false,
+            has_joined: false,
+            preformatted: false,
+            survey: None,
+            anchor: None,
+            store_committed_at: Time::ZERO,
         }
     }
 }
@@ -201,6 +225,9 @@ impl Quorum {
     /// Whether this node stands where nobody leads. One that was taken out of the voters does so as well, without a vote of its own, as long as that is not
     /// committed: it may be the only one that has the record (Ongaro's dissertation, 4.2.2).
     pub(crate) fn may_stand(&self) -> bool {
+        if self.state.catching_up {
+            return false;
+        }
         let me = self.me();
         let mut earlier = self.others.voters_before.iter().rev();
         let uncommitted = earlier
@@ -285,6 +312,11 @@ impl Quorum {
         self.say(QuorumEvent::Ask(to, number, request), fx, out);
     }
 
+    /// The node to which an outstanding request went.
+    pub fn addressee(&self, number: u64) -> Option<&Peer> {
+        self.others.asked.get(&number).map(|asked| &asked.to)
+    }
+
     /// Whether this node was asked this in this epoch and has not answered.
     pub(crate) fn is_asked(&self, id: NodeId, purpose: Purpose) -> bool {
         let epoch = self.state.epoch;
@@ -325,9 +357,9 @@ impl Quorum {
         }
     }
 
-    /// Whether the epoch and the vote are durable.
+    /// Whether the epoch, the vote and the right to vote are durable.
     pub(crate) fn is_kept(&self) -> bool {
-        let of = |state: &QuorumState| (state.epoch, state.voted);
+        let of = |state: &QuorumState| (state.epoch, state.voted, state.catching_up);
         of(&self.others.kept) == of(&self.state)
     }
 
@@ -336,6 +368,17 @@ impl Quorum {
         if self.claim.is_none() && self.others.kept != self.state {
             self.others.keeping = self.state;
             self.claim = Some(self.persist(fx));
+        }
+    }
+
+    /// `quorum-state` could not be written. The node is silent until it can be, unless only the
+    /// committed offset was new.
+    pub(crate) fn on_no_room_for_state(&mut self, now: Now) {
+        let again = now.mono.after_ms(limits::TROUBLE_MS);
+        self.state.committed = self.state.committed.min(self.others.kept.committed);
+        self.others.store_committed_at = again;
+        if self.state != self.others.kept || !self.others.held.is_empty() {
+            self.others.keep_at = Some(again);
         }
     }
 

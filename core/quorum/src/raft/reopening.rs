@@ -8,6 +8,7 @@ use ottla_machine::{Emit, Level, Now, Offset, planted, sometimes};
 
 use crate::finding::Snapshots;
 use crate::open::{DIR, Reopening, Stage};
+use crate::quorum_state::was_only_voter;
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
 impl Quorum {
@@ -100,6 +101,7 @@ impl Quorum {
     ) {
         self.step_down(fx, out);
         self.pending.clear();
+        self.others.anchor = None;
         self.others.voters_before.clear();
         self.voters = Default::default();
         self.begins_at(SnapshotId::BOOTSTRAP);
@@ -107,10 +109,17 @@ impl Quorum {
         self.close_for(Reopening::Replace(id), now, fx);
     }
 
-    /// A node that knows of nobody else leads, or waits for a leader for ever.
+    /// Checks the voters in the log against the configuration. A node that knows of no other node
+    /// must be able to lead, and the only voter must not be configured as one of several.
     fn judge_place(&self) -> Result<(), String> {
         let other = |id| id != self.identity.node;
         match self.voters.voters.as_slice() {
+            [_] if self.votes_alone()
+                && self.others.settings.voters.len() > 1
+                && !self.state.catching_up =>
+            {
+                Err(was_only_voter(self.identity.node))
+            }
             _ if self.others.settings.names_others() => Ok(()),
             [first, ..] if other(first.id) => Ok(()),
             [_, _, ..] => Ok(()),

@@ -171,11 +171,20 @@ impl Quorum {
 
     /// A replica was heard of, and perhaps how far it is.
     pub(crate) fn note_progress(&mut self, now: Now, replica: ReplicaKey, end: Option<Offset>) {
+        if replica.is_anonymous() {
+            return;
+        }
         let all = self.tail().1;
+        let mut voters = self.electorate().iter();
+        let is_static = voters.any(|it| it.id == replica.id && it.directory_id.is_zero());
         let Role::Leader(leadership) = &mut self.others.role else {
             return;
         };
         let known = leadership.progress.contains_key(&replica);
+        if !known && is_static {
+            // The voter has another disk: what the previous one acknowledged no longer counts.
+            leadership.progress.retain(|key, _| key.id != replica.id);
+        }
         if !known && leadership.progress.len() >= limits::REPLICAS {
             return;
         }
@@ -229,7 +238,10 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
-        if let Some(error) = self.refuses_as_leader(epoch) {
+        // A node that has lost its state is no witness in another voter's survey.
+        let abstains = self.state.catching_up && wanted.replica.is_anonymous();
+        let abstains = abstains.then_some(ErrorCode::BrokerNotAvailable);
+        if let Some(error) = abstains.or(self.refuses_as_leader(epoch)) {
             return self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
         }
         let (diverging, snapshot) = self.judge(&wanted);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Ticket, Time};
 
 use crate::raft::changing::Change;
+use crate::raft::continuity::Continuity;
 use crate::{Peer, ReplicaKey, Voter};
 
 /// A node's part in the quorum.
@@ -50,6 +51,12 @@ pub(crate) struct Following {
     pub(crate) join_at: Option<Time>,
     /// It has heard which directory this voter has, and where it listens. With voters by configuration no record says so.
     pub(crate) is_told: bool,
+    /// When this node started to follow it.
+    pub(crate) since: Time,
+    /// When the latest fetch was sent.
+    pub(crate) fetched_at: Time,
+    /// Whether its history continues this node's.
+    pub(crate) continuity: Continuity,
 }
 
 impl Following {

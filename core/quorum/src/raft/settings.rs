@@ -49,15 +49,11 @@ impl QuorumSettings {
         self.open || self.names_others()
     }
 
-    /// Who knows to which cluster a fresh node belongs. Voters by configuration are one by being named together; whoever only finds them so has to ask.
-    pub fn know_the_cluster(&self) -> Vec<Endpoint> {
-        let voters = self.voters.iter().filter(|_| !self.controller);
-        let voters = voters.map(|(_, at)| at.clone());
-        self.bootstrap_servers
-            .iter()
-            .cloned()
-            .chain(voters)
-            .collect()
+    /// The controllers from which `node` learns the cluster id when its directory is empty.
+    pub fn know_the_cluster(&self, node: NodeId) -> Vec<Endpoint> {
+        let voters = self.voters.iter().filter(|(id, _)| *id != node);
+        let servers = self.bootstrap_servers.iter();
+        servers.chain(voters.map(|(_, at)| at)).cloned().collect()
     }
 
     /// Whether the configuration says who they are.

@@ -105,7 +105,17 @@ impl Quorum {
     }
 
     /// The leader has only a snapshot of what this node wants.
-    pub(crate) fn on_snapshot_named(&mut self, now: Now, id: SnapshotId, fx: &mut impl Emit) {
+    pub(crate) fn on_snapshot_named(
+        &mut self,
+        now: Now,
+        id: SnapshotId,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) {
+        if id.end < self.high_watermark || id.epoch < self.committed_epoch() {
+            let found = format!("it offers the older snapshot {}", id.file_name());
+            return self.reject_history(&found, out);
+        }
         let behind = id.end > self.high_watermark;
         if !behind || !self.receive_snapshot(now, id, fx) {
             // Another snapshot is being taken, or the leader errs.
@@ -158,7 +168,7 @@ impl Quorum {
                     following.has_fetched = true;
                 }
                 let over = position + bytes.len() as u64 >= size;
-                if !self.write_piece(bytes, over, fx) {
+                if !self.write_piece(bytes, over, fx, out) {
                     let text = format!(
                         "the leader's snapshot {} came damaged",
                         snapshot.file_name()

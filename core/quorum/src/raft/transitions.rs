@@ -36,7 +36,10 @@ impl Quorum {
         if self.others.keep_at.is_some() {
             return self.others.keep_at;
         }
-        Some(match &self.others.role {
+        if let Some(survey) = &self.others.survey {
+            return Some(survey.deadline());
+        }
+        let role = match &self.others.role {
             Role::Unattached { until } | Role::Resigned { until } => *until,
             Role::Prospective(ballot) | Role::Candidate(ballot) => {
                 let retries = ballot.retry_at.values().copied();
@@ -46,7 +49,8 @@ impl Quorum {
             }
             Role::Follower(following) => following.deadline(),
             Role::Leader(leadership) => self.leadership_deadline(leadership),
-        })
+        };
+        Some(role.min(self.store_committed_deadline()))
     }
 
     /// Does what the role wants now.
@@ -62,7 +66,10 @@ impl Quorum {
             }
             return;
         }
+        self.go_on_catching_up(now, fx, out);
+        self.store_committed(now);
         match &self.others.role {
+            _ if self.others.survey.is_some() => {}
             Role::Unattached { until } if due(*until) => {
                 if self.may_stand() {
                     self.become_prospective(now, None, fx);
@@ -96,6 +103,10 @@ impl Quorum {
         self.stage = Stage::Member;
         let (epoch, _) = self.tail();
         self.know_epoch(epoch);
+        if !std::mem::replace(&mut self.others.has_joined, true) {
+            self.start_catching_up(now, fx);
+            self.restore_committed(out);
+        }
         let me = (self.identity.node, self.identity.directory_id);
         if self.state.leader == Some(me.0) {
             // It led, so it had its own vote, whatever the file says of that.
@@ -104,18 +115,21 @@ impl Quorum {
         }
         match self.state.leader.and_then(|leader| self.peer(leader)) {
             Some(leader) => self.follow(now, leader, out),
-            None => {
-                let until = if self.votes_alone() || !self.may_stand() {
-                    now.mono
-                } else {
-                    // It only asks who would vote: whoever hears a leader says no, and tells who that is.
-                    let drawn = self.others.rng.below(limits::FIRST_MS) as i64;
-                    now.mono.after_ms(drawn)
-                };
-                self.others.role = Role::Unattached { until };
-            }
+            None => self.start_unattached(now),
         }
         self.act(now, fx, out);
+    }
+
+    /// Takes part without a known leader. A voter stands soon: that only sends pre-votes, which the
+    /// voters that hear a leader reject, naming the leader.
+    pub(crate) fn start_unattached(&mut self, now: Now) {
+        let until = if self.votes_alone() || !self.may_stand() {
+            now.mono
+        } else {
+            let drawn = self.others.rng.below(limits::FIRST_MS) as i64;
+            now.mono.after_ms(drawn)
+        };
+        self.others.role = Role::Unattached { until };
     }
 
     /// The log or a snapshot holds a record of this epoch. What was voted in an earlier one counts no more.

@@ -48,7 +48,8 @@ impl World {
             let Some(life) = &node.up else { return false };
             let mut asked = life.tickets.values();
             let changes = asked.any(|(by, ..)| *by == ADMINISTRATOR);
-            !changes && life.quorum.view().voters == self.voters.voters
+            let votes = life.told.0 > 0 && !life.quorum.is_catching_up();
+            votes && !changes && life.quorum.view().voters == self.voters.voters
         };
         self.voters.voters.iter().all(there) && self.nodes.values().all(knows)
     }

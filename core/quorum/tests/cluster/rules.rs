@@ -1,5 +1,7 @@
 //! What one voter of three says to the others, request by request, as Kafka's own voters do.
 
+mod empty_disks;
+
 use bytes::Bytes;
 use ottla_machine::{
     Effect, Effects, Endpoint, LeaderEpoch, NodeId, Now, Offset, Rng, Ticket, Time, WallMs,
@@ -8,7 +10,7 @@ use ottla_media::Media;
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_quorum::{
     Identity, LogSettings, Peer, PeerAnswer, PeerRequest, PeerResponse, Place, Quorum, QuorumEvent,
-    QuorumSettings, ReplicaKey, Unreachable, VoterEndpoint,
+    QuorumSettings, QuorumState, ReplicaKey, Unreachable, VoterEndpoint,
 };
 use ottla_record::Batches;
 use ottla_testdisk::{Disk, ROOT, Underway};
@@ -79,6 +81,15 @@ fn fetch(from: i32, epoch: i32, offset: i64, last: i32, known: i64) -> PeerReque
     }
 }
 
+const DIR: &str = "__cluster_metadata-0";
+
+/// A disk with an empty log and this `quorum-state`.
+fn disk_with(state: QuorumState) -> Disk {
+    let mut disk = Disk::over(Media::new(1 << 30));
+    disk.put(DIR, QuorumState::FILE, &state.print());
+    disk
+}
+
 impl Voter {
     fn new() -> Voter {
         let mut voter = Voter::starting();
@@ -88,7 +99,7 @@ impl Voter {
 
     /// It has yet to read what it has.
     fn starting() -> Voter {
-        Voter::over(Disk::over(Media::new(1 << 30)))
+        Voter::over(disk_with(QuorumState::default()))
     }
 
     fn over(disk: Disk) -> Voter {

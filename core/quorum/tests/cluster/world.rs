@@ -13,6 +13,8 @@
 
 #[path = "changes.rs"]
 mod changes;
+#[path = "faults.rs"]
+mod faults;
 #[path = "leaders.rs"]
 mod leaders;
 
@@ -20,8 +22,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{
-    DiskOp, Effect, Effects, Endpoint, Event, Fault, Inspect, LeaderEpoch, Machine, NoJob, NodeId,
-    Now, Offset, Op, Rng, Ticket, Time, WallMs,
+    DiskOp, Effect, Effects, Endpoint, Event, Inspect, LeaderEpoch, Machine, NoJob, NodeId, Now,
+    Offset, Op, Rng, Ticket, Time, WallMs,
 };
 use ottla_media::Media;
 use ottla_protocol::Uuid;
@@ -64,6 +66,8 @@ pub struct Shape {
     pub changing: bool,
     /// Whether the configured ones come into the log.
     pub upgrading: bool,
+    /// Whether static voters lose their disks, one at a time.
+    pub wiping: bool,
     /// How long faults happen, milliseconds.
     pub faults_ms: u64,
 }
@@ -78,6 +82,7 @@ impl Shape {
             dynamic: rng.below(2) == 0,
             changing: false,
             upgrading: false,
+            wiping: false,
             faults_ms: 5_000 + rng.below(30_000),
         };
         if !shape.dynamic {
@@ -179,6 +184,8 @@ pub struct World {
     committed: BTreeMap<Offset, (CommittedBatch, usize)>,
     pub values: Vec<Bytes>,
     end: Offset,
+    /// What was committed when a disk was last wiped.
+    wiped_at: Offset,
     leaders: BTreeMap<LeaderEpoch, i32>,
     votes: BTreeMap<(ReplicaKey, LeaderEpoch), NodeId>,
     /// The voters that are committed.
@@ -298,6 +305,7 @@ impl World {
             committed: BTreeMap::new(),
             values: Vec::new(),
             end: Offset(0),
+            wiped_at: Offset(0),
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
             voters: set,
@@ -647,7 +655,9 @@ impl World {
                 self.say(format!("{id} cuts its log at {to}"));
                 self.strike(id);
             }
-            QuorumEvent::SnapshotTaken(_) | QuorumEvent::SnapshotGivenUp(_) => {}
+            QuorumEvent::SnapshotTaken(_)
+            | QuorumEvent::SnapshotGivenUp(_)
+            | QuorumEvent::Offered { .. } => {}
             QuorumEvent::Closed => {
                 self.say(format!("{id} has stopped cleanly"));
                 self.stop(id, true);
@@ -738,12 +748,15 @@ impl World {
     }
 
     fn on_ask(&mut self, id: i32, to: i32, number: u64, request: PeerRequest) {
-        if let PeerRequest::Fetch { offset: end, .. }
-        | PeerRequest::Vote {
-            end_offset: end, ..
-        } = &request
-        {
-            self.judge_kept(id, *end);
+        match &request {
+            PeerRequest::Fetch { replica, .. } if replica.is_anonymous() => {}
+            PeerRequest::Fetch { offset: end, .. }
+            | PeerRequest::Vote {
+                end_offset: end, ..
+            } => {
+                self.judge_kept(id, *end);
+            }
+            _ => {}
         }
         match &request {
             PeerRequest::BeginQuorumEpoch { epoch, .. } => self.on_leader(id, *epoch),
@@ -922,76 +935,5 @@ impl World {
             life.feeding = values;
             self.say(format!("{id} takes a snapshot up to {}", snapshot.end));
         }
-    }
-
-    fn fault(&mut self) {
-        self.next_fault = Time(self.now.0 + self.rng.below(2_500 * MS));
-        let nodes = self.nodes.len() as u64;
-        let id = 1 + self.rng.below(nodes) as i32;
-        match self.rng.below(10) {
-            0 | 1 => self.stop(id, false),
-            2 => self.stop(id, true),
-            3 => {
-                // All at once, as when the room goes dark.
-                for id in 1..=nodes as i32 {
-                    self.stop(id, true);
-                }
-            }
-            4 => {
-                self.cut.clear();
-                self.losses = 0;
-            }
-            5 => self.losses = self.rng.below(40),
-            7 => {
-                let writes = self.rng.below(10);
-                let life = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut());
-                if let Some(life) = life {
-                    life.disk.write_fails = Some((writes, Fault::Full));
-                }
-            }
-            6 => {
-                let life = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut());
-                if let Some(life) = life.filter(|life| !life.stopping) {
-                    life.stopping = true;
-                    self.turn(id, |quorum, now, fx, out| quorum.stop(now, fx, out));
-                }
-            }
-            _ => {
-                // Any shape, one-way streets among them.
-                self.cut.clear();
-                let odds = self.rng.below(5);
-                for from in 1..=nodes as i32 {
-                    for to in 1..=nodes as i32 {
-                        if from != to && self.rng.below(6) < odds {
-                            self.cut.insert((from, to));
-                        }
-                    }
-                }
-                self.say(format!("the network is cut: {:?}", self.cut));
-            }
-        }
-    }
-
-    /// The process is gone, or the power.
-    fn stop(&mut self, id: i32, power: bool) {
-        let pause = match self.rng.below(3) {
-            0 => self.rng.below(8_000 * MS),
-            _ => self.rng.below(200 * MS),
-        };
-        let up_at = Time(self.now.0 + pause);
-        let node = self.nodes.get_mut(&id).expect("a node");
-        let Some(life) = node.up.take() else { return };
-        node.told = Some((node.disk, life.told));
-        let disk = if power {
-            life.disk.cut(&mut self.rng)
-        } else {
-            life.disk.killed()
-        };
-        node.media = Some(disk.media);
-        node.up_at = up_at;
-        self.say(format!(
-            "{id} {}",
-            if power { "has no power" } else { "is killed" }
-        ));
     }
 }

@@ -22,7 +22,7 @@ fn a_fresh_directory_leads_in_epoch_1_with_one_batch() {
         let claimed = QuorumState {
             leader: Some(NODE),
             epoch: LeaderEpoch(1),
-            voted: None,
+            ..QuorumState::default()
         };
         assert_eq!(state, claimed);
         let view = world.quorum.view();

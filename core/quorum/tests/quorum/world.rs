@@ -375,6 +375,7 @@ impl World {
                 | QuorumEvent::Leader(..)
                 | QuorumEvent::Truncated(_)
                 | QuorumEvent::Reset
+                | QuorumEvent::Offered { .. }
                 | QuorumEvent::Ask(..)
                 | QuorumEvent::Answer(..)) => panic!("it is alone: {event:?}"),
                 QuorumEvent::Offline(why) => self.offline = Some(why),

@@ -16,6 +16,7 @@ mod clock;
 mod commits;
 mod coordinator;
 mod disks;
+mod empty_disks;
 mod failover;
 mod faults;
 mod history;
@@ -98,10 +99,16 @@ pub struct World {
 
 impl World {
     pub fn new(seed: u64, fx: Effects<Broker>) -> World {
+        World::shaped(seed, fx, |_| {})
+    }
+
+    /// Like `new`, with a shape that `adjust` has changed.
+    fn shaped(seed: u64, fx: Effects<Broker>, adjust: impl FnOnce(&mut Shape)) -> World {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&seed.to_be_bytes());
         let mut rng = Rng::new(bytes);
-        let shape = Shape::drawn(&mut rng);
+        let mut shape = Shape::drawn(&mut rng);
+        adjust(&mut shape);
         let slow = |id| shape.slow_disk.filter(|(slow, _)| *slow == id);
         let mut node = |id| {
             let clock = Clock::drawn(&mut rng);

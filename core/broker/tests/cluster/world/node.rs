@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use ottla_broker::config::ListenerAddress;
-use ottla_broker::{Broker, BrokerCommand, QuorumSettings, StartBroker, cluster_of};
+use ottla_broker::{Broker, BrokerCommand, QuorumSettings, StartBroker};
 use ottla_machine::{
     Conn, DiskOp, DiskOutput, Effect, Effects, Endpoint, Event, Job, Machine, NodeId, Op, Output,
     Part, Rng, Time,
@@ -225,7 +225,6 @@ pub fn starting(id: i32, shape: &Shape, seed: [u8; 32]) -> StartBroker {
         },
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
-        cluster_id: Some(cluster_of("some nodes")),
         seed,
     }
 }

@@ -1,0 +1,189 @@
+//! A follower accepts only a history that continues what it knows to be committed. Raft assumes
+//! that, but it is false once a majority of the voters has lost or rolled back its disks. The cluster
+//! id cannot tell, because it may be configured, and epochs and offsets repeat.
+//!
+//! - The high watermark is stored in `quorum-state`, so R4 holds across restarts.
+//! - Before it fetches from a leader, and after every interruption, a follower reads its last
+//!   committed batch from that leader and compares the checksums.
+//! - If the leader has only a snapshot, the owner checks its records ([`QuorumEvent::Offered`]).
+//!
+//! R8: a follower that meets another history goes offline, and leaves its log as it is.
+
+use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time};
+use ottla_protocol::ErrorCode;
+use ottla_record::Header;
+
+use crate::raft::others::Purpose;
+use crate::raft::role::Role;
+use crate::{CommittedBatch, PeerAnswer, PeerResponse, Quorum, QuorumEvent, limits};
+
+/// The end of every error about a history that does not continue this node's.
+pub const OTHER_HISTORY: &str = "The controllers were probably started on empty or outdated disks. \
+    This node stops to protect its data: start the controllers on their original data directories, \
+    then start it again (see docs/controllers.md)";
+
+/// Identifies a batch across histories: the checksum covers its timestamps and records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Anchor {
+    last_offset: Offset,
+    epoch: LeaderEpoch,
+    crc: u32,
+}
+
+impl Anchor {
+    pub(crate) fn of(batch: &CommittedBatch) -> Option<Anchor> {
+        Anchor::read(&batch.bytes)
+    }
+
+    /// The anchor of the first batch in `records`, if there is one.
+    fn read(records: &[u8]) -> Option<Anchor> {
+        let header = Header::parse(records).ok()?;
+        Some(Anchor {
+            last_offset: Offset(header.last_offset()),
+            epoch: LeaderEpoch(header.partition_leader_epoch),
+            crc: header.crc,
+        })
+    }
+}
+
+/// What a follower knows about its leader's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Continuity {
+    Unknown,
+    /// One of the two logs no longer holds the anchor: the next fetch decides.
+    Trimmed,
+    Confirmed,
+}
+
+impl Quorum {
+    /// Whether this node may join the leader's cluster: it leads itself, has no history to lose, or
+    /// has confirmed that the leader's history continues its own.
+    pub fn shares_history(&self) -> bool {
+        match &self.others.role {
+            Role::Follower(following) if following.continuity == Continuity::Confirmed => true,
+            Role::Leader(_) => true,
+            _ => !self.others.any || self.high_watermark == Offset(0),
+        }
+    }
+
+    /// The epoch of the last committed record.
+    pub(crate) fn committed_epoch(&self) -> LeaderEpoch {
+        self.others
+            .anchor
+            .map_or(self.others.base.epoch, |anchor| anchor.epoch)
+    }
+
+    /// Commits the part of the recovered log that is known to have been committed before the start.
+    pub(crate) fn restore_committed(&mut self, out: &mut Vec<QuorumEvent>) {
+        if self.votes_alone() {
+            return;
+        }
+        // Kafka and earlier releases store no committed offset. But a controller appends only after
+        // the first batch of its epoch is committed, so each of its records proves that much.
+        let decided = self.pending.iter().rfind(|batch| !batch.control);
+        let epoch = decided.map(|batch| batch.epoch);
+        let epoch = epoch.filter(|epoch| *epoch > self.others.base.epoch);
+        let first = self.pending.iter().find(|batch| Some(batch.epoch) == epoch);
+        let proven = first.map_or(Offset(0), |batch| batch.next_offset);
+        let committed = self.state.committed.max(proven).min(self.log().flushed());
+        if committed > self.high_watermark {
+            self.commit(committed, out);
+        }
+    }
+
+    /// When the high watermark is due to be stored. The only voter never truncates its log.
+    pub(crate) fn store_committed_deadline(&self) -> Time {
+        if self.high_watermark > self.state.committed && !self.votes_alone() {
+            self.others.store_committed_at
+        } else {
+            Time::NEVER
+        }
+    }
+
+    pub(crate) fn store_committed(&mut self, now: Now) {
+        if self.store_committed_deadline() <= now.mono {
+            self.state.committed = self.high_watermark;
+            self.others.store_committed_at = now.mono.after_ms(limits::COMMITTED_PAUSE_MS);
+        }
+    }
+
+    /// Called when a fetch is due. Requests the anchor instead, and returns `true`, if the histories
+    /// have to be compared first.
+    pub(crate) fn compare_first(
+        &mut self,
+        now: Now,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) -> bool {
+        let Role::Follower(following) = &mut self.others.role else {
+            return false;
+        };
+        let previous = std::mem::replace(&mut following.fetched_at, now.mono);
+        if previous.after_ms(self.others.settings.fetch_timeout_ms) <= now.mono {
+            // This process was suspended, and may have missed a restart of the leader.
+            following.continuity = Continuity::Unknown;
+        }
+        if following.continuity != Continuity::Unknown {
+            return false;
+        }
+        let Some(anchor) = self.others.anchor else {
+            following.continuity = Continuity::Trimmed;
+            return false;
+        };
+        let leader = following.leader.clone();
+        let request = self.anonymous_fetch(anchor.epoch, anchor.last_offset);
+        self.ask(leader, Purpose::Compare(anchor), request, fx, out);
+        true
+    }
+
+    /// The leader has responded to the request for the anchor.
+    pub(crate) fn on_compared(
+        &mut self,
+        now: Now,
+        anchor: Anchor,
+        response: PeerResponse,
+        out: &mut Vec<QuorumEvent>,
+    ) {
+        if response.error == ErrorCode::NotLeaderOrFollower {
+            self.on_leader_gone(now);
+        }
+        let (
+            ErrorCode::None,
+            PeerAnswer::Fetch {
+                diverging,
+                snapshot,
+                records,
+                ..
+            },
+        ) = (response.error, response.body)
+        else {
+            return self.on_fetch_failed(now);
+        };
+        let continuity = match Anchor::read(&records) {
+            Some(found) if found == anchor => Continuity::Confirmed,
+            None if snapshot.is_some() => Continuity::Trimmed,
+            None if diverging.is_none() => return self.on_fetch_failed(now),
+            _ => {
+                let found = format!(
+                    "it does not have the batch at offset {}",
+                    anchor.last_offset
+                );
+                return self.reject_history(&found, out);
+            }
+        };
+        let until = self.fetch_timeout(now);
+        if let Role::Follower(following) = &mut self.others.role {
+            (following.continuity, following.until) = (continuity, until);
+        }
+    }
+
+    /// R8.
+    pub(crate) fn reject_history(&mut self, found: &str, out: &mut Vec<QuorumEvent>) {
+        let leader = self.state.leader.map_or(-1, |id| id.0);
+        let why = format!(
+            "the metadata of controller {leader} (epoch {}) does not continue this node's, which is committed up to offset {}: {found}. {OTHER_HISTORY}",
+            self.state.epoch, self.high_watermark
+        );
+        self.offline(why, out);
+    }
+}
