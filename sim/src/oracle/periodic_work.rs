@@ -17,6 +17,7 @@ use ottla_metadata::config::{Layers, StaticConfig};
 use ottla_record::Batch;
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
+use crate::atlas::Entry;
 use crate::group_log;
 use crate::history::Partition;
 use crate::on_disk;
@@ -196,11 +197,24 @@ fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
         true => 1,
         false => statics.whole("metadata.log.max.record.bytes.between.snapshots"),
     };
-    if behind < most {
+    if behind < most || snapshot_backs_off(scene, rest) {
         return Ok(());
     }
     let what = format!("{behind} bytes of metadata lie behind the newest snapshot, at {newest}");
     fired(NAME, what)
+}
+
+/// Whether a disk fault may have failed a snapshot so recently that the retry is not due yet.
+fn snapshot_backs_off(scene: &Scene<'_>, rest: Rest) -> bool {
+    const BACKOFF: Nanos = 10_000 * MS;
+    scene.atlas.entries().any(|(at, entry)| {
+        let failed_at = match entry {
+            Entry::Failed { what } if what.contains(".checkpoint") => at,
+            Entry::Full { until } => *until,
+            _ => return false,
+        };
+        failed_at.saturating_add(BACKOFF) > scene.at - rest.lasted / 2
+    })
 }
 
 /// W5.
