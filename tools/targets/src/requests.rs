@@ -189,6 +189,8 @@ impl Generator<'_, '_> {
             "ResourceName" if self.scope == Scope::Broker => "",
             "Name" if is_config => {
                 let dynamic = integer_settings(self.scope).filter(|it| it.mode != Mode::ReadOnly);
+                // With a backoff of 1 ms, a run would spend all its time waking the cleaner.
+                let dynamic = dynamic.filter(|it| it.name != "log.cleaner.backoff.ms");
                 return self.pick(&dynamic.collect::<Vec<_>>()).name.to_owned();
             }
             "Value" if is_config => {
