@@ -115,9 +115,9 @@ impl Shard {
 
     /// Whether the coordinator in `slot` still waits for this read. It does not if it was unloaded
     /// meanwhile, even if its successor now waits for another read.
-    fn awaits_read(&mut self, slot: u32, number: u64) -> bool {
+    fn expects_read(&mut self, slot: u32, number: u64) -> bool {
         let stage = self.coordinator_mut(slot).map(|it| &it.stage);
-        matches!(stage, Some(Stage::Loading(Loading::Waiting(awaited))) if *awaited == number)
+        matches!(stage, Some(Stage::Loading(Loading::Waiting(expected))) if *expected == number)
     }
 
     /// Handles the log's response to a read.
@@ -128,7 +128,7 @@ impl Shard {
         answer: Answer,
         fx: &mut Effects<Shard>,
     ) {
-        if !self.awaits_read(slot, number) {
+        if !self.expects_read(slot, number) {
             return;
         }
         let read = match answer {
@@ -184,7 +184,7 @@ impl Shard {
         fx: &mut Effects<Shard>,
     ) {
         let slot = self.coordinators.reads.remove(&number);
-        let Some(slot) = slot.filter(|slot| self.awaits_read(*slot, number)) else {
+        let Some(slot) = slot.filter(|slot| self.expects_read(*slot, number)) else {
             return;
         };
         let next = match result {
