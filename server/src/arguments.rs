@@ -78,48 +78,48 @@ pub struct Check {
 const EXAMPLES: &str = "\
 Examples:
   ottla serve
-        keeps its data in ./ottla-data and listens on 127.0.0.1:9092
+        stores data in ./ottla-data and listens on 127.0.0.1:9092
   ottla serve --in-memory --listen 127.0.0.1:0
-        for a test: nothing on disk, a free port, which is printed
+        for tests: writes nothing to disk and prints the free port that it picks
   ottla serve --listen 0.0.0.0:9092 --advertise broker.example.org:9092
-        reachable from elsewhere: clients are sent to the advertised address
+        accepts remote clients, which connect to the advertised address
   ottla serve --config server.properties --override log.retention.hours=24
-        with the configuration of an Apache Kafka node, one value changed
+        uses an Apache Kafka configuration file with one value changed
   OTTLA_LOG_RETENTION_HOURS=24 ottla serve
-        any of Kafka's keys, dots as underscores; KAFKA_LOG_RETENTION_HOURS=24 of Kafka's images, too
+        sets any Kafka setting, with underscores for dots; the prefix KAFKA_ works too
 
-What is said twice: flags and --override win over the environment, the environment over the file,
-the file over the defaults. A TOML file has Kafka's keys ([log.retention] hours = 24) and the names of
-these flags (listen = \"127.0.0.1:9092\").
+Flags and --override take precedence over the environment, then the file, then the defaults.
+A TOML file accepts Kafka's settings (log.retention.hours = 24) and the names of these flags
+(listen = \"127.0.0.1:9092\"); the key for --log is log.level.
 
-Exit codes: 0 after SIGTERM or Ctrl-C (a second Ctrl-C ends at once), 1 when something failed, 2 when what was asked
-for cannot be done; standard error then has one sentence that says why.";
+Exit codes: 0 after SIGTERM or Ctrl-C (a second Ctrl-C exits immediately), 1 after a failure,
+2 if the configuration is invalid. Standard error has the reason.";
 
-/// The arguments of `ottla serve`. Absent ones leave the word to the environment, the file, the defaults.
+/// The arguments of `ottla serve`. An absent flag falls back to the environment and the file.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = EXAMPLES)]
 pub struct Serve {
-    /// Where the data is; made when absent [default: ./ottla-data]
+    /// The data directory; created if it is missing [default: ./ottla-data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
 
-    /// Where clients connect to; port 0 takes a free one; may be repeated [default: 127.0.0.1:9092]
+    /// An address to listen on; port 0 picks a free port; repeatable [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Vec<String>,
 
-    /// What clients are told to connect to, when it is not what --listen says; may be repeated, in the order of --listen
+    /// The address that clients connect to, if it differs from --listen; repeatable, in the same order
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Vec<String>,
 
-    /// Keep everything in memory: all is gone when the process ends
+    /// Keep all data in memory; it is lost when the process exits
     #[arg(long)]
     pub in_memory: bool,
 
-    /// A TOML file, or a server.properties of Apache Kafka when its name does not end in .toml
+    /// A TOML file if the name ends in .toml, otherwise a Kafka server.properties file
     #[arg(long, value_name = "FILE")]
     pub config: Option<String>,
 
-    /// One of Kafka's settings; may be repeated
+    /// Set a Kafka setting; repeatable
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
 
@@ -127,7 +127,7 @@ pub struct Serve {
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
 
-    /// How much is logged to standard error: off, error, warn, info, debug, trace, or TARGET=LEVEL,.. [default: warn]
+    /// The log level on standard error: off, error, warn, info, debug, trace, or TARGET=LEVEL,.. [default: warn]
     #[arg(long, value_name = "LEVEL")]
     pub log: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Settings in environment variables. In: the name of one. Out: the key that it sets, or nothing when it is somebody else's.
+//! Maps the names of environment variables to setting keys.
 //!
 //! | variable | sets |
 //! |---|---|
@@ -7,7 +7,8 @@
 //! | `KAFKA_NUM_PARTITIONS`, `KAFKA_CFG_NUM_PARTITIONS` | the same, as in the images of Kafka and of Bitnami |
 //! | `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` | `cluster.id`, as in those images |
 //!
-//! V1: whatever else begins with `KAFKA_` is left alone. Images and applications have many of these: `KAFKA_HEAP_OPTS`, `KAFKA_BROKERS`.
+//! V1: other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
+//! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`.
 
 use ottla::security;
 use ottla::settings::OWN;
@@ -16,7 +17,7 @@ use ottla_metadata::config::{Scope, lookup, nearest, removed};
 /// The names under which the images of Kafka and of Bitnami take the cluster id.
 const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-/// Whether a variable may be a setting of ours.
+/// Whether a variable may hold a setting.
 pub fn is_ours(name: &str) -> bool {
     name.starts_with("OTTLA_") || name.starts_with("KAFKA_") || CLUSTER_ID.contains(&name)
 }
@@ -29,7 +30,7 @@ pub fn key(name: &str) -> Option<String> {
     let ours = name.strip_prefix("OTTLA_");
     let rest = ours.or_else(|| name.strip_prefix("KAFKA_"))?;
     let rest = rest.to_ascii_lowercase();
-    // What Kubernetes says of a service that is called ottla or kafka.
+    // Kubernetes sets these for a service named ottla or kafka.
     let kubernetes = ["port", "service_host", "service_port"];
     let begins = |word: &str| rest == word || rest.starts_with(&format!("{word}_"));
     if kubernetes.into_iter().any(begins) {
@@ -41,7 +42,7 @@ pub fn key(name: &str) -> Option<String> {
     }
     let own = rest.replace('_', "-");
     match own.as_str() {
-        // The file itself, which was read before.
+        // This names the file, which has been read already.
         "config" => None,
         name if OWN.contains(&name) => Some(own),
         _ => Some(dotted(&rest)),
@@ -56,7 +57,7 @@ fn dotted(name: &str) -> String {
         .replace('\0', "_")
 }
 
-/// V1. A misspelt setting is one, too: it is better warned of.
+/// V1. A likely misspelling counts too, so that it causes a warning.
 fn is_kafkas(key: &str) -> bool {
     let name = security::listener_key(key).unwrap_or(key);
     lookup(Scope::Broker, name).is_some()
@@ -65,7 +66,7 @@ fn is_kafkas(key: &str) -> bool {
         || (key.len() > SHORT && nearest(Scope::Broker, key).is_some())
 }
 
-/// Up to here a word is near to too many others.
+/// Keys up to this length resemble too many others to be taken for misspellings.
 const SHORT: usize = 10;
 
 #[cfg(test)]

@@ -229,7 +229,7 @@ impl UnknownKeys {
             if !is_shared {
                 return Some(message);
             }
-            self.unknown.push(format!("ignoring {message}"));
+            self.unknown.push(format!("ignored {message}"));
             return None;
         };
         let named = format!("{key} ({})", setting.source);
@@ -247,7 +247,7 @@ impl UnknownKeys {
     fn warnings(self) -> impl Iterator<Item = String> {
         let removed = self.removed.into_iter().map(|((since, advice), keys)| {
             format!(
-                "ignoring {}, removed in Kafka {since}: {advice}",
+                "ignored {}, removed in Kafka {since}: {advice}",
                 keys.join(", ")
             )
         });
@@ -433,7 +433,7 @@ fn warn_of_unused_metadata_dir(settings: &Settings) -> Option<String> {
     let mut dirs = ["data-dir", "log.dirs", "log.dir"].into_iter();
     dirs.all(|key| settings.find(key).is_none()).then(|| {
         let setting = setting.said(key);
-        format!("ignoring {setting} because log.dirs is not set: list the directory in log.dirs")
+        format!("ignored {setting} because log.dirs is not set: list the directory in log.dirs")
     })
 }
 

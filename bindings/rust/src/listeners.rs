@@ -12,7 +12,7 @@ use crate::settings::{Misuse, Setting, Settings, Source};
 /// A listener for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Its name, in capitals.
+    /// Its name, in upper case.
     pub name: String,
     /// Where to listen.
     pub bind: Address,
@@ -23,17 +23,17 @@ pub struct Listener {
 /// All listeners of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listeners {
-    /// Those for clients, at least one where the node is a broker.
+    /// The client listeners; a broker has at least one.
     pub client: Vec<Listener>,
     /// The setting that they came from, for messages.
     pub by: String,
     /// The name of the controller's listener.
     pub controller_name: String,
-    /// Where the controller is recorded to listen; port 0 until it does.
+    /// The controller's advertised address. The port is 0 until it is bound.
     pub controller: Address,
-    /// Where it listens, if that was said.
+    /// The controller's bind address, if one is configured.
     pub controller_bind: Option<Address>,
-    /// Listeners that another protocol than PLAINTEXT was asked for: name, protocol, and what asked for it.
+    /// The listeners whose protocol is not PLAINTEXT: name, protocol and the responsible setting.
     pub secured: Vec<(String, String, String)>,
 }
 
@@ -202,15 +202,15 @@ fn advertised(settings: &Settings) -> Result<Vec<Named>, Misuse> {
 /// The listeners that the advertised addresses were written for, before a flag or variable replaced
 /// them. A second broker started from the same file must not send its clients to the first.
 struct Replaced {
-    /// The listeners of the weaker places.
+    /// The listeners that were replaced.
     bound: Vec<Named>,
-    /// Advertised in the environment, which says nowhere where to listen: it was said for whatever listens.
+    /// The environment advertises an address without listeners of its own, so it applies to any.
     alone: bool,
 }
 
 impl Replaced {
-    /// Whether the address still leads to this listener: it is at every interface, as an address from outside wants it, and at the
-    /// port that was advertised, or that was listened at before.
+    /// Whether the advertised address still reaches this listener: it must be bound to all
+    /// interfaces, on the advertised port or on the port of the listener that it replaced.
     fn leads_to(&self, listener: &Listener, told: &Named) -> bool {
         let before = self
             .bound
@@ -275,8 +275,8 @@ fn inter_broker(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> 
     ))
 }
 
-/// What is written into the quorum's voter set: where others reach this controller. Nothing may listen there while there is one node, but it must
-/// be an address.
+/// The controller's address in the voter set. A single node may not listen there, but the voter set
+/// needs an address regardless.
 fn recorded(said: Option<Address>, listens: bool) -> Address {
     let mut address = said.unwrap_or(Address {
         host: String::new(),

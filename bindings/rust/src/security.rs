@@ -1,21 +1,21 @@
-//! What asks for a protection that is not there yet. In: [`Settings`] and [`Listeners`]. Out: the places that ask for it, without their
-//! values, which may be secrets.
+//! Finds the settings that request TLS, SASL or ACLs, which Ottla does not support. Their values
+//! may be secrets and are never reported.
 //!
-//! Y1: nothing that asks for protection is dropped silently: the start is refused, or `--override authorizer.class.name=` (of a program:
-//! that key, empty, among its settings) gives it up in so many words and a warning names what was given up.
+//! Y1: a security setting is never ignored silently. Either startup fails, or the operator has
+//! passed an empty `authorizer.class.name` and a warning lists the ignored settings.
 
 use ottla_metadata::config::{Scope, lookup};
 
 use crate::listeners::Listeners;
 use crate::settings::{Setting, Settings, Source};
 
-/// The key whose empty override gives protection up.
+/// Overriding this key with an empty value disables security.
 pub const AUTHORIZER: &str = "authorizer.class.name";
 
-/// Keys of Kafka's own authorizer, which are not among its broker's.
+/// Settings of Kafka's standard authorizer, which are not broker settings.
 const OF_THE_AUTHORIZER: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
-/// Whether a key, with this value, asks for protection.
+/// Whether this key and value request security.
 pub fn asks(key: &str, value: &str) -> bool {
     if OF_THE_AUTHORIZER.contains(&key) {
         return true;
@@ -36,14 +36,14 @@ pub fn listener_key(key: &str) -> Option<&str> {
     Some(key.strip_prefix("listener.name.")?.split_once('.')?.1)
 }
 
-/// Whether protection was given up in so many words.
+/// Whether the operator has explicitly disabled security.
 pub fn is_given_up(settings: &Settings) -> bool {
     let on_purpose = |source: &Source| matches!(source, Source::Override | Source::Program);
     let said = |setting: &Setting| on_purpose(&setting.source) && setting.value.is_empty();
     settings.find(AUTHORIZER).is_some_and(said)
 }
 
-/// Everything that asks for protection: key and place.
+/// Every setting that requests security, with its source.
 pub fn asked(settings: &Settings, listeners: &Listeners) -> Vec<String> {
     let keys = settings
         .iter()

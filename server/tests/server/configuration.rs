@@ -499,5 +499,5 @@ fn directories_are_compared_as_paths() {
     refusal("log.dirs=/a,/a/", &[], &["listed twice"]);
     assert!(properties("log.dirs=/a,/b\nmetadata.log.dir=/b/", &[]).is_ok());
     let warnings = properties("metadata.log.dir=/b", &[]).unwrap().warnings;
-    assert!(warnings[0].starts_with("ignoring metadata.log.dir=/b"));
+    assert!(warnings[0].starts_with("ignored metadata.log.dir=/b"));
 }

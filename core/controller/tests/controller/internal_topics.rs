@@ -38,7 +38,7 @@ fn create(world: &mut World, name: &str, brokers: usize, settings: &[(&str, &str
 
 fn partitions(world: &World, name: &str) -> Vec<Arc<Partition>> {
     let topic = world.image().topic_named(name).unwrap();
-    topic.partitions.iter().cloned().collect()
+    topic.partitions.to_vec()
 }
 
 fn replica_counts(world: &World, name: &str) -> Vec<usize> {

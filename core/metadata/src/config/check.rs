@@ -11,9 +11,9 @@ use super::{Definition, Kind, Valid};
 pub struct BadValue {
     /// The key.
     pub name: &'static str,
-    /// What was given.
+    /// The rejected value.
     pub value: String,
-    /// What is allowed.
+    /// A description of the valid values.
     pub allowed: String,
 }
 
@@ -29,7 +29,7 @@ impl fmt::Display for BadValue {
 
 impl std::error::Error for BadValue {}
 
-/// The value without what surrounds it.
+/// Trims whitespace as Java's `String.trim` does.
 pub(super) fn trimmed(value: &str) -> &str {
     value.trim_matches(|c: char| c <= ' ')
 }
@@ -38,7 +38,7 @@ pub(super) fn trimmed(value: &str) -> &str {
 pub fn entries(value: &str) -> impl Iterator<Item = &str> {
     let value = trimmed(value);
     let blank = |c: char| matches!(c, ' ' | '\t'..='\r');
-    // A text without a comma is one entry, except that nothing at all is no entry.
+    // An empty string is an empty list, not a list of one empty entry.
     value
         .split(',')
         .map(move |entry| entry.trim_matches(blank))
@@ -46,7 +46,7 @@ pub fn entries(value: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Definition {
-    /// Whether `value` may be set.
+    /// Validates `value`.
     pub fn check(&self, value: &str) -> Result<(), BadValue> {
         if self.is_valid(trimmed(value)) {
             return Ok(());

@@ -1,43 +1,43 @@
-//! The shape of one row of the catalogue.
+//! The definition of one setting in the catalog.
 
-/// Whose key it is.
+/// The kind of resource that a setting belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// A node's own, or the cluster's default.
+    /// A node, or the cluster-wide default for all nodes.
     Broker,
-    /// A topic's.
+    /// A topic.
     Topic,
-    /// A group's.
+    /// A group.
     Group,
-    /// A client metrics subscription's.
+    /// A client metrics subscription.
     ClientMetrics,
 }
 
-/// What a value is.
+/// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `true` or `false`, in any case of letters.
+    /// `true` or `false`, case-insensitive.
     Boolean,
-    /// Text.
+    /// A string.
     String,
-    /// 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// 16 bits.
+    /// A 16-bit integer.
     Short,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A fraction.
+    /// A floating-point number.
     Double,
-    /// Texts with commas between them.
+    /// A comma-separated list of strings.
     List,
-    /// The name of a Java class; kept, never loaded.
+    /// A Java class name, which is stored but never loaded.
     Class,
-    /// Text that is never shown.
+    /// A string that is never displayed.
     Password,
 }
 
 impl Kind {
-    /// The number that DescribeConfigs gives it.
+    /// The type code in DescribeConfigs.
     pub const fn code(self) -> i8 {
         match self {
             Kind::Boolean => 1,
@@ -53,10 +53,10 @@ impl Kind {
     }
 }
 
-/// What holds where nothing is set.
+/// Kafka's default for a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
-    /// Nothing: it must be set.
+    /// There is no default: the setting is required.
     Required,
     /// No value.
     Null,
@@ -64,24 +64,24 @@ pub enum Preset {
     Value(&'static str),
 }
 
-/// What is allowed beyond the type.
+/// A constraint on values in addition to their type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Valid {
-    /// Everything.
+    /// No constraint.
     Any,
     /// Not empty; in a list, no empty entries.
     Filled,
-    /// From here on.
+    /// An inclusive lower bound.
     AtLeast(i64),
-    /// Both included.
+    /// An inclusive range.
     Between(i64, i64),
-    /// Both included, or this one.
+    /// An inclusive range, or the third value.
     BetweenOr(i64, i64, i64),
-    /// Both included.
+    /// An inclusive range of floating-point numbers.
     Fraction(f64, f64),
-    /// One of these; in a list, some of these and none twice.
+    /// One of these strings; for a list, a subset without duplicates.
     OneOf(&'static [&'static str]),
-    /// The same in any case of letters.
+    /// One of these strings, case-insensitive.
     AnyCase(&'static [&'static str]),
     /// `*`, or pairs `partition:broker`.
     Throttled,
@@ -89,7 +89,7 @@ pub enum Valid {
     Reset,
 }
 
-/// How much it matters, as Kafka says.
+/// Kafka's importance rating.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Importance {
     /// Most people set it.
@@ -100,37 +100,37 @@ pub enum Importance {
     Low,
 }
 
-/// Whether it can be changed while the node runs.
+/// Whether a setting can be updated dynamically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Not at all.
+    /// Only with a restart.
     ReadOnly,
-    /// One broker's value can.
+    /// Per broker.
     PerBroker,
-    /// The cluster's default and one broker's value can.
+    /// Per broker or cluster-wide.
     ClusterWide,
-    /// It lives in the metadata only: topics, groups, client metrics.
+    /// It exists only in the metadata, as the configs of topics, groups and client metrics do.
     Dynamic,
 }
 
-/// One key.
+/// One setting.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Definition {
-    /// Whose it is.
+    /// The kind of resource that it belongs to.
     pub scope: Scope,
-    /// What it is called.
+    /// Its key.
     pub name: &'static str,
-    /// What a value is.
+    /// Its type.
     pub kind: Kind,
-    /// What holds where nothing is set.
+    /// Kafka's default.
     pub preset: Preset,
-    /// What is allowed beyond the type.
+    /// The constraint on its values.
     pub valid: Valid,
-    /// How much it matters.
+    /// Kafka's importance rating.
     pub importance: Importance,
-    /// Whether it can be changed while the node runs.
+    /// Whether it can be updated dynamically.
     pub mode: Mode,
-    /// Kafka does not document it and shows it only where it is set.
+    /// Kafka does not document it and reports it only if it is set.
     pub internal: bool,
     /// It requests TLS, SASL or ACLs, which Ottla lacks, so setting it stops startup.
     pub security: bool,
@@ -139,12 +139,12 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Whether its values are never shown.
+    /// Whether its values are hidden from clients and logs.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
 
-    /// The value that holds where nothing is set.
+    /// Kafka's default, if it has one.
     pub fn default(&self) -> Option<&'static str> {
         match self.preset {
             Preset::Value(value) => Some(value),

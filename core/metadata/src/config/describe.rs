@@ -1,9 +1,8 @@
-//! What DescribeConfigs says of a topic, a broker, the cluster's defaults, a group and client metrics: each value, its source, and the chain of
-//! values behind it.
+//! Builds the entries of DescribeConfigs: each value, its source and its synonyms.
 //!
-//! D1: the chain names broker keys and begins with the first key that a topic's key falls back on. What stands
-//! before that key's first value is left out, so a value that comes from hours alone has no chain and is shown as a
-//! default, as Kafka does.
+//! D1: a topic config's synonyms are broker settings, starting at the first value of its primary
+//! synonym. As in Kafka, a value that comes only from a setting in hours therefore has no synonyms
+//! and is reported as a default.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +12,19 @@ use super::{
     topic_synonyms,
 };
 
-/// Where a value comes from, with DescribeConfigs' numbers.
+/// The source of a value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Source {
     /// Set on the topic.
     Topic = 1,
-    /// Set on this broker while it ran.
+    /// A per-broker dynamic config.
     DynamicBroker = 2,
-    /// Set for all brokers while they ran.
+    /// A cluster-wide dynamic config.
     DynamicDefaultBroker = 3,
-    /// Configured by the operator.
+    /// A static setting.
     StaticBroker = 4,
-    /// Compiled in.
+    /// The default.
     Default = 5,
     /// Set on the client metrics subscription.
     ClientMetrics = 7,
@@ -40,29 +39,29 @@ impl Source {
     }
 }
 
-/// One value behind a value.
+/// The value that one layer gives a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The key it is set under.
     pub name: &'static str,
-    /// The value as it was set; `None` where it is never shown.
+    /// The value as it was set; `None` if it is sensitive.
     pub value: Option<String>,
     /// Where it is set.
     pub source: Source,
 }
 
-/// One key as described.
+/// The description of one config.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     /// The key.
     pub key: &'static Definition,
-    /// What holds; `None` for none, and for what is never shown.
+    /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
     /// Where it comes from.
     pub source: Source,
-    /// Whether it cannot be changed while the node runs.
+    /// Whether changing it requires a restart.
     pub read_only: bool,
-    /// The values behind it, the one that holds first.
+    /// The values of all layers, in descending order of precedence.
     pub synonyms: Vec<Synonym>,
 }
 
@@ -148,7 +147,7 @@ pub fn describe_group(own: &BTreeMap<String, String>, statics: &StaticConfig) ->
     entries.collect()
 }
 
-/// What holds for a group's key where the group has none; `None` for no value.
+/// The default of a group config; `None` if it has no default.
 pub(super) fn group_default<'a>(name: &str, statics: &'a StaticConfig) -> Option<&'a str> {
     let broker = format!("group.{name}");
     match lookup(Scope::Broker, &broker) {
@@ -165,7 +164,7 @@ pub fn describe_client_metrics(own: &BTreeMap<String, String>) -> Vec<Entry> {
         .collect()
 }
 
-/// A key that only its resource has, and what holds otherwise.
+/// Describes a config that is set on the resource itself or else has the value `otherwise`.
 fn own_entry(
     key: &'static Definition,
     own: &BTreeMap<String, String>,
@@ -210,7 +209,7 @@ fn shown(key: &Definition, text: &str) -> Option<String> {
     (!key.is_sensitive()).then(|| text.to_owned())
 }
 
-/// The values behind a broker key, from its own first value on (D1).
+/// The synonyms of a broker setting, starting at its own first value (D1).
 fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
     let names = broker_names(name);
     let mut all = Vec::new();

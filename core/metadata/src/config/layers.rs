@@ -1,5 +1,5 @@
-//! Which of several values holds: the topic's own, this broker's dynamic one, the cluster's dynamic default, the
-//! operator's static one, or the compiled default.
+//! Resolves a topic config through its layers: the topic, the per-broker dynamic config, the
+//! cluster-wide dynamic config, the static setting, and the default.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use super::check::{parse_boolean, parse_whole, printed};
 use super::statics::converted;
 use super::{Definition, Scope, Source, StaticConfig, lookup, topic_synonyms};
 
-/// Where values come from, strongest first. All of it is borrowed from the image and the node.
+/// The sources of values, in descending order of precedence.
 #[derive(Clone, Copy)]
 pub struct Layers<'a> {
-    /// The topic's own.
+    /// The topic's configs.
     pub topic: Option<&'a BTreeMap<String, String>>,
-    /// What was set for this broker while it ran.
+    /// This broker's dynamic configs.
     pub broker: Option<&'a BTreeMap<String, String>>,
-    /// What was set for all brokers while they ran.
+    /// The cluster-wide dynamic configs.
     pub cluster: Option<&'a BTreeMap<String, String>>,
-    /// What the operator configured.
+    /// This node's static settings.
     pub statics: &'a StaticConfig,
 }
 
@@ -30,7 +30,7 @@ pub struct Resolved {
 }
 
 impl<'a> Layers<'a> {
-    /// Only what the operator configured.
+    /// Only the static settings.
     pub fn of(statics: &'a StaticConfig) -> Layers<'a> {
         Layers {
             topic: None,
@@ -40,12 +40,13 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// What holds for a topic's key, as text, usable or not.
+    /// The value of a topic config as it is stored, even if it is invalid.
     pub fn topic_value(&self, key: &Definition) -> Resolved {
         self.find(key, |_| true)
     }
 
-    /// What holds for a topic's key; a value that cannot be used gives way to the next lower layer (C1).
+    /// The effective value of a topic config. An invalid value falls through to the next layer
+    /// (C1).
     pub fn usable(&self, key: &Definition) -> Option<String> {
         self.find(key, |value| key.check(value).is_ok()).value
     }
@@ -86,14 +87,14 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// What holds for a topic's key of whole numbers.
+    /// The effective value of an integer topic config.
     pub fn whole(&self, name: &str) -> i64 {
         let value = self.typed(name).and_then(|value| parse_whole(&value));
         assert!(value.is_some(), "C1: {name} does not resolve to an integer");
         value.unwrap_or_default()
     }
 
-    /// Whether a topic's key holds.
+    /// The effective value of a boolean topic config.
     pub fn is(&self, name: &str) -> bool {
         let value = self.typed(name).and_then(|value| parse_boolean(&value));
         assert!(
@@ -103,7 +104,7 @@ impl<'a> Layers<'a> {
         value.unwrap_or_default()
     }
 
-    /// What holds for a topic's key of text.
+    /// The effective value of a topic config as a string.
     pub fn text(&self, name: &str) -> Option<String> {
         self.typed(name)
     }

@@ -12,7 +12,6 @@ mod check;
 mod definition;
 mod describe;
 mod documentation;
-mod judge;
 mod keys;
 mod layers;
 mod nearest;
@@ -21,15 +20,13 @@ mod removed;
 mod statics;
 mod synonyms;
 mod topic;
+mod validate;
 
 pub use check::{BadValue, entries};
 pub use definition::{Definition, Importance, Kind, Mode, Preset, Scope, Valid};
 pub use describe::{
     Entry, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
-};
-pub use judge::{
-    BadConfig, check_broker, check_client_metrics, check_group, check_topic, given, normalize,
 };
 pub use keys::{definitions, lookup};
 pub use layers::{Layers, Resolved};
@@ -39,6 +36,9 @@ pub use removed::{Removed, removed};
 pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
 pub use synonyms::{Unit, broker_names, topic_synonyms};
 pub use topic::TopicConfig;
+pub use validate::{
+    BadConfig, check_broker, check_client_metrics, check_group, check_topic, given, normalize,
+};
 
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,10 @@
-//! Which key was probably meant.
+//! Suggests a correction for a misspelled key.
 
 use super::{Scope, definitions};
 
-/// The key nearest to a misspelt name, when one is near enough to be worth naming.
+/// The key most similar to `name`, if any is similar enough.
 pub fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
-    // A third of the letters wrong is another word. Long nonsense is not measured at all.
+    // With more than a third of the characters different, it is not a typo.
     let most = (name.chars().count() / 3).clamp(1, 8);
     if name.len() > 128 {
         return None;
@@ -18,7 +18,7 @@ pub fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-/// Letters to insert, remove, replace, or swap with their neighbour.
+/// The edit distance, counting a swap of adjacent characters as one edit.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let width = b.len() + 1;

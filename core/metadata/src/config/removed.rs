@@ -1,11 +1,11 @@
 //! Broker settings that Kafka has removed, with the release that removed each and what to do.
 
-/// What became of a key.
+/// A removed setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removed {
     /// The first version of Kafka without it.
     pub since: &'static str,
-    /// What to do, for a sentence.
+    /// The remedy, for messages.
     pub advice: &'static str,
     /// It set the address that clients connect to, so ignoring it would make the node unreachable.
     pub sets_address: bool,
@@ -13,7 +13,7 @@ pub struct Removed {
 
 const DELETE: &str = "delete it";
 
-/// A key, or how keys begin where it ends with a dot; since when; what to do.
+/// Key, release and remedy. A key that ends with a dot is a prefix.
 const REMOVED: &[(&str, &str, &str)] = &[
     (
         "broker.id.generation.enable",
@@ -95,7 +95,7 @@ const ADDRESSES: &[(&str, &str)] = &[
     ("port", "use listeners=PLAINTEXT://HOST:PORT"),
 ];
 
-/// What became of a broker key that Kafka no longer has.
+/// Looks up a broker setting that Kafka has removed.
 pub fn removed(name: &str) -> Option<Removed> {
     if let Some((_, advice)) = ADDRESSES.iter().find(|(key, _)| *key == name) {
         return Some(Removed {
@@ -126,7 +126,7 @@ mod tests {
         assert!(removed("zookeeper.connect").is_some_and(|gone| gone.since == "4.0"));
         assert!(removed("port").is_some_and(|gone| gone.sets_address));
         assert_eq!(removed("zookeeper"), None);
-        // Where the advice names a key, there is one.
+        // The keys that the remedies name must exist.
         for name in ["delegation.token.secret.key", "replica.lag.time.max.ms"] {
             assert!(lookup(Scope::Broker, name).is_some(), "{name}");
         }

@@ -26,17 +26,17 @@ pub const INTERNAL_TOPIC_REPLICAS: usize = 3;
 /// Kafka's sample files omit this setting, so a properties file gets Kafka's default of 3000.
 pub const REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
 
-/// Why a setting is not taken.
+/// The reason for rejecting a static setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BadSetting {
-    /// There is no such key.
+    /// The key is unknown.
     Unknown {
-        /// What was set.
+        /// The key as it was written.
         name: String,
-        /// What was probably meant.
+        /// A similar key that exists.
         nearest: Option<&'static str>,
     },
-    /// The key has no such value.
+    /// The value is invalid.
     Value(BadValue),
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for BadSetting {
 
 impl std::error::Error for BadSetting {}
 
-/// The static settings of one node: configured, or shipped.
+/// The static settings of one node: the operator's, and Ottla's own defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaticConfig {
     set: BTreeMap<String, String>,
@@ -76,7 +76,7 @@ impl Default for StaticConfig {
 }
 
 impl StaticConfig {
-    /// The shipped settings.
+    /// Ottla's defaults for a single node.
     pub fn new() -> StaticConfig {
         StaticConfig::default()
     }
@@ -103,7 +103,7 @@ impl StaticConfig {
         Ok(())
     }
 
-    /// Takes back what was set, or shipped: Kafka's default holds.
+    /// Removes a setting, so that Kafka's default applies.
     pub fn unset(&mut self, name: &str) {
         self.set.remove(name);
         self.explicit.remove(name);
@@ -134,7 +134,7 @@ impl StaticConfig {
         }
     }
 
-    /// The text that was set; defaults do not count.
+    /// The value that the operator or Ottla set, ignoring Kafka's default.
     pub fn configured(&self, name: &str) -> Option<&str> {
         self.set.get(name).map(String::as_str)
     }
@@ -144,8 +144,7 @@ impl StaticConfig {
         &self.set
     }
 
-    /// What holds on a broker while it runs: what was set for it, over what was set for all brokers, over this. A value that cannot be used
-    /// gives way.
+    /// These settings with the dynamic broker configs applied. Invalid dynamic values are skipped.
     pub fn running(&self, layers: &Layers<'_>) -> StaticConfig {
         let mut running = self.clone();
         for (name, value) in [layers.cluster, layers.broker]
@@ -175,7 +174,7 @@ impl StaticConfig {
         names.filter(ignored).collect()
     }
 
-    /// The text that holds: set, or the default; `None` where the default is none.
+    /// The effective value; `None` if the setting is unset and has no default.
     pub fn text(&self, name: &str) -> Option<&str> {
         let key = lookup(Scope::Broker, name);
         assert!(key.is_some(), "S1: {name} is not in the catalogue");
@@ -183,21 +182,21 @@ impl StaticConfig {
             .or_else(|| key.and_then(|key| key.default()))
     }
 
-    /// The number that holds. For keys of whole numbers that have a default or were required to be set.
+    /// The effective value of an integer setting that is required or has a default.
     pub fn whole(&self, name: &str) -> i64 {
         let value = self.text(name).and_then(parse_whole);
         assert!(value.is_some(), "S1: {name} is not an integer");
         value.unwrap_or_default()
     }
 
-    /// Whether it holds.
+    /// The effective value of a boolean setting.
     pub fn is(&self, name: &str) -> bool {
         let value = self.text(name).and_then(parse_boolean);
         assert!(value.is_some(), "S1: {name} is neither true nor false");
         value.unwrap_or_default()
     }
 
-    /// The entries of the list that holds; none where there is no value.
+    /// The entries of a list setting; empty if it has no value.
     pub fn list(&self, name: &str) -> Vec<&str> {
         self.text(name).map(entries).into_iter().flatten().collect()
     }
@@ -210,7 +209,7 @@ impl StaticConfig {
             .any(|named| named == "*" || named == dir)
     }
 
-    /// The value of a topic key as this node's static settings give it, in the topic key's unit; defaults do not count.
+    /// The static default of a topic config, in that config's unit, ignoring Kafka's defaults.
     pub(super) fn for_topic(&self, fallbacks: &[(&'static str, Unit)]) -> Option<String> {
         fallbacks.iter().find_map(|(name, unit)| {
             let text = self.configured(name)?;
@@ -219,8 +218,7 @@ impl StaticConfig {
     }
 }
 
-/// The key that a setting is of. `listener.name.<listener>.` before a key, and a mechanism between the two, narrow it to
-/// one listener.
+/// Looks up a broker setting, skipping a `listener.name.LISTENER.[MECHANISM.]` prefix.
 pub(super) fn broker_key(name: &str) -> Option<&'static Definition> {
     let Some(mut rest) = name.strip_prefix("listener.name.") else {
         return lookup(Scope::Broker, name);
@@ -234,7 +232,7 @@ pub(super) fn broker_key(name: &str) -> Option<&'static Definition> {
     None
 }
 
-/// A broker key's value in the topic key's unit. Negative means "for ever" in every unit.
+/// Converts a broker setting to the topic config's unit. A negative time means no limit.
 pub(super) fn converted(text: &str, unit: Unit) -> String {
     match (unit, parse_whole(text)) {
         (Unit::Same, _) | (_, None) => text.to_owned(),

@@ -1,20 +1,20 @@
-//! Which broker keys a topic's key falls back on, and in which unit they are.
+//! Maps each topic config to the broker settings that supply its default.
 
-/// What a broker key's number is multiplied with to become the topic key's.
+/// The unit of a broker setting, relative to its topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// The same unit.
     Same,
-    /// Milliseconds, of which every negative number is for ever.
+    /// Milliseconds, where any negative number means no limit.
     Millis,
-    /// Minutes for milliseconds.
+    /// Minutes, for a topic config in milliseconds.
     Minutes,
-    /// Hours for milliseconds.
+    /// Hours, for a topic config in milliseconds.
     Hours,
 }
 
 impl Unit {
-    /// How many of the topic key's units one is.
+    /// The factor that converts to the topic config's unit.
     pub const fn factor(self) -> i64 {
         match self {
             Unit::Same | Unit::Millis => 1,
@@ -26,7 +26,7 @@ impl Unit {
 
 type Fallback = (&'static str, Unit);
 
-/// The broker keys that a topic's key falls back on; the first that is set wins. None: only the topic has it.
+/// The broker settings that supply a topic config's default, in descending order of precedence.
 pub fn topic_synonyms(topic_key: &str) -> &'static [Fallback] {
     use Unit::{Hours, Millis, Minutes, Same};
     match topic_key {
@@ -75,7 +75,7 @@ pub fn topic_synonyms(topic_key: &str) -> &'static [Fallback] {
     }
 }
 
-/// The broker keys that say the same as this one, itself among them, the strongest first.
+/// A broker setting and its synonyms, in descending order of precedence.
 pub fn broker_names(name: &'static str) -> Vec<&'static str> {
     match name {
         "log.roll.ms" | "log.roll.hours" => vec!["log.roll.ms", "log.roll.hours"],

@@ -1,14 +1,14 @@
-//! What holds for one topic, typed.
+//! The effective configs of one topic as typed values.
 
 use super::Layers;
 use super::check::entries;
 
-/// What holds for one topic on one node, typed.
+/// The effective configs of one topic on one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
-    /// Old segments go.
+    /// `cleanup.policy` includes `delete`.
     pub delete: bool,
-    /// Only the last value of each key stays.
+    /// `cleanup.policy` includes `compact`.
     pub compact: bool,
     /// `producer`, `uncompressed`, or a codec's name.
     pub compression_type: String,
@@ -18,44 +18,44 @@ pub struct TopicConfig {
     pub compression_lz4_level: i32,
     /// zstd's level.
     pub compression_zstd_level: i32,
-    /// How long a tombstone stays after the first pass.
+    /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// An index entry per so many bytes.
+    /// `index.interval.bytes`.
     pub index_interval_bytes: i32,
-    /// A batch may be so large.
+    /// `max.message.bytes`.
     pub max_message_bytes: i32,
-    /// A client's time may lie so far ahead.
+    /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// A client's time may lie so far back.
+    /// `message.timestamp.before.max.ms`.
     pub timestamp_before_max_ms: i64,
-    /// The broker's time counts, not the client's.
+    /// `message.timestamp.type` is `LogAppendTime`.
     pub append_time: bool,
-    /// Compacted when so much of the log is dirty.
+    /// `min.cleanable.dirty.ratio`.
     pub min_cleanable_dirty_ratio: f64,
-    /// Not compacted before.
+    /// `min.compaction.lag.ms`.
     pub min_compaction_lag_ms: i64,
-    /// Compacted at the latest.
+    /// `max.compaction.lag.ms`.
     pub max_compaction_lag_ms: i64,
-    /// acks=all needs so many replicas in sync.
+    /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
-    /// So many bytes stay; -1 is all.
+    /// `retention.bytes`; -1 means no limit.
     pub retention_bytes: i64,
-    /// So long records stay; -1 is for ever.
+    /// `retention.ms`; -1 means no limit.
     pub retention_ms: i64,
-    /// A segment is full at so many bytes.
+    /// `internal.segment.bytes` if it is set, otherwise `segment.bytes`.
     pub segment_bytes: i32,
-    /// Its indexes may be so large.
+    /// `segment.index.bytes`.
     pub segment_index_bytes: i32,
-    /// It is rolled up to so much earlier, so that not all are at once.
+    /// `segment.jitter.ms`.
     pub segment_jitter_ms: i64,
-    /// It is rolled after so long.
+    /// `segment.ms`.
     pub segment_ms: i64,
 }
 
 impl TopicConfig {
-    /// What holds.
+    /// Resolves each config through the layers.
     pub fn resolve(layers: &Layers<'_>) -> TopicConfig {
-        // The catalogue keeps each of these keys within 32 bits.
+        // The catalog limits each of these configs to 32 bits.
         let int = |name| i32::try_from(layers.whole(name)).unwrap_or(i32::MAX);
         let policy = layers.text("cleanup.policy").unwrap_or_default();
         let policies: Vec<&str> = entries(&policy).collect();

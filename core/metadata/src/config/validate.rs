@@ -1,5 +1,7 @@
-//! Judges what a client wants to set on a resource, together with what is set on it already: names, values, and what contradicts what.
-//! A broker's configs are judged one by one, for its metadata may hold what only a plugin of Kafka's could read.
+//! Validates the configs that a client sets on a resource, together with those already set.
+//!
+//! Broker configs are validated one at a time, because the metadata may hold configs that only a
+//! Kafka plugin understands.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -12,16 +14,16 @@ use super::{
     BadValue, Layers, Mode, Scope, StaticConfig, definitions, lookup, nearest, topic_synonyms,
 };
 
-/// Why configs are refused.
+/// The reason for rejecting configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BadConfig {
-    /// There is no such key.
+    /// The key is unknown.
     Unknown(Scope, String),
-    /// It was given no value at all.
+    /// The value is null.
     Null(String),
-    /// The same key twice.
+    /// The key occurs twice.
     Twice(String),
-    /// The key has no such value.
+    /// The value is invalid.
     Value(BadValue),
     /// Two values, or a value and the cluster, contradict each other.
     Conflict(String),
@@ -83,7 +85,7 @@ pub fn normalize(scope: Scope, name: &str, value: &str) -> String {
     key.map_or_else(|| value.to_owned(), |key| key.normalize(value))
 }
 
-/// Judges everything that is to be set on a topic, over what holds for every topic.
+/// Validates all configs of a topic, combined with the broker defaults.
 pub fn check_topic(layers: &Layers<'_>) -> Result<(), BadConfig> {
     each(Scope::Topic, layers.topic.into_iter().flatten())?;
     let (least, most) = (
@@ -104,7 +106,7 @@ pub fn check_topic(layers: &Layers<'_>) -> Result<(), BadConfig> {
     Ok(())
 }
 
-/// Judges what is to be set for a broker, or for all of them, while they run.
+/// Validates a dynamic config for one broker or for all of them.
 pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadConfig> {
     let conflict = |why: String| Err(BadConfig::Conflict(why));
     let Some(key) = broker_key(name) else {
@@ -133,7 +135,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
             "Cannot update {name} dynamically: change the broker's configuration and restart it"
         ));
     }
-    // Whatever holds for topics must be a value that a topic can have.
+    // A default for topics must also be valid as a topic config.
     for topic_key in definitions(Scope::Topic) {
         let synonyms = topic_synonyms(topic_key.name);
         if let Some((_, unit)) = synonyms.iter().find(|(synonym, _)| *synonym == name) {
@@ -149,7 +151,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
     Ok(())
 }
 
-/// Judges everything that is to be set on a group: within the bounds that the brokers' configuration has for all of them.
+/// Validates all configs of a group, including the bounds that the broker settings impose.
 pub fn check_group(
     values: &BTreeMap<String, String>,
     statics: &StaticConfig,
@@ -187,7 +189,7 @@ pub fn check_group(
     Ok(())
 }
 
-/// Judges everything that is to be set on a client metrics subscription.
+/// Validates all configs of a client metrics subscription.
 pub fn check_client_metrics(values: &BTreeMap<String, String>) -> Result<(), BadConfig> {
     each(Scope::ClientMetrics, values.iter())?;
     let interval = values.get("interval.ms");
@@ -216,7 +218,7 @@ pub fn check_client_metrics(values: &BTreeMap<String, String>) -> Result<(), Bad
     Ok(())
 }
 
-/// What clients can be chosen by.
+/// The client attributes that a subscription can match on.
 const CLIENT_ATTRIBUTES: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -226,8 +228,8 @@ const CLIENT_ATTRIBUTES: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Whether brackets are closed and repetitions have something to repeat. Nobody here runs it; a broker of Kafka's that takes over the directory
-/// must be able to compile it.
+/// A rough syntax check of a regular expression. Ottla never evaluates it, but Kafka must be able
+/// to compile it after taking over the directory.
 fn is_expression(text: &str) -> bool {
     let (mut depth, mut in_class, mut repeatable) = (0_i32, false, false);
     let mut letters = text.chars();
@@ -250,7 +252,7 @@ fn is_expression(text: &str) -> bool {
     depth == 0 && !in_class && !text.is_empty()
 }
 
-/// Each is a key of the scope, and its value one of that key.
+/// Checks that each key exists in the scope and that its value is valid.
 fn each<'a>(
     scope: Scope,
     values: impl Iterator<Item = (&'a String, &'a String)>,
