@@ -118,7 +118,11 @@ impl Builder {
     }
 
     /// Starts the broker. It accepts clients when this returns.
-    pub fn start(self) -> Result<Broker, Error> {
+    pub fn start(mut self) -> Result<Broker, Error> {
+        if let Some(path) = &self.directory {
+            let invalid = |why| Error::invalid(format!("data directory {}: {why}", path.display()));
+            self.directory = Some(crate::paths::expand(path).map_err(invalid)?);
+        }
         let nodes = match self.nodes {
             0 => return Err(Error::invalid("nodes must be at least 1, not 0")),
             1 => vec![(self.alone()?, None)],
