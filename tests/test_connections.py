@@ -5,6 +5,7 @@ on purpose, differences.py says so and why.
 """
 
 import struct
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +17,18 @@ SETTINGS = {"socket.request.max.bytes": "20000000"}
 
 
 # ---- Connections
+
+
+def test_accepted_connection_has_tcp_keepalive(raw, broker):
+    raw.ask("ApiVersions", 3)
+    ports = (f":{broker.port:04X}", f":{raw.socket.getsockname()[1]:04X}")
+
+    def timers():
+        tables = [path.read_text() for path in Path("/proc/net").glob("tcp*")]
+        rows = [line.split() for table in tables for line in table.splitlines()]
+        return [row[5][:2] for row in rows if (row[1][-5:], row[2][-5:]) == ports]
+    # Timer 2 is the keepalive timer. It shows once the response has been acknowledged.
+    brokers.wait_until(lambda: timers() == ["02"], "the keepalive timer", seconds=5)
 
 
 def test_answers_leave_in_the_order_of_the_requests(raw, topic):

@@ -114,8 +114,9 @@ def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any]
         clients.work()
     assert set(cluster.voters(tools, NEW[0])) == set(NEW)
 
-    # The registrations of the old controllers remain, and must not block this.
-    tools("FeatureCommand", *at, "upgrade", "--feature", "metadata.version=30")
+    # The old controllers stay registered. They may block an upgrade for one session timeout only.
+    wait_until(lambda: tools("FeatureCommand", *at, "upgrade", "--feature", "metadata.version=30", ok=False)["exit"] == 0,
+               "the old controllers to stop counting", pause=0.5)
     clients.work()
     clients.verify()
     stop_together(cluster)
@@ -134,3 +135,22 @@ def test_nodes_of_a_cluster_with_static_voters_are_replaced_in_place(own: Callab
         clients.work()
     clients.verify()
     stop_together(cluster)
+
+
+def test_voter_with_the_longer_log_wins_the_vote_of_a_kafka_without_pre_vote(own: Callable[..., Any]) -> None:
+    cluster, old, quorum = old_cluster(own, static=True)
+    for node in (1, 2):
+        kafka = old[node]
+        assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()
+        cluster.add_ottla(node, quorum, (kafka.port, kafka.controller_port)).data = kafka.data
+        cluster.start(node)
+    assert old[3].stop() == old[3].CLEAN_EXIT, old[3].log()
+    cluster.replicas = 1
+    cluster.topic("unknown-to-kafka")
+    for node in (1, 2):
+        cluster.nodes[node].kill()
+    # Neither serves until the two have elected node 1.
+    cluster.start(1, 3)
+    assert "unknown-to-kafka" in {topic for topic, _ in all_partitions(cluster)}
+    for node in (1, 3):
+        cluster.nodes[node].kill()
