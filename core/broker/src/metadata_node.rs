@@ -102,6 +102,8 @@ pub(crate) struct MetadataNode {
     membership: Membership,
     /// The registration waits for `may_register`.
     join_deferred: bool,
+    /// The controller has unfenced this node, and `report_serving` waits for that record.
+    serving_deferred: bool,
     /// The controller, when it is another node.
     elsewhere: Option<Endpoint>,
     /// How many controllers there have been.
@@ -166,6 +168,7 @@ impl MetadataNode {
         MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
             join_deferred: false,
+            serving_deferred: false,
             elsewhere: None,
             controllers: 0,
             altering: Altering::default(),

@@ -110,6 +110,18 @@ impl MetadataNode {
         self.on_move(now, moved, fx);
     }
 
+    /// Reports that this node serves, once its own metadata shows it unfenced. The controller's
+    /// response can overtake that record, and a client that is told of no broker may never retry.
+    pub(super) fn report_serving(&mut self) {
+        let own = self.fold.image().broker(self.settings.booted.meta.node_id);
+        let is_listed = own.is_some_and(|it| it.epoch == self.broker_epoch() && !it.fenced);
+        if self.serving_deferred && (is_listed || self.settings.listeners.is_empty()) {
+            self.serving_deferred = false;
+            self.stale = true;
+            self.tells.push_back(MetadataNodeEvent::Serving);
+        }
+    }
+
     /// This broker's own life has gone on, or not.
     pub(super) fn on_move(&mut self, now: Now, moved: Move, fx: &mut impl Emit) {
         match moved {
@@ -117,8 +129,8 @@ impl MetadataNode {
             Move::Beat => self.beat(now, fx),
             Move::Serving => {
                 self.tell_failed(now, fx);
-                self.stale = true;
-                self.tells.push_back(MetadataNodeEvent::Serving);
+                self.serving_deferred = true;
+                self.report_serving();
             }
             Move::Left => self.tells.push_back(MetadataNodeEvent::Left),
             Move::Waits(why) => self.tells.push_back(MetadataNodeEvent::Warning(why)),

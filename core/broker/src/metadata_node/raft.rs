@@ -174,6 +174,7 @@ impl MetadataNode {
 
     /// Continues the work that waits for the quorum to make progress.
     fn resume_waiting(&mut self, now: Now, fx: &mut impl Emit) {
+        self.report_serving();
         if self.join_deferred && self.may_register() {
             self.join(now, fx);
         }

@@ -74,6 +74,11 @@ fn scenario(seeds: usize, snapshots: bool, run: impl Fn(&mut World) -> Result<()
 }
 
 #[test]
+fn broker_serves_only_once_its_metadata_lists_it() {
+    scenario(6, false, World::start_serving);
+}
+
+#[test]
 fn founding_survives_power_cuts() {
     scenario(4, false, World::interrupt_founding);
 }

@@ -4,13 +4,13 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_machine::{Effects, Time};
+use ottla_machine::{Effects, NodeId, Time};
 use ottla_media::Media;
 
-use super::World;
 use super::peace::AWAY_MS;
 use super::shape::Plot;
 use super::truth::LETTERS;
+use super::{PATIENCE_MS, World};
 
 const VOTERS: RangeInclusive<i32> = 1..=3;
 const BROKER: i32 = 4;
@@ -49,6 +49,27 @@ impl World {
             }
         }
         self.peace()
+    }
+
+    /// From the moment a broker serves, its own metadata lists it.
+    pub fn start_serving(&mut self) -> Result<(), String> {
+        while self.serving().count() < self.nodes.len() {
+            self.step()?;
+            for (id, life) in self.serving() {
+                if life
+                    .broker
+                    .image()
+                    .broker(NodeId(id))
+                    .is_none_or(|it| it.fenced)
+                {
+                    return Err(format!("node {id} serves, but does not list itself"));
+                }
+            }
+            if self.now > Time::ZERO.after_ms(PATIENCE_MS) {
+                return Err("not all nodes serve".to_owned());
+            }
+        }
+        Ok(())
     }
 
     /// Voter 2 loses its disk while voter 3 is behind and voter 1 is down.
