@@ -51,11 +51,7 @@ pub(super) fn end<E: Emit>(
         return after_markers(soft, turn, ticket, request);
     }
     if producer.0 != transaction.producer_id {
-        let error = match bumps && transaction.was_rotated_from(producer) {
-            true => ErrorCode::ProducerFenced,
-            false => ErrorCode::InvalidProducerIdMapping,
-        };
-        return turn.refuse(ticket, error);
+        return turn.refuse(ticket, wrong_id_error(transaction, producer, bumps));
     }
     if producer.1 != transaction.epoch && !planted!(turn.fx, "end-of-an-old-epoch-taken") {
         return turn.refuse(ticket, ErrorCode::ProducerFenced);
@@ -95,6 +91,14 @@ pub(super) fn end<E: Emit>(
         return turn.answer_after(ticket, Offset(-1), answer);
     }
     turn.answer(ticket, answer);
+}
+
+/// The error for a producer id that the transactional id does not have.
+fn wrong_id_error(transaction: &Transaction, producer: Producer, bumps: bool) -> ErrorCode {
+    match bumps && transaction.was_rotated_from(producer) {
+        true => ErrorCode::ProducerFenced,
+        false => ErrorCode::InvalidProducerIdMapping,
+    }
 }
 
 /// What ended last is not over yet.
