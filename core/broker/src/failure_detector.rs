@@ -15,6 +15,9 @@ use std::collections::BTreeMap;
 use ottla_machine::{Conn, Endpoint, NodeId, Time};
 use ottla_metadata::{Broker, Image};
 
+/// The client id of controllers' probes. They must not use up faults that are meant for clients.
+pub(crate) const PROBE_CLIENT: &str = "ottla-controller-probe";
+
 /// The time between two probes of an address.
 const PROBE_INTERVAL_MS: i64 = 10_000;
 /// The backoff after a failed probe. It doubles up to [`PROBE_INTERVAL_MS`].

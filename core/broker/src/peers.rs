@@ -42,11 +42,10 @@ use self::replicas::FetchSettings;
 use self::transactions::TransactionRequest;
 use crate::Broker;
 use crate::boot::founding::Belongs;
-use crate::failure_detector::{Probe, ProbeResult};
+use crate::failure_detector::{PROBE_CLIENT, Probe, ProbeResult};
 use crate::forwarding::Forwarded;
 use crate::limits;
 use crate::pending_request::RequestId;
-use crate::request_faults::PROBE_CLIENT;
 
 /// What is asked of another node.
 #[derive(Clone, Debug)]

@@ -17,15 +17,13 @@ use ottla_protocol::{
 
 use crate::api::{fetch, metadata};
 use crate::connection::Reply;
+use crate::failure_detector::PROBE_CLIENT;
 use crate::partial_refusal::{self, Refused};
 use crate::pending_request::{Call, Home};
 use crate::request_context::RequestContext;
 
 /// The client id whose requests never fail: the owner's own.
 pub const SPARED_CLIENT: &str = "ottla-embedded";
-
-/// The client id of controllers' probes. They must not use up faults that are meant for clients.
-pub(crate) const PROBE_CLIENT: &str = "ottla-controller-probe";
 
 /// Errors of a whole fetch, not of its partitions.
 const OF_SESSIONS: [ErrorCode; 3] = [
