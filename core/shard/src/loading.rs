@@ -16,13 +16,14 @@
 //!   to be the work of compaction.
 //! - A corrupt batch or an unreadable record is always logged. Earlier values of its keys stay in
 //!   force, unless that could change a transaction's outcome ([`Hosted::bears_damage`]): then the
-//!   coordinator does not serve.
+//!   coordinator does not serve. As in Kafka, a value of an unknown version never stops it.
 
 use bytes::{Buf, Bytes};
 use ottla_machine::{
     DiskOp, DiskOutput, Effects, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, ProducerId,
     Spend, planted, sometimes,
 };
+use ottla_protocol::DecodeError;
 use ottla_record::{ABORT, Batch, COMMIT, Header, control_kind};
 
 use crate::coordinator::{Hosted, Loading, Stage};
@@ -331,6 +332,10 @@ impl Hosted {
             let key = record.key.unwrap_or_default();
             let producer = header.is_transactional().then_some(producer);
             if let Err(why) = self.load(offset, producer, key, record.value) {
+                let is_newer = matches!(why, DecodeError::Version { .. });
+                if !is_newer && !self.bears_damage() {
+                    return Err(format!("the record at offset {offset}: {why}"));
+                }
                 let text = format!(
                     "{name}: the record at offset {offset} is not understood ({why}); what was known of its key before holds"
                 );
@@ -435,6 +440,21 @@ mod tests {
         let after = batch(9, -1, &[(&key(99), &[1])]);
         let all = vec![good, spoilt.into(), after];
         assert_eq!(load(all), (Some(5), Offset(10), 1), "and there are holes");
+    }
+
+    #[test]
+    fn transaction_coordinator_does_not_skip_an_unreadable_record() {
+        let load = |key: &[u8], value: &[u8]| {
+            let hosted = Hosted::of_topic("__transaction_state", Offset(0));
+            let mut coordinator = hosted.expect("transactions live there");
+            let mut bytes = batch(0, -1, &[(key, value)]);
+            let mut fx: Effects<Shard> = Effects::new();
+            coordinator.load_batches(&mut bytes, Offset(1), "transactions-0", &mut fx)
+        };
+        let id = [0, 0, 0, 1, b'x'];
+        assert!(load(&id, &[0, 1, 0]).is_err(), "a truncated value");
+        assert_eq!(load(&id, &[0, 99]), Ok(()), "an unknown value version");
+        assert_eq!(load(&[0, 99], &[0, 0]), Ok(()), "an unknown record type");
     }
 
     #[test]
