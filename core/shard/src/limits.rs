@@ -23,8 +23,8 @@ pub const REMOVING: Limit = Limit::new("directories removed at once", 2, 1);
 /// `queued.max.request.bytes`; this bounds the small ones.
 pub const APPENDS: usize = 4096;
 
-/// Producers per partition whose lowest sequence number is remembered until their first batch is
-/// appended. Only a producer that gives up after a rejected batch leaves an entry behind.
+/// Producers per partition whose lowest sequence number is remembered until their first transaction
+/// ends. Only a producer that gives up after a rejected batch leaves an entry behind.
 pub const FIRST_SEQUENCES: usize = 1024;
 
 /// How many questions wait at one partition.

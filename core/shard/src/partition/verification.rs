@@ -153,9 +153,9 @@ impl Verifications {
         }
     }
 
-    /// Its transaction has begun.
+    /// The producer's transaction has started. Its first sequence number is kept until the marker,
+    /// because a full disk can still undo the append.
     pub fn on_begun(&mut self, producer: Producer) {
-        self.first_sequences.remove(&producer.0);
         if self.admits(producer) {
             self.producers.remove(&producer);
         }

@@ -2,7 +2,7 @@
 
 use ottla_coordinator::transaction::{self, Status};
 use ottla_coordinator::{CommitOffsets, Identity, NewCommit, Request, Response};
-use ottla_machine::{ProducerId, Ticket};
+use ottla_machine::{Fault, ProducerId, Ticket};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
 use ottla_record::{BuilderSettings, Compression};
@@ -246,6 +246,30 @@ fn batch_does_not_overtake_a_rejected_earlier_one() {
     let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(world.refusal(second), out_of_order);
     for sequence in [3, 4] {
+        let retried = world.transact_as(verified.clone(), 0, sequence);
+        assert!(matches!(world.answers[&retried], Answer::Appended(_)));
+    }
+}
+
+#[test]
+fn batch_does_not_overtake_an_earlier_one_that_a_full_disk_rejected() {
+    let mut world = world(10);
+    let verified = Transactional {
+        verify_only: true,
+        ..claim()
+    };
+    let first = world.transact_as(verified.clone(), 0, 0);
+    let (id, _) = world.asked_for();
+    world.disk.write_fails = Some((0, Fault::Full));
+    world.called(id, Ok(()));
+    assert_eq!(world.refusal(first), Some(ErrorCode::KafkaStorageError));
+    world.pass(5_000);
+    let second = world.transact_as(verified.clone(), 0, 1);
+    let (id, _) = world.asked_for();
+    world.called(id, Ok(()));
+    let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(world.refusal(second), out_of_order);
+    for sequence in [0, 1] {
         let retried = world.transact_as(verified.clone(), 0, sequence);
         assert!(matches!(world.answers[&retried], Answer::Appended(_)));
     }
