@@ -87,9 +87,12 @@ impl MetadataNode {
         self.leads() && self.quorum.view().voters.len() == 1
     }
 
-    /// Nobody listens where the quorum's leader did.
+    /// A controller has refused the connection for a fetch. That matters if it is the leader.
     pub(crate) fn on_leader_gone(&mut self, now: Now, number: u64, fx: &mut impl Emit) {
-        self.quorum.on_leader_gone(now);
+        let refused_at = self.quorum.addressee(number).map(|peer| &peer.endpoint);
+        if refused_at == self.elsewhere.as_ref() {
+            self.quorum.on_leader_gone(now);
+        }
         self.on_raft_response(now, number, Err(Unreachable), fx);
     }
 

@@ -184,6 +184,9 @@ impl Quorum {
     ) {
         let leader = response.leader;
         let leader = leader.and_then(|id| self.named_leader(id, response.leader_endpoint.clone()));
+        if asked.purpose == Purpose::Discover {
+            return self.on_discovered(now, asked, (response.epoch, leader), fx, out);
+        }
         self.hear(now, response.epoch, leader, fx, out);
         if asked.epoch != self.state.epoch || !self.is_member() {
             sometimes!(fx, "an answer came when its epoch was over");

@@ -96,14 +96,8 @@ impl Quorum {
     }
 
     fn is_fetching(&self) -> bool {
-        let fetches = |asked: &Asked| {
-            matches!(
-                asked.purpose,
-                Purpose::Fetch(_) | Purpose::FetchSnapshot(..) | Purpose::Compare(_)
-            )
-        };
         let mut asked = self.others.asked.values();
-        asked.any(|asked| asked.epoch == self.state.epoch && fetches(asked))
+        asked.any(|asked| asked.epoch == self.state.epoch && asked.purpose.is_fetch())
     }
 
     /// R3.
@@ -141,12 +135,8 @@ impl Quorum {
         self.ask_somebody(fx, out);
     }
 
-    /// Asks one of the others for records: it says who leads.
+    /// Asks a random controller for the leader. One that owes a response may hang, and is skipped.
     pub(crate) fn ask_somebody(&mut self, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        let (epoch, end) = self.tail();
-        if self.is_fetching() || self.log().flushed() < end {
-            return;
-        }
         let mut peers: Vec<Peer> = self.other_voters().into_iter().map(|(_, it)| it).collect();
         let servers = self.others.settings.bootstrap_servers.iter().cloned();
         peers.extend(servers.map(|endpoint| Peer { id: None, endpoint }));
@@ -159,11 +149,49 @@ impl Quorum {
                 endpoint: endpoint.clone(),
             }));
         }
+        peers.retain(|peer| !self.awaits_fetch_from(peer));
         if peers.is_empty() {
             return;
         }
         let drawn = self.others.rng.below(peers.len() as u64);
-        self.ask_for_records(peers.swap_remove(drawn as usize), epoch, end, fx, out);
+        self.ask_for_leader(peers.swap_remove(drawn as usize), fx, out);
+    }
+
+    fn awaits_fetch_from(&self, peer: &Peer) -> bool {
+        self.others.asked.values().any(|asked| {
+            let fetches = asked.purpose.is_fetch() || asked.purpose == Purpose::Discover;
+            fetches && asked.to.endpoint == peer.endpoint
+        })
+    }
+
+    /// The fetch is anonymous, because the histories have not been compared yet.
+    fn ask_for_leader(&mut self, peer: Peer, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+        let (epoch, end) = self.tail();
+        let request = self.anonymous_fetch(epoch, end);
+        self.ask(peer, Purpose::Discover, request, fx, out);
+    }
+
+    /// A controller has named the leader of `epoch`. If that is this node's own epoch, the leader may
+    /// be the one that this node has just given up on, so it has to respond itself first.
+    pub(crate) fn on_discovered(
+        &mut self,
+        now: Now,
+        asked: &Asked,
+        (epoch, leader): (LeaderEpoch, Option<Peer>),
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) {
+        let seeks = matches!(self.others.role, Role::Unattached { .. });
+        match leader {
+            Some(leader) if seeks && epoch == self.state.epoch && leader.id != asked.to.id => {
+                if leader.id != Some(self.identity.node) && !self.awaits_fetch_from(&leader) {
+                    self.ask_for_leader(leader, fx, out);
+                }
+            }
+            leader => {
+                self.hear(now, epoch, leader, fx, out);
+            }
+        }
     }
 
     /// The leader has answered a fetch.
@@ -199,6 +227,10 @@ impl Quorum {
         };
         if response.error != ErrorCode::None || offset != end {
             return self.on_fetch_failed(now);
+        }
+        if following.continuity == Continuity::Unknown {
+            // The fetch was sent before an interruption: the histories are compared first (R8).
+            return;
         }
         following.until = until;
         following.has_fetched = true;

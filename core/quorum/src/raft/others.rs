@@ -31,12 +31,24 @@ pub(crate) enum Purpose {
     Change,
     /// Does this voter hold a history, and in which epoch is it?
     Survey,
+    /// Which node is the leader?
+    Discover,
     /// Does the leader have this committed batch?
     Compare(Anchor),
     /// From this offset on.
     Fetch(Offset),
     /// This snapshot, from this byte on.
     FetchSnapshot(SnapshotId, u64),
+}
+
+impl Purpose {
+    /// Whether a follower sends this to its leader, one request at a time.
+    pub(crate) fn is_fetch(self) -> bool {
+        matches!(
+            self,
+            Purpose::Fetch(_) | Purpose::FetchSnapshot(..) | Purpose::Compare(_)
+        )
+    }
 }
 
 /// An outstanding request.

@@ -102,11 +102,25 @@ impl Voter {
         Voter::over(disk_with(QuorumState::default()))
     }
 
+    /// Node 4, which follows the quorum without a vote.
+    fn observer() -> Voter {
+        let mut observer = Voter::with_id(4, disk_with(QuorumState::default()));
+        observer.run();
+        for (_, number, _) in observer.asks() {
+            observer.misses(number);
+        }
+        observer
+    }
+
     fn over(disk: Disk) -> Voter {
+        Voter::with_id(1, disk)
+    }
+
+    fn with_id(id: i32, disk: Disk) -> Voter {
         let identity = Identity {
-            node: NodeId(1),
-            directory_id: Uuid([1; 16]),
-            endpoint: listener(1),
+            node: NodeId(id),
+            directory_id: key(id).directory_id,
+            endpoint: listener(id),
         };
         let place = Place {
             root: ROOT,
@@ -336,6 +350,32 @@ fn who_would_not_be_elected_fetches_from_its_leader_at_once() {
         *to == 2 && matches!(request, PeerRequest::Fetch { .. })
     };
     assert!(asked.iter().any(fetches), "{asked:?}");
+}
+
+#[test]
+fn observer_finds_the_next_leader_while_the_previous_one_hangs() {
+    let mut observer = Voter::observer();
+    observer.says(begin(2, 1));
+    observer.asks();
+    observer.pass(2_000);
+    // The other voters still name node 2, which never responds.
+    let mut responses = 0;
+    for _ in 0..10 {
+        for (to, number, _) in observer.asks() {
+            assert_ne!(to, 2);
+            observer.hears(number, 1, Some(2), PeerAnswer::Nothing);
+            responses += 1;
+        }
+        observer.pass(20);
+    }
+    assert_eq!(responses, 10);
+    let (_, number, _) = observer.asks().pop().expect("a request");
+    observer.hears(number, 2, Some(3), PeerAnswer::Nothing);
+    let asked = observer.asks();
+    assert!(
+        matches!(asked[..], [(3, _, PeerRequest::Fetch { replica, .. })] if replica == key(4)),
+        "{asked:?}"
+    );
 }
 
 /// The log that it has is too old to name the leader whom it had heard of.

@@ -228,6 +228,40 @@ fn other_history_with_the_same_epoch_and_offsets_is_not_spliced_on() {
 }
 
 #[test]
+fn other_history_is_not_spliced_on_after_a_search_for_the_leader() {
+    let mut broker = Voter::observer();
+    broker.says(begin(2, 1));
+    broker.respond(2, Some(2), fetched(&history(), 3));
+    broker.is_down(2);
+    broker.pass(2_000);
+    // A new leader 2 of a new epoch 1 has a longer log.
+    let other = [0, 1, 2, 3].map(|offset| batch(offset, "other"));
+    while broker.offline().is_none() && broker.quorum.end_offset() == Offset(3) {
+        for (to, number, request) in broker.asks() {
+            match request {
+                PeerRequest::Fetch { offset, .. } if to == 2 => {
+                    broker.hears(number, 1, Some(2), fetched(&other[offset.0 as usize..], 4));
+                }
+                _ => broker.misses(number),
+            }
+        }
+        broker.pass(20);
+    }
+    broker.assert_rejected_history();
+}
+
+#[test]
+fn late_fetch_response_does_not_replace_the_comparison() {
+    let mut broker = Voter::observer();
+    broker.says(begin(2, 1));
+    broker.respond(2, Some(2), fetched(&history(), 3));
+    broker.pass(2_000);
+    broker.respond(2, Some(2), fetched(&[batch(3, "other")], 4));
+    broker.respond(2, Some(2), fetched(&[batch(2, "other")], 4));
+    broker.assert_rejected_history();
+}
+
+#[test]
 fn same_history_is_followed_again_after_a_restart() {
     let mut voter = Voter::follower().restarted();
     assert_eq!(voter.quorum.high_watermark(), Offset(3));
