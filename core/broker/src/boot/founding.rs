@@ -67,6 +67,8 @@ struct Server {
 pub(crate) struct Founding {
     node: NodeId,
     founder: Founder,
+    /// The cluster that this node already belongs to, if it only checks the servers.
+    own_cluster: Option<String>,
     servers: Vec<Server>,
 }
 
@@ -83,7 +85,17 @@ impl Founding {
         Founding {
             node,
             founder,
+            own_cluster: None,
             servers: servers.iter().map(server).collect(),
+        }
+    }
+
+    /// The queries of a node in `cluster` that checks whether the servers form another one. It may
+    /// be one of the servers, so only a majority confirms its own id.
+    pub fn checking(node: NodeId, cluster: &str, servers: &[Endpoint]) -> Founding {
+        Founding {
+            own_cluster: Some(cluster.to_owned()),
+            ..Founding::new(node, Founder::Never, servers)
         }
     }
 
@@ -132,7 +144,8 @@ impl Founding {
         let all_tried = self.servers.iter().all(|server| server.tried);
         ids.iter().copied().find(|id| {
             let count = ids.iter().filter(|other| *other == id).count();
-            2 * count > self.servers.len() || all_tried && count == ids.len()
+            let is_own = self.own_cluster.as_deref() == Some(*id);
+            2 * count > self.servers.len() || all_tried && count == ids.len() && !is_own
         })
     }
 
@@ -236,6 +249,18 @@ mod tests {
         assert_eq!(founding.on_answer(NOW, &at(3), None), Verdict::Waits);
         let joins = Verdict::Joins("ours".to_owned());
         assert_eq!(founding.on_answer(NOW, &at(3), of("ours")), joins);
+    }
+
+    #[test]
+    fn only_voter_keeps_checking_servers_that_are_down() {
+        let of = |id: &str| Some(Belongs::To(id.to_owned()));
+        let mut check = Founding::checking(NodeId(1), "ours", &[at(1), at(2), at(3)]);
+        check.on_answer(NOW, &at(1), of("ours"));
+        check.on_answer(NOW, &at(2), None);
+        assert_eq!(check.on_answer(NOW, &at(3), None), Verdict::Waits);
+        check.on_answer(NOW, &at(2), of("other"));
+        let other = Verdict::Joins("other".to_owned());
+        assert_eq!(check.on_answer(NOW, &at(3), of("other")), other);
     }
 
     #[test]

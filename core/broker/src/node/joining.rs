@@ -53,11 +53,12 @@ impl Broker {
     /// they form another cluster. This queries them once it leads.
     pub(super) fn check_bootstrap_servers(&mut self, now: Now) {
         let node = self.front_mut().context.config.node_id;
+        let own = self.front_mut().context.cluster_id.clone();
         let is_only_voter = self.metadata_node_mut().is_only_voter();
         let start = self.start.as_ref().expect("a leader was started");
         let servers = &start.quorum.bootstrap_servers;
         if is_only_voter && !servers.is_empty() {
-            self.founding = Some(Founding::new(node, Founder::Never, servers));
+            self.founding = Some(Founding::checking(node, &own, servers));
             self.go_on_asking(now);
         }
     }
@@ -65,7 +66,7 @@ impl Broker {
     fn on_bootstrap_servers_checked(&mut self, theirs: &str, fx: &mut Effects<Broker>) {
         self.founding = None;
         let own = self.front_mut().context.cluster_id.clone();
-        if *own != *theirs && self.metadata_node_mut().is_only_voter() {
+        if *own != *theirs {
             let why = format!(
                 "this node is the only voter of cluster {own}, but controller.quorum.bootstrap.servers lists controllers of cluster {theirs}: \
                  remove them from that setting to keep serving cluster {own}, or use another data directory to join cluster {theirs}"
@@ -91,6 +92,11 @@ impl Broker {
         answer: Option<Belongs>,
         fx: &mut Effects<Broker>,
     ) {
+        let node = self.metadata_node.as_ref();
+        if node.is_some_and(|node| !node.is_only_voter()) {
+            // With other voters, the quorum itself notices controllers of another cluster.
+            self.founding = None;
+        }
         let Some(founding) = &mut self.founding else {
             return;
         };
