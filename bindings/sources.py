@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Installing from the repository's address, as somebody does who has no checkout: each package in an empty folder, where a test that
-docs/testing.md has is run with it.
+"""Installs each package from this checkout into an empty directory, as docs/testing.md describes, and runs one of that page's
+examples with it.
 
 In: the last commit of this repository; names of tests, or none for all. Out: what failed, and "N passed, N failed".
 """
@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+# docs/testing.md writes this as "file://$OTTLA".
 URL = f"file://{ROOT}"
 # The dependencies are built once for all.
 TARGET = ROOT / ".cache" / "sources"
