@@ -284,6 +284,7 @@ impl Shard {
         }
         self.count_fetched(now, slot, part.records.len());
         let partition = &mut self.partitions[slot];
+        partition.verifications.on_replicated(&part.records);
         let replica = partition.replica_mut().expect("who follows has a log");
         let durable = replica.promise() == Promise::Flushed;
         let taken = replica.take(now, part.records, part.leader_epoch, part.high_watermark);

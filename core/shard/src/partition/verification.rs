@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_log::BeginTransaction;
 use ottla_machine::{ProducerId, Ticket};
+use ottla_record::Batches;
 
 use crate::coordinator::Request;
 use crate::{Append, Transactional, limits};
@@ -78,6 +79,24 @@ impl Verifications {
         let first = self.first_sequences.entry(id).or_insert(seen);
         if seen.0 > first.0 || (seen.0 == first.0 && seen.1 < first.1) {
             *first = seen;
+        }
+    }
+
+    /// Forgets the first sequence numbers of the producers whose markers a follower has fetched.
+    ///
+    /// A follower records the batches that it rejects, because it may be the leader when the next
+    /// one arrives. An entry that outlived its transaction would reject the producer's batches
+    /// once its state has expired from the log.
+    pub fn on_replicated(&mut self, batches: &[u8]) {
+        if self.first_sequences.is_empty() {
+            return;
+        }
+        // The replica reports malformed batches when it appends them.
+        for batch in Batches::new(batches).map_while(Result::ok) {
+            let header = batch.header();
+            if header.is_control() {
+                self.first_sequences.remove(&ProducerId(header.producer_id));
+            }
         }
     }
 

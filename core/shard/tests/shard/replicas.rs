@@ -143,7 +143,7 @@ fn led(base_offset: i64, leader_epoch: i32, values: &[&str]) -> Bytes {
 }
 
 /// Answers the fetch that is under way, which asks for this offset, and all that comes of it is done.
-fn give(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
+pub fn give(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
     answer(world, from, change);
     world.run();
 }
@@ -170,7 +170,7 @@ fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
 }
 
 /// A follower of node 2, in its epoch 1.
-fn following(seed: u64) -> World {
+pub fn following(seed: u64) -> World {
     let mut world = World::new(Setting::clean(seed));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     world.cluster.elect(1, 0, 2);

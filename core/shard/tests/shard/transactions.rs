@@ -2,15 +2,16 @@
 
 use ottla_coordinator::transaction::{self, Status};
 use ottla_coordinator::{CommitOffsets, Identity, NewCommit, Request, Response};
-use ottla_machine::{Fault, ProducerId, Ticket};
+use ottla_machine::{Fault, Offset, ProducerId, Ticket};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
-use ottla_record::{BuilderSettings, Compression};
+use ottla_record::{BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value};
 use ottla_shard::{
     Answer, Append, Call, CallId, EndTransaction, Isolation, Read, ShardCommand, Transactional,
 };
 
 use crate::cluster::{Cluster, topic_id};
+use crate::replicas::{following, give};
 use crate::world::{Setting, World, batch, partition, read_at};
 
 const OFFSETS: u8 = 9;
@@ -273,6 +274,71 @@ fn batch_does_not_overtake_an_earlier_one_that_a_full_disk_rejected() {
         let retried = world.transact_as(verified.clone(), 0, sequence);
         assert!(matches!(world.answers[&retried], Answer::Appended(_)));
     }
+}
+
+/// A follower that has rejected the producer's batch with sequence number 0.
+fn follower_that_rejected_a_batch(claim: &Transactional) -> World {
+    let mut world = following(11);
+    let rejected = world.transact_as(claim.clone(), 0, 0);
+    let not_leader = Some(ErrorCode::NotLeaderOrFollower);
+    assert_eq!(world.refusal(rejected), not_leader);
+    world
+}
+
+#[test]
+fn batch_does_not_overtake_one_that_was_rejected_before_the_election() {
+    let verified = Transactional {
+        verify_only: true,
+        ..claim()
+    };
+    let mut world = follower_that_rejected_a_batch(&verified);
+    world.cluster.elect(1, 0, 1);
+    world.follow();
+    world.run();
+    let second = world.transact_as(verified, 0, 1);
+    let (id, _) = world.asked_for();
+    world.called(id, Ok(()));
+    let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(world.refusal(second), out_of_order);
+}
+
+#[test]
+fn replicated_marker_clears_the_sequence_of_a_rejected_batch() {
+    let verified = Transactional {
+        verify_only: true,
+        ..claim()
+    };
+    let mut world = follower_that_rejected_a_batch(&verified);
+    let settings = |base_offset, base_sequence| BuilderSettings {
+        base_offset,
+        base_sequence,
+        leader_epoch: 1,
+        producer_id: 7,
+        producer_epoch: 0,
+        transactional: true,
+        ..BuilderSettings::default()
+    };
+    let now = world.now.wall.0;
+    let retried = batch(&["0-0"], Compression::None, settings(0, 0), now);
+    let marker = control_batch(settings(1, -1), now, &[(COMMIT, &end_transaction_value(0))]);
+    give(&mut world, 0, |it| {
+        it.records = [retried, marker].concat().into();
+    });
+    give(&mut world, 2, |it| it.high_watermark = Offset(2));
+    world.cluster.elect(1, 0, 1);
+    world.cluster.isr(1, 0, &[1]);
+    world.follow();
+    world.run();
+
+    // The producer's state expires after a day.
+    world.pass(2 * 86_400_000);
+    world.ask(ShardCommand::Upkeep);
+    world.run();
+    let next = world.transact_as(verified, 0, 1);
+    let (id, _) = world.asked_for();
+    world.called(id, Ok(()));
+    assert_eq!(world.refusal(next), None);
+    assert!(matches!(world.answers[&next], Answer::Appended(_)));
 }
 
 #[test]
