@@ -301,9 +301,10 @@ def test_ottlas_directory_is_taken_over_by_kafka_and_comes_back(tools, node, how
     end(kafka, how)
     newest = forget_before_snapshot(kafka.data)
 
+    ottla.arguments += ["--log", "info"]
     ottla.start()
     assert served(tools, ottla) == says
-    told = [line for line in ottla.stderr().splitlines() if "transaction was never finished" in line]
+    told = [line for line in ottla.stderr().splitlines() if "transaction was open at startup" in line]
     assert len(told) == 1 and "in 1 of the partitions (times-0 from offset 22)" in told[0], ottla.stderr()
     another = written(ottla.address, "idempotent")
     assert another[0][0] > producer[0]

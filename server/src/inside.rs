@@ -22,12 +22,10 @@ impl Inside for NodeHandle {
     }
 
     fn unready(&self) -> Option<String> {
-        if !self.is_ready() {
-            return Some("the node is starting or stopping".to_owned());
-        }
         let reason = self.inspect(Broker::unready_reason);
         reason
             .unwrap_or(Some("the node has stopped"))
+            .or_else(|| (!self.is_ready()).then_some("the node is starting or stopping"))
             .map(str::to_owned)
     }
 

@@ -102,12 +102,13 @@ impl Shard {
         } = &self.startup_report;
         if unfinished.count > 0 {
             let text = format!(
-                "a transaction was never finished in {} of the partitions ({}): who reads only committed records waits there, \
-                 until its producer ends it or its time is up; kafka-transactions.sh aborts one that hangs",
+                "a transaction was open at startup in {} of the partitions ({}); read_committed consumers wait there \
+                 until it commits, aborts or times out. If one stays open, run kafka-transactions.sh find-hanging",
                 unfinished.count,
                 unfinished.first.join(", ")
             );
-            fx.note(Level::Warn, text);
+            // Not a warning: any restart can find transactions in flight.
+            fx.note(Level::Info, text);
         }
         if elsewhere.count > 0 {
             let text = format!(

@@ -282,7 +282,9 @@ impl Membership {
                 self.waits = true;
                 self.on_silence(now);
                 return Move::Waits(format!(
-                    "the cluster has a broker {} already: this one waits until that one's session has ended (broker.session.timeout.ms). If both are to run, give this one a node.id of its own",
+                    "broker {} is still registered by another process; waiting for that session to expire \
+                     (broker.session.timeout.ms). This is normal after a quick restart. If the wait does not end, \
+                     check whether another running node has the same node.id",
                     self.node
                 ));
             }

@@ -14,6 +14,12 @@ use crate::peers::PeerCall;
 impl Broker {
     /// Why clients should use other nodes for now, or `None` if this node is ready.
     pub fn unready_reason(&self) -> Option<&'static str> {
+        let is_starting = matches!(self.life, Life::New | Life::Booting(_) | Life::Opening);
+        if is_starting && !self.quorum_contact.is_connected() {
+            return Some(
+                "the node is starting and has not reached the controller quorum yet; if this persists, check that a majority of the controllers is running and reachable",
+            );
+        }
         let (Life::Serving, Some(front)) = (&self.life, &self.front) else {
             return Some("the node is starting or stopping");
         };
