@@ -1,6 +1,7 @@
-//! The verbs of a disk. A machine names its files and directories; a name in a directory is a [`Name`].
+//! Disk operations, their results and their faults. The machine assigns the handles of its files
+//! and directories; an entry in a directory is identified by a [`Name`].
 //!
-//! What these verbs promise about order and loss is in `CONTRACT.md`.
+//! `CONTRACT.md` specifies the ordering and durability guarantees of these operations.
 
 use core::fmt;
 
@@ -12,12 +13,12 @@ use crate::{Dir, File};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Box<str>);
 
-/// Why a string is no [`Name`].
+/// The error returned when a string is not a valid [`Name`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadName;
 
 impl Name {
-    /// Judges a name.
+    /// Validates `name`.
     pub fn new(name: &str) -> Result<Name, BadName> {
         let bad = name.is_empty()
             || name.len() > 255
@@ -31,7 +32,7 @@ impl Name {
         }
     }
 
-    /// The name's text.
+    /// The name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -52,104 +53,111 @@ impl fmt::Display for Name {
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Must exist (else [`Fault::Gone`]); only read: what would change it does nothing and is [`Fault::Broken`].
+    /// Opens an existing file read-only, or fails with [`Fault::Gone`]. An operation that would
+    /// modify the file does nothing and fails with [`Fault::Broken`].
     Read,
-    /// Must exist (else [`Fault::Gone`]); read and written.
+    /// Opens an existing file for reading and writing, or fails with [`Fault::Gone`].
     Write,
-    /// Made empty when absent; read and written; an existing file keeps its bytes.
+    /// Opens for reading and writing. Creates a missing file and preserves an existing one.
     Create,
-    /// Made empty when absent, cut to nothing when present; read and written.
+    /// Opens for reading and writing. Creates a missing file and truncates an existing one.
     Fresh,
 }
 
-/// One operation on the disk. Each gets exactly one `Done`.
+/// A disk operation. Each one completes with exactly one `Done` event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each verb says what its fields are")]
 pub enum DiskOp {
-    /// `file` names the file `name` of `dir` from now on. Answer: `Opened { len }`.
+    /// Opens `name` in `dir` and binds it to the handle `file`. Returns `Opened { len }`.
     Open {
         dir: Dir,
         name: Name,
         file: File,
         mode: Mode,
     },
-    /// Room for the file's bytes up to `to` is set aside; its length does not change. `Full` when there is none.
+    /// Reserves disk space for the first `to` bytes of the file without changing its length. Fails
+    /// with `Full` if there is not enough space.
     Allocate { file: File, to: u64 },
-    /// The slices, one after the other, at `at`. All or a fault; after a fault or a crash any subset of its sectors may be there.
+    /// Writes the slices consecutively at position `at`. The write either completes in full or
+    /// fails. After a fault or a crash, any subset of its sectors may have been written.
     Write {
         file: File,
         at: u64,
         bytes: Vec<Bytes>,
     },
-    /// Answer: `Read(bytes)`, shorter than `len` only at the end of the file.
+    /// Returns `Read(bytes)`, which is shorter than `len` only at the end of the file.
     Read { file: File, at: u64, len: u32 },
-    /// Everything issued to the file before this is durable when it is done.
+    /// Makes every change issued to the file before this operation durable.
     Sync(File),
-    /// As `Sync`, and out of its way: nobody waits for it but who asked.
+    /// Like `Sync`, but runs in the background and does not delay other syncs.
     SyncAside(File),
-    /// The file's length becomes `len`.
+    /// Sets the length of the file to `len`.
     Truncate { file: File, len: u64 },
-    /// The identity is given up; ranges queued for sending stay readable.
+    /// Releases the handle. Ranges that are queued for sending stay readable.
     Close(File),
-    /// Replaces `to` when it exists. Works on directories too; identities follow.
+    /// Renames a file or directory, replacing `to` if it exists. Open handles stay valid.
     Rename { from: (Dir, Name), to: (Dir, Name) },
-    /// Removes a file, or a directory with all that is in it. Absent: done. Queued ranges stay readable.
+    /// Removes a file, or a directory recursively. Succeeds if the name does not exist. Ranges that
+    /// are queued for sending stay readable.
     Remove { dir: Dir, name: Name },
-    /// `made` names the directory `name` of `dir` from now on; it is made when absent. `Full`: something else has the name.
+    /// Binds the subdirectory `name` of `dir` to the handle `made`, creating it if necessary. Fails
+    /// with `Full` if the name exists but is not a directory.
     MakeDir { dir: Dir, name: Name, made: Dir },
-    /// The directory's entries (created, renamed, removed) are durable when it is done.
+    /// Makes the creations, renames and removals in the directory durable.
     SyncDir(Dir),
-    /// Up to `most` entries in byte order after `after`. Answer: `Listed(entries)`; fewer than `most` means the end.
+    /// Lists up to `most` entries that sort after `after` in byte order. Returns `Listed(entries)`;
+    /// fewer than `most` entries means that the listing is complete.
     List {
         dir: Dir,
         after: Option<Name>,
         most: u32,
     },
-    /// Answer: `Space { free, total }` in bytes, of the file system that holds the directory.
+    /// Returns `Space { free, total }` for the file system that contains the directory.
     Space(Dir),
 }
 
-/// What a directory entry is.
+/// The type of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A regular file.
     File,
     /// A directory.
     Dir,
-    /// Anything else (link, socket, ..).
+    /// Anything else, such as a symbolic link or a socket.
     Other,
 }
 
-/// One entry of a listed directory.
+/// An entry in a directory listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirEntry {
-    /// Its name.
+    /// The entry's name.
     pub name: Name,
-    /// What it is.
+    /// The entry's type.
     pub kind: Kind,
-    /// A file's length in bytes; 0 for others.
+    /// The length in bytes of a regular file; 0 for other types.
     pub len: u64,
 }
 
-/// What an operation brought.
+/// The result of a successful disk operation.
 #[derive(Clone, PartialEq, Eq)]
 pub enum DiskOutput {
-    /// `Open`: the file's length.
+    /// The result of `Open`.
     Opened {
-        /// Bytes in the file.
+        /// The length of the file in bytes.
         len: u64,
     },
-    /// `Allocate`, `Write`, `Sync`, `SyncAside`, `Truncate`, `Close`, `Rename`, `Remove`, `MakeDir`, `SyncDir`.
+    /// The result of `Allocate`, `Write`, `Sync`, `SyncAside`, `Truncate`, `Close`, `Rename`,
+    /// `Remove`, `MakeDir` and `SyncDir`.
     Done,
-    /// `Read`.
+    /// The result of `Read`.
     Read(Bytes),
-    /// `List`.
+    /// The result of `List`.
     Listed(Vec<DirEntry>),
-    /// `Space`.
+    /// The result of `Space`.
     Space {
-        /// Bytes free for us.
+        /// The bytes available to this process.
         free: u64,
-        /// Bytes in all.
+        /// The capacity of the file system in bytes.
         total: u64,
     },
 }
@@ -168,20 +176,23 @@ impl fmt::Debug for DiskOutput {
     }
 }
 
-/// How an operation failed. Not sticky: the next one may well succeed.
+/// The reason an operation failed. Faults are not sticky: the next operation may succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// No room; try later. Nothing was done, but that any part of a write may be there.
+    /// The disk is full; retry later. The operation had no effect, except that any part of a write
+    /// may have been applied.
     Full,
-    /// Out of descriptors or memory; try later. Nothing was done, but that any part of a write may be there, and a removal may have begun.
+    /// The system is out of file descriptors or memory; retry later. The operation had no effect,
+    /// except that any part of a write may have been applied and a removal may have started.
     Busy,
-    /// There is no such file or directory.
+    /// The file or directory does not exist.
     Gone,
-    /// The object is no longer believed: data may be lost although the next call succeeds. The owner takes its log directory offline.
+    /// The file or directory can no longer be trusted: data may be lost even if the next call
+    /// succeeds. The owner must take the log directory offline.
     Broken,
 }
 
-/// What an operator reads: what happened, and what to do about it.
+/// Describes the fault and its remedy for an operator.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

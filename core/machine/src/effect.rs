@@ -1,7 +1,7 @@
-//! What goes out: a list the machine pushes onto and its driver (or owner) performs, in order.
+//! The output of a machine: a list of effects that its driver or owner performs in order.
 //!
-//! E1: an effect may be performed the moment it is seen, or minutes later; what must wait for something is
-//! withheld by the machine until that something's `Done` arrives.
+//! E1: an effect may be performed immediately or minutes later. If an effect depends on another
+//! operation, the machine withholds it until that operation's `Done` event arrives.
 
 use core::fmt;
 #[cfg(feature = "planted")]
@@ -9,74 +9,79 @@ use std::collections::BTreeMap;
 
 use crate::{Conn, DiskOp, Endpoint, How, Level, Machine, Note, Op, Parts, Switch, Want};
 
-/// One thing to do in the world.
+/// An action that a machine requests from its driver or owner.
 pub enum Effect<M: Machine> {
-    /// Tell the owner.
+    /// Delivers a reply to the owner.
     Reply(M::Reply),
-    /// Connect; `Opened` or `Closed` follows. The machine names the connection (odd number).
+    /// Opens a connection; an `Opened` or `Closed` event follows. The machine assigns the
+    /// connection ID, which must be odd.
     Connect(Conn, Endpoint),
-    /// Deliver input. At most one is outstanding per connection; without one, nothing is read.
+    /// Requests input. A connection has at most one outstanding `Receive`, and the driver does not
+    /// read from a connection that has none.
     Receive(Conn, Want),
-    /// Send after everything queued before.
+    /// Sends data after everything already queued on the connection.
     Send(Conn, Parts),
-    /// Close.
+    /// Closes a connection.
     Close(Conn, How),
-    /// Do this on a disk.
+    /// Performs a disk operation.
     Disk(Op, DiskOp),
-    /// Do this CPU work elsewhere.
+    /// Runs a CPU-bound job outside the step.
     Work(Op, M::Job),
-    /// Something for the operator's log.
+    /// Writes a message to the operator's log.
     Note(Note),
 }
 
-/// What a loop worked through, so that a step too long is a failing seed and not a mystery in p99.
+/// A unit of work. Machines count their work so that an overlong step fails a simulation instead of
+/// showing up as unexplained tail latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spend {
-    /// Bytes looked at or copied.
+    /// Bytes inspected or copied.
     Bytes,
-    /// Records looked at.
+    /// Records inspected.
     Records,
     /// Partitions visited.
     Partitions,
 }
 
-/// What one step or settle has spent. Compared with [`crate::limits`] by the simulator.
+/// The work done by one `step` or `settle`. The simulator checks it against [`crate::limits`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spent {
-    /// Bytes looked at or copied.
+    /// Bytes inspected or copied.
     pub bytes: u64,
-    /// Records looked at.
+    /// Records inspected.
     pub records: u64,
     /// Partitions visited.
     pub partitions: u64,
 }
 
-/// What the parts of a machine need of its [`Effects`]: a log or a quorum does not know whose part it is.
+/// The subset of [`Effects`] that the components of a machine use. It keeps a component such as a
+/// log or a quorum independent of the machine that contains it.
 pub trait Emit {
-    /// Does something on a disk.
+    /// Requests a disk operation.
     fn disk(&mut self, op: Op, what: DiskOp);
-    /// Says something to the operator.
+    /// Writes a message to the operator's log.
     fn note(&mut self, level: Level, text: String);
-    /// Counts work.
+    /// Accounts for `amount` units of work.
     fn spend(&mut self, what: Spend, amount: usize);
 
-    /// Which mistake is switched on, to be asked later by those who have no buffer at hand.
+    /// Returns the simulation switch, which code without access to an effects buffer can query
+    /// later.
     fn switch(&self) -> Switch {
         Switch::default()
     }
 
-    /// Whether this mistake is switched on ([`crate::planted!`]).
+    /// Whether the planted bug `id` is enabled; see [`crate::planted!`].
     #[cfg(feature = "planted")]
     fn planted(&self, id: u64) -> bool {
         self.switch().planted(id)
     }
 
-    /// Counts a rare situation ([`crate::sometimes!`]).
+    /// Counts a hit of a coverage site; see [`crate::sometimes!`].
     #[cfg(feature = "planted")]
     fn reached(&mut self, _site: &'static str) {}
 }
 
-/// A buffer that forgets all: for the tests of parts that only count and note.
+/// An [`Emit`] that discards everything, for testing components that only log and count work.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Forgets;
 
@@ -86,7 +91,7 @@ impl Emit for Forgets {
     fn spend(&mut self, _: Spend, _: usize) {}
 }
 
-/// The caller's buffer of effects.
+/// A buffer of effects, owned by the machine's caller.
 pub struct Effects<M: Machine> {
     list: Vec<Effect<M>>,
     spent: Spent,
@@ -124,62 +129,63 @@ impl<M: Machine> Default for Effects<M> {
 }
 
 impl<M: Machine> Effects<M> {
-    /// An empty buffer.
+    /// Creates an empty buffer.
     pub fn new() -> Effects<M> {
         Effects::default()
     }
 
-    /// Adds an effect.
+    /// Appends an effect.
     pub fn push(&mut self, effect: Effect<M>) {
         self.list.push(effect);
     }
 
-    /// Says something to the owner.
+    /// Delivers a reply to the owner.
     pub fn reply(&mut self, reply: M::Reply) {
         self.list.push(Effect::Reply(reply));
     }
 
-    /// Asks for input.
+    /// Requests input from a connection.
     pub fn receive(&mut self, conn: Conn, want: Want) {
         self.list.push(Effect::Receive(conn, want));
     }
 
-    /// Sends.
+    /// Sends data on a connection.
     pub fn send(&mut self, conn: Conn, parts: Parts) {
         self.list.push(Effect::Send(conn, parts));
     }
 
-    /// Closes.
+    /// Closes a connection.
     pub fn close(&mut self, conn: Conn, how: How) {
         self.list.push(Effect::Close(conn, how));
     }
 
-    /// Hands CPU work away.
+    /// Offloads a CPU-bound job.
     pub fn work(&mut self, op: Op, job: M::Job) {
         self.list.push(Effect::Work(op, job));
     }
 
-    /// Takes all effects out, in order.
+    /// Removes and returns all effects, in order.
     pub fn drain(&mut self) -> std::vec::Drain<'_, Effect<M>> {
         self.list.drain(..)
     }
 
-    /// What lies here, in order.
+    /// The buffered effects, in order.
     pub fn list(&self) -> &[Effect<M>] {
         &self.list
     }
 
-    /// Whether there is nothing to do.
+    /// Whether the buffer contains no effects.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// What was spent since the last [`Effects::reset_spent`].
+    /// The work done since the last call to [`Effects::reset_spent`].
     pub fn spent(&self) -> Spent {
         self.spent
     }
 
-    /// An empty buffer for a machine within this one, with an account of its own; [`Effects::account`] takes that in.
+    /// Creates an empty buffer for a nested machine. It has its own work counters, which
+    /// [`Effects::account`] merges into this buffer.
     pub fn inner<N: Machine>(&self) -> Effects<N> {
         Effects {
             switch: self.switch,
@@ -187,7 +193,7 @@ impl<M: Machine> Effects<M> {
         }
     }
 
-    /// Takes over what a machine within this one has spent, and which rare situations it has reached.
+    /// Moves the work counters and coverage counts of a nested machine into this buffer.
     pub fn account<N: Machine>(&mut self, inner: &mut Effects<N>) {
         let spent = std::mem::take(&mut inner.spent);
         self.spent.bytes += spent.bytes;
@@ -199,19 +205,20 @@ impl<M: Machine> Effects<M> {
         }
     }
 
-    /// Switches the mistake of this name on, and every other off; and draws the core's own limits ([`crate::Limit`]) from a number.
+    /// Enables the planted bug `name` and disables all others. If `limits` is set, it is the seed
+    /// for randomizing the core's internal limits; see [`crate::Limit`].
     #[cfg(feature = "planted")]
     pub fn plant(&mut self, name: Option<&str>, limits: Option<u64>) {
         self.switch = Switch::new(name, limits);
     }
 
-    /// Takes out how often which rare situation was reached.
+    /// Returns the hit count of each coverage site and resets the counts.
     #[cfg(feature = "planted")]
     pub fn take_sites(&mut self) -> BTreeMap<&'static str, u64> {
         std::mem::take(&mut self.sites)
     }
 
-    /// Begins a new step's account.
+    /// Resets the work counters for a new step.
     pub fn reset_spent(&mut self) {
         self.spent = Spent::default();
     }

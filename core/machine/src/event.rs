@@ -1,4 +1,4 @@
-//! What comes in.
+//! The input of a machine: events from its driver or owner.
 
 use core::fmt;
 
@@ -6,27 +6,28 @@ use bytes::Bytes;
 
 use crate::{Conn, DiskOutput, Fault, Job, Machine, Op, Peer, Why};
 
-/// One thing that happened.
+/// An input to a machine.
 pub enum Event<M: Machine> {
-    /// The owner commands.
+    /// A command from the owner.
     Command(M::Command),
-    /// A connection is there: accepted, or one that was asked for.
+    /// An inbound connection was accepted, or an outbound connection was established.
     Opened(Conn, Peer),
-    /// What `Receive` asked for, contiguous, its `carry` first.
+    /// The input requested by `Receive`, as one contiguous buffer that starts with its `carry`.
     Received(Conn, Bytes),
-    /// How many bytes of this connection the kernel has taken, in all. At most one per connection and turn.
+    /// The total number of bytes that the kernel has accepted on this connection. Delivered at most
+    /// once per connection per turn.
     Sent(Conn, u64),
-    /// The connection is no more. Exactly one per connection.
+    /// The connection closed. Delivered exactly once per connection.
     Closed(Conn, Why),
-    /// An operation ended. Exactly one per [`Op`].
+    /// An operation completed. Delivered exactly once per [`Op`].
     Done(Op, Result<Output<M>, Fault>),
 }
 
-/// What an operation brought.
+/// The result of a successful operation.
 pub enum Output<M: Machine> {
-    /// Of a disk.
+    /// The result of a disk operation.
     Disk(DiskOutput),
-    /// A [`Job`]'s product.
+    /// The result of a [`Job`].
     Product(<M::Job as Job>::Product),
 }
 

@@ -1,8 +1,9 @@
-//! Identities. Those of Kafka ([`Offset`], [`LeaderEpoch`], ..) are newtypes over the wire's integers; those of
-//! the grammar ([`Op`], [`File`], [`Conn`], [`Ticket`]) name things between a machine and its driver or owner.
+//! Identifier types. Kafka's identifiers, such as [`Offset`] and [`LeaderEpoch`], are newtypes over
+//! the integers of the wire protocol. [`Op`], [`File`], [`Conn`] and [`Ticket`] are handles that a
+//! machine shares with its driver or owner.
 //!
-//! I1: a [`File`], [`Dir`] or [`Conn`] is never used again for another thing within one life of a machine.
-//! I2: a dead generation's completions are dropped by whoever owns the [`Op`].
+//! - I1: a [`File`], [`Dir`] or [`Conn`] is never reused during the lifetime of a machine.
+//! - I2: the owner of an [`Op`] drops completions that belong to an earlier generation.
 
 use core::fmt;
 
@@ -31,60 +32,64 @@ number!(
     Offset(i64)
 );
 number!(
-    /// The leader term of one leader of one partition.
+    /// The epoch that identifies one term of a partition's leader.
     LeaderEpoch(i32)
 );
 number!(
-    /// A node: broker, controller or both.
+    /// The ID of a node, which is a broker, a controller or both.
     NodeId(i32)
 );
 number!(
-    /// An idempotent or transactional producer; -1 means none.
+    /// The ID of an idempotent or transactional producer; -1 means none.
     ProducerId(i64)
 );
 
 impl Offset {
-    /// The offset `count` further on.
+    /// Returns this offset advanced by `count`.
     pub fn plus(self, count: i64) -> Offset {
         Offset(self.0 + count)
     }
 }
 
 impl LeaderEpoch {
-    /// "No epoch is known", as Kafka writes it.
+    /// Kafka's sentinel for an unknown epoch.
     pub const NONE: LeaderEpoch = LeaderEpoch(-1);
 }
 
-/// A connection. Even numbers were accepted (named by the driver), odd ones were asked for by the machine.
+/// A connection ID. The driver assigns even IDs to inbound connections, and the machine assigns odd
+/// IDs to outbound connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Conn(pub u64);
 
-/// An open file: an identity, not a path; it survives renames and its own removal.
+/// A handle to an open file. It stays valid when the file is renamed or removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct File(pub u64);
 
 impl File {
-    /// The part of the machine that named it, whoever works on it.
+    /// The part of the machine that allocated this handle, regardless of which part uses it.
     pub fn part(self) -> u16 {
         (self.0 >> PART_SHIFT) as u16
     }
 }
 
-/// Above these bits of a name stands the part that gave it.
+/// The bits of a handle from this position up identify the part that allocated it.
 const PART_SHIFT: u32 = 48;
 
-/// A directory: an identity, not a path. Numbers below 2^32 are log directories that the driver named at start.
+/// A handle to a directory. Values below 2^32 are reserved for the log directories, which the
+/// driver assigns at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dir(pub u64);
 
-/// Names new files and directories for one part of a machine; parts never collide.
+/// Allocates file and directory handles for one part of a machine. Handles of different parts never
+/// collide.
 #[derive(Clone, Debug)]
 pub struct Names {
     next: u64,
 }
 
 impl Names {
-    /// The names of part `part` (1 or more; 0 would collide with log directories).
+    /// Creates the allocator for `part`, which must be at least 1: the handles of part 0 would
+    /// collide with those of the log directories.
     pub fn new(part: u16) -> Names {
         assert!(part > 0, "part 0 belongs to the driver's own directories");
         Names {
@@ -92,61 +97,62 @@ impl Names {
         }
     }
 
-    /// A range of 2^24 names set aside for one of the part's slots.
+    /// Reserves a range of 2^24 handles for one of the part's slots.
     pub fn range(&mut self) -> Names {
         let range = Names { next: self.next };
         self.next += 1 << 24;
         range
     }
 
-    /// A file identity never used before.
+    /// Allocates a new file handle.
     pub fn file(&mut self) -> File {
         self.next += 1;
         File(self.next)
     }
 
-    /// A directory identity never used before.
+    /// Allocates a new directory handle.
     pub fn dir(&mut self) -> Dir {
         self.next += 1;
         Dir(self.next)
     }
 }
 
-/// Who waits for a completion: which part, which of its slots, in which life of that slot.
+/// The recipient of a completion: one generation of one slot in one part of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Owner {
-    /// The part of the machine (broker's own, shard, quorum, ..).
+    /// The part of the machine, such as the broker itself, the shard or the quorum.
     pub part: u16,
-    /// The part's slot (a replica, a checkpoint writer, ..).
+    /// The slot within the part, such as a replica or a checkpoint writer.
     pub slot: u32,
-    /// Which life of the slot; completions of an older life are dropped.
+    /// The generation of the slot. Completions for an older generation are dropped.
     pub generation: u32,
 }
 
 impl Owner {
-    /// The operation `seq` of this owner.
+    /// Returns this owner's operation with the sequence number `seq`.
     pub fn op(self, seq: u64) -> Op {
         Op { owner: self, seq }
     }
 }
 
-/// One outstanding operation. It carries its owner, so its completion finds home without a table.
+/// Identifies an outstanding operation. It includes the owner, so that the completion can be routed
+/// without a lookup table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Op {
-    /// Who waits for it.
+    /// The recipient of the completion.
     pub owner: Owner,
-    /// The owner's own number for it.
+    /// The sequence number that the owner assigned.
     pub seq: u64,
 }
 
-/// A question between a machine and its owner that may be answered later: slot `slot` of pending request `request`.
-/// Says nothing of connections.
+/// Correlates a query between a machine and its owner with a reply that may arrive later. A ticket
+/// identifies one slot of a pending request and is independent of any connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
-    /// Which pending request.
+    /// The index of the pending request.
     pub request: u32,
-    /// Which life of that pending request.
+    /// The generation of that index, which distinguishes the requests that reuse it.
     pub generation: u32,
-    /// Which of its slots.
+    /// The slot within the pending request.
     pub slot: u32,
 }

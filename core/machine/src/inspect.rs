@@ -1,15 +1,16 @@
-//! The read-only view of a machine: metrics, oracles, console and trace look through it.
+//! Read-only access to a machine's state, for metrics, oracles, the console and traces.
 
-/// Whoever looks. Names are Prometheus names; labels are pairs of name and value.
+/// A visitor that receives a machine's metrics. Names follow the Prometheus conventions, and labels
+/// are name-value pairs.
 pub trait Inspect {
-    /// Something that only grows.
+    /// Reports a value that never decreases.
     fn counter(&mut self, name: &'static str, labels: &[(&'static str, &str)], value: u64);
 
-    /// Something that goes up and down.
+    /// Reports a value that can increase and decrease.
     fn gauge(&mut self, name: &'static str, labels: &[(&'static str, &str)], value: i64);
 
-    /// How long something took: the sum in seconds, and how often it took at most so many seconds and more than the bucket before allows.
-    /// The last bucket has no bound.
+    /// Reports a histogram of durations and their sum, in seconds. Each bucket is an inclusive
+    /// upper bound and a count. The counts are not cumulative, and the last bucket is unbounded.
     fn histogram(
         &mut self,
         _name: &'static str,

@@ -1,15 +1,16 @@
-//! Pure CPU work on owned inputs: a helper thread in `io`, a drawn delay in the simulator.
+//! Pure, CPU-bound work on owned inputs. `io` runs a job on a worker thread; the simulator
+//! completes it after a random delay.
 
-/// Work that would hold up a step.
+/// Work that would take too long to do inside a step.
 pub trait Job: Send + 'static {
-    /// What comes of it.
+    /// The result of the job.
     type Product: Send + 'static;
 
-    /// Does it. Depends on nothing but `self`.
+    /// Runs the job. The result must depend only on `self`.
     fn run(self) -> Self::Product;
 }
 
-/// For machines that hand no work away.
+/// The job type of machines that offload no work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoJob {}
 

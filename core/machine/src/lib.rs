@@ -1,11 +1,13 @@
-//! The grammar of Ottla: *in by event, down by call, up by return or by ticket, out by effect*.
+//! The interface between Ottla's state machines and the drivers that run them.
 //!
-//! A [`Machine`] is a pure state machine. A driver (`io`, or the simulator) delivers [`Event`]s, calls
-//! [`Machine::settle`] at the end of every turn, and performs the [`Effect`]s it finds in [`Effects`]. What
-//! the driver promises, and what it does not, is on the one page of `CONTRACT.md` beside this crate.
+//! A [`Machine`] is a pure state machine. A driver (`io`, or the simulator) delivers [`Event`]s,
+//! calls [`Machine::settle`] at the end of every turn, and performs the [`Effect`]s that the
+//! machine pushed to [`Effects`]. Inside a machine, a component calls the components below it,
+//! which either return a result directly or deliver it later with a [`Ticket`]. This crate's
+//! `CONTRACT.md` specifies what a driver does and does not guarantee.
 //!
-//! Nothing here reaches the world: there is no clock, socket, file, thread or entropy in this crate or in
-//! any crate under `core/`.
+//! No crate under `core/`, including this one, uses a clock, socket, file, thread or source of
+//! entropy.
 #![forbid(unsafe_code)]
 
 mod disk;
@@ -41,31 +43,33 @@ pub use rng::Rng;
 pub use time::{Now, Time, WallMs};
 pub use timers::Timers;
 
-/// A pure state machine: broker, shard, client.
+/// A pure state machine, such as a broker, a shard or a client.
 ///
-/// `step` takes one thing in and emits only what gains nothing by waiting for the rest of the turn;
-/// `settle` ends the turn: group commit, wake-ups, due timers, one slice of long work.
+/// `step` handles one event and emits only the effects that would not benefit from batching with
+/// the rest of the turn. `settle` ends the turn: it performs group commit, wakes waiters, fires
+/// expired timers and does one slice of any long-running work.
 pub trait Machine {
-    /// What its owner wants of it.
+    /// The commands that the owner sends to the machine.
     type Command;
-    /// What it answers or tells its owner.
+    /// The replies and notifications that the machine sends to its owner.
     type Reply;
-    /// CPU work it hands away.
+    /// The CPU-bound work that the machine offloads.
     type Job: Job;
 
-    /// Takes one event in.
+    /// Handles one event.
     fn step(&mut self, now: Now, event: Event<Self>, fx: &mut Effects<Self>)
     where
         Self: Sized;
 
-    /// Ends a turn. Also called when [`Machine::deadline`] is due and nothing was ready.
+    /// Ends a turn. Also called when [`Machine::deadline`] has passed and no event is ready.
     fn settle(&mut self, now: Now, fx: &mut Effects<Self>)
     where
         Self: Sized;
 
-    /// When `settle` is due next; a time that has passed means unfinished work; `None` means: only on events.
+    /// The time at which `settle` must next be called. A time in the past means that work is
+    /// unfinished. `None` means that the machine is idle until the next event.
     fn deadline(&self) -> Option<Time>;
 
-    /// Shows metrics and state; changes nothing.
+    /// Reports metrics and state without modifying the machine.
     fn inspect(&self, out: &mut dyn Inspect);
 }

@@ -1,9 +1,12 @@
-//! A bound that the core has set for itself. It ships as the number that stands in a part's `limits.rs`; a simulator may draw it smaller,
-//! so that what a full queue, a long listing or the next slice does is seen every day and not once a year.
+//! Internal limits that the simulator can shrink.
+//!
+//! In production, a limit has the value defined in its crate's `limits.rs`. The simulator may pick
+//! a smaller value, so that it routinely exercises rare paths such as a full queue, a paginated
+//! listing or work that takes more than one slice.
 
 use crate::Switch;
 
-/// A bound: what it is, and how small it may be drawn.
+/// An internal limit: its production value and the smallest value that the simulator may pick.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
     value: usize,
@@ -14,7 +17,8 @@ pub struct Limit {
 }
 
 impl Limit {
-    /// `value` where it ships. Drawn by its `name`, it is at least `least`, which the code around it must be right with.
+    /// Defines a limit that is `value` in production. The simulator derives a value between `least`
+    /// and `value` from its seed and `name`, so the code must be correct for that entire range.
     pub const fn new(name: &'static str, value: usize, least: usize) -> Limit {
         assert!(0 < least && least <= value, "a range");
         #[cfg(not(feature = "planted"))]
@@ -28,20 +32,20 @@ impl Limit {
         }
     }
 
-    /// What holds for whoever has this switch.
+    /// The effective value under this switch.
     #[cfg(not(feature = "planted"))]
     #[inline(always)]
     pub const fn of(self, _switch: Switch) -> usize {
         self.value
     }
 
-    /// What holds for whoever has this switch.
+    /// The effective value under this switch.
     #[cfg(feature = "planted")]
     pub fn of(self, switch: Switch) -> usize {
         switch.limit(self.id, self.least, self.value)
     }
 
-    /// The largest that it may be.
+    /// The largest possible value, which is the production value.
     pub const fn most(self) -> usize {
         self.value
     }

@@ -1,19 +1,23 @@
-//! The bounds of the grammar itself. Each part has a `limits` of its own for its queues.
+//! Limits on the work in one turn and one step. Each component defines the limits of its queues in
+//! its own `limits` module.
 
-/// A turn steps at most this many events before it settles: enough for group commit, too few to delay timers.
+/// The maximum number of events per turn: large enough for group commit, and small enough not to
+/// delay timers.
 pub const TURN_EVENTS: usize = 256;
 
-/// A turn steps at most this many received bytes before it settles: what fits the second-level cache.
+/// The maximum number of received bytes per turn, chosen to fit in the L2 cache.
 pub const TURN_BYTES: usize = 1 << 20;
 
-/// Completions that came back at once are stepped in at most this many further rounds before polling again.
+/// The maximum number of extra rounds that handle immediate completions before the driver polls
+/// again.
 pub const TURN_ROUNDS: usize = 4;
 
-/// A step may look at this many bytes, plus one batch; longer work goes in slices or into a job.
+/// The number of bytes that a step may inspect, in addition to one batch. Longer work must be split
+/// into slices or offloaded to a job.
 pub const STEP_BYTES: usize = 256 << 10;
 
-/// A step may look at this many records.
+/// The maximum number of records that a step may inspect.
 pub const STEP_RECORDS: usize = 1024;
 
-/// A step may visit this many partitions.
+/// The maximum number of partitions that a step may visit.
 pub const STEP_PARTITIONS: usize = 256;

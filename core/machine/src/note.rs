@@ -1,31 +1,32 @@
-//! Words for the operator's log. The core has no logger; the driver prints these.
+//! Messages for the operator's log. The core has no logger, so the driver prints them.
 
-/// How much it matters.
+/// The severity of a log message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// For whoever looks for a cause.
+    /// Detail for troubleshooting.
     Debug,
-    /// A change of state worth a line.
+    /// A notable state change.
     Info,
-    /// Something was wrong and was mended or refused.
+    /// A problem that was repaired, or input that was rejected.
     Warn,
-    /// Something is wrong and stays so.
+    /// A problem that persists.
     Error,
 }
 
-/// One sentence: what, where, what to do.
+/// A log message that states what happened, where, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// How much it matters.
+    /// The severity.
     pub level: Level,
-    /// The sentence.
+    /// The message text.
     pub text: String,
 }
 
-/// As much of a user's text as a line of the log shows, characters.
+/// The maximum number of characters of a user-supplied string to include in a log message.
 const SHOWN_CHARS: usize = 100;
 
-/// A user's text (a group's name, a client's id) as a line of the log shows it: in quotes, without control characters, and not endless.
+/// Quotes, escapes and truncates a user-supplied string, such as a group ID or client ID, for use
+/// in a log message.
 pub fn quoted(text: &str) -> String {
     let mut chars = text.chars();
     let shown: String = chars

@@ -1,10 +1,14 @@
-//! Mistakes that are switched on by name, and rare situations that are counted. A simulator turns the feature `planted` on, plants one
-//! mistake and sees whether its oracles find it; what was reached shows whether its worlds are wild enough. Without the feature both
-//! macros are nothing: no branch, no string.
+//! Planted bugs and coverage sites for the simulator.
 //!
-//! Switch and counts are the buffer's ([`crate::Effects`]): no static, and two worlds in one process know nothing of each other.
+//! The simulator enables the `planted` feature, turns on one deliberate bug by name, and checks
+//! that its oracles detect it. Coverage sites count rare situations, which shows whether the
+//! simulated workloads and faults are varied enough. Without the feature, both macros compile to
+//! nothing: no branch and no string remains.
+//!
+//! The switch and the counts live in [`crate::Effects`] rather than in statics, so simulations in
+//! the same process are independent.
 
-/// What a buffer of effects was told, for those who have none at hand where a mistake could be made.
+/// A copy of an effects buffer's simulation settings, for code that has no access to the buffer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Switch {
     #[cfg(feature = "planted")]
@@ -13,7 +17,7 @@ pub struct Switch {
     limits: Option<u64>,
 }
 
-/// What a mistake is known by where it is asked for: a hash (FNV-1a) of its name.
+/// The ID of a planted bug: the FNV-1a hash of its name.
 #[cfg(feature = "planted")]
 pub const fn planted_id(name: &str) -> u64 {
     let bytes = name.as_bytes();
@@ -28,7 +32,7 @@ pub const fn planted_id(name: &str) -> u64 {
 
 #[cfg(feature = "planted")]
 impl Switch {
-    /// This mistake on, every other off; and the core's own limits drawn from this number.
+    /// Enables only the planted bug `name`, and randomizes internal limits with the seed `limits`.
     pub(crate) fn new(name: Option<&str>, limits: Option<u64>) -> Switch {
         Switch {
             on: name.map(planted_id),
@@ -36,7 +40,8 @@ impl Switch {
         }
     }
 
-    /// Half of all limits are as they ship, the others at any scale.
+    /// Picks the value of limit `id`: the production value half of the time, and otherwise a value
+    /// of random magnitude.
     pub(crate) fn limit(self, id: u64, least: usize, most: usize) -> usize {
         let Some(seed) = self.limits else {
             return most;
@@ -57,13 +62,14 @@ impl Switch {
         (scale + next() % scale).min(most)
     }
 
-    /// Whether this mistake is switched on ([`crate::planted!`]).
+    /// Whether the planted bug `id` is enabled; see [`crate::planted!`].
     pub fn planted(&self, id: u64) -> bool {
         self.on == Some(id)
     }
 }
 
-/// Whether the mistake of this name is switched on. The first argument is anything that is [`crate::Emit`], or a [`crate::Switch`].
+/// Whether the named planted bug is enabled. The first argument is a [`crate::Switch`] or any type
+/// that implements [`crate::Emit`].
 #[cfg(feature = "planted")]
 #[macro_export]
 macro_rules! planted {
@@ -75,7 +81,7 @@ macro_rules! planted {
     }};
 }
 
-/// Whether the mistake of this name is switched on: it is not, the feature `planted` is off.
+/// Whether the named planted bug is enabled: always `false` without the `planted` feature.
 #[cfg(not(feature = "planted"))]
 #[macro_export]
 macro_rules! planted {
@@ -85,7 +91,7 @@ macro_rules! planted {
     }};
 }
 
-/// Counts that this rare situation was reached; with a condition, if it holds.
+/// Counts a hit of the named coverage site. With an `if` argument, counts only if it is true.
 #[cfg(feature = "planted")]
 #[macro_export]
 macro_rules! sometimes {
@@ -99,7 +105,7 @@ macro_rules! sometimes {
     };
 }
 
-/// Counts nothing: the feature `planted` is off. The condition is not looked at.
+/// Does nothing without the `planted` feature. The condition is not evaluated.
 #[cfg(not(feature = "planted"))]
 #[macro_export]
 macro_rules! sometimes {

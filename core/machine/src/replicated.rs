@@ -1,11 +1,14 @@
-//! Replicated state: the narrower form of a machine for the controller, groups and transactions. The runtime is
-//! `ottla-replicated`.
+//! Replicated state machines: a restricted form of machine that the controller, the group
+//! coordinator and the transaction coordinator implement. `ottla-replicated` runs them.
 //!
-//! P1: hard state == replay(log to its tail), always. `replay` is the only mutation of it, and also the loader.
-//! P2: what is not in the log is [`Replicated::Soft`] and dies with the leader term.
-//! P3: there is no revert: whether an append can succeed is judged before `replay`; one that fails later ends the leader term.
-//! P4: soft state and deadlines go with the decision, also when its records could not be written: what is true only with them is read
-//! from hard state.
+//! - P1: hard state always equals the result of replaying the log to its end. `replay` is the only
+//!   method that mutates hard state, and it also loads it.
+//! - P2: state that is not in the log is [`Replicated::Soft`] and is discarded when the leader term
+//!   ends.
+//! - P3: nothing is rolled back. An append is validated before `replay`; if it fails afterwards,
+//!   the leader term ends.
+//! - P4: a decision's changes to soft state and deadlines apply even if its records could not be
+//!   appended. Any fact that depends on those records must be read from hard state.
 
 use core::fmt::Debug;
 
@@ -14,29 +17,30 @@ use crate::{Emit, Job, Now, Offset, ProducerId, Ticket, Time};
 /// Deadlines to set (`Some`) or cancel (`None`).
 pub type Deadlines<R> = Vec<(<R as Replicated>::Timer, Option<Time>)>;
 
-/// State whose truth is a log.
+/// A state machine whose source of truth is a log.
 pub trait Replicated: Sized {
-    /// What is asked of it.
+    /// The requests that it handles.
     type Request;
-    /// What it answers.
+    /// The responses that it returns.
     type Response;
-    /// What it writes.
+    /// The records that it appends to the log.
     type Record;
-    /// What it may look at besides itself (the metadata image, configuration).
+    /// Read-only context, such as the metadata image and configuration.
     type View;
-    /// What it knows but has not written.
+    /// Soft state, which is not written to the log.
     type Soft;
-    /// What must go on outside once a record is committed.
+    /// An external action to perform once a record is committed.
     type Call;
-    /// What its deadlines are named by.
+    /// The key that identifies a deadline.
     type Timer: Ord + Clone + Debug;
-    /// CPU work it hands away.
+    /// The CPU-bound work that it offloads.
     type Job: Job;
 
-    /// A leader term starts: timers and contacts that hard state implies.
+    /// Starts a leader term. Returns the initial soft state and deadlines, derived from hard state.
     fn begin(&self, now: Now, view: &Self::View) -> (Self::Soft, Deadlines<Self>);
 
-    /// Decides. Cannot touch hard state. `fx` is for what is counted and what the operator is told.
+    /// Decides how to handle `cause`, without modifying hard state. `fx` receives work counts and
+    /// log messages.
     fn decide(
         &self,
         soft: &mut Self::Soft,
@@ -46,66 +50,69 @@ pub trait Replicated: Sized {
         fx: &mut impl Emit,
     ) -> Decision<Self>;
 
-    /// Takes one entry of the log in.
+    /// Applies one log entry to hard state.
     fn replay(&mut self, offset: Offset, entry: Entry<&Self::Record>);
 
-    /// The log goes on at `end`: what lies between the last entry and there says nothing to the state but where it is.
+    /// Advances the log position to `end`. The entries skipped since the last replayed entry have
+    /// no other effect on the state.
     fn skipped(&mut self, _end: Offset) {}
 
-    /// The high watermark passed `offset`: what must go on outside now. Idempotent; also called after loading.
+    /// Called when the high watermark passes `offset`, and after loading. Pushes the external
+    /// actions that are now due to `calls`. Must be idempotent.
     fn committed(&self, soft: &mut Self::Soft, offset: Offset, calls: &mut Vec<Self::Call>);
 
-    /// The tickets that soft state keeps: questions that wait for something else than a record. Nobody answers them when the leader term ends.
+    /// The tickets held in soft state, for requests that wait for something other than a commit.
+    /// The state machine does not respond to them when the leader term ends.
     fn waiting(_soft: &Self::Soft) -> Vec<Ticket> {
         Vec::new()
     }
 }
 
-/// Why a decision is wanted.
+/// The input that triggers a decision.
 pub enum Cause<R: Replicated> {
-    /// Somebody asks.
+    /// A request arrived.
     Request(Ticket, R::Request),
-    /// A deadline came.
+    /// A deadline expired.
     Expired(R::Timer),
-    /// What a call was for is done.
+    /// An external call completed.
     Returned(R::Call),
-    /// A job is done.
+    /// A job completed.
     Computed(<R::Job as Job>::Product),
-    /// The view is another one.
+    /// The view changed.
     ViewChanged,
 }
 
-/// One entry of the log that carries the state.
+/// An entry in the state machine's log.
 pub enum Entry<R> {
-    /// A record, with the producer id and epoch of its batch when it has one.
+    /// A data record.
     Record {
-        /// Who wrote it, in a transaction.
+        /// The producer ID and epoch of the record's batch, if it is transactional.
         producer: Option<(ProducerId, i16)>,
-        /// What was written.
+        /// The decoded record.
         record: R,
     },
-    /// The end of a transaction.
+    /// A marker that ends a transaction.
     Marker {
-        /// Whose.
+        /// The producer ID and epoch of the transaction.
         producer: (ProducerId, i16),
-        /// Committed, or aborted.
+        /// `true` for a commit and `false` for an abort.
         commit: bool,
     },
 }
 
-/// What was decided.
+/// The result of [`Replicated::decide`].
 pub struct Decision<R: Replicated> {
-    /// To be appended, in order.
+    /// The records to append, in order.
     pub records: Vec<R::Record>,
     /// Whether the records must be in one batch.
     pub atomic: bool,
-    /// Whose transaction the records are part of, with the producer's epoch.
+    /// The producer ID and epoch of the transaction that the records belong to, if any.
     pub producer: Option<(ProducerId, i16)>,
-    /// Who is answered what, and when.
+    /// The responses, each with its ticket and the condition for releasing it.
     pub replies: Vec<(Ticket, R::Response, Release)>,
     /// Deadlines to set (`Some`) or cancel (`None`).
     pub timers: Deadlines<R>,
-    /// Work to hand away.
+    /// The jobs to offload.
     pub jobs: Vec<R::Job>,
 }
 
@@ -122,13 +129,14 @@ impl<R: Replicated> Default for Decision<R> {
     }
 }
 
-/// When an answer may leave.
+/// The condition for releasing a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// At once: it depends on nothing that is not committed.
+    /// Immediately, because the response depends on no uncommitted record.
     Now,
-    /// When the high watermark has passed this offset: a read, after the last write of its own key.
+    /// When the high watermark has passed this offset. A read uses this to wait for the last write
+    /// to its key.
     After(Offset),
-    /// When the records of this very decision are committed.
+    /// When the records of this decision are committed.
     WithRecords,
 }

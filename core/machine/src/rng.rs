@@ -1,10 +1,13 @@
-//! Randomness from a seed: ChaCha8, so that what it draws (member ids, uuids) cannot be predicted from outside.
-//! Each part gets a child at birth and numbers its own draws, so removing one event shifts no other part's draws.
+//! Seeded random numbers. The generator is ChaCha8, so that clients cannot predict generated values
+//! such as member IDs and UUIDs.
+//!
+//! Each component gets its own child generator when it is created. Removing an event from a
+//! simulation therefore does not change the values that other components generate.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
-/// A stream of random numbers, given by its seed alone.
+/// A stream of random numbers that is fully determined by its seed.
 #[derive(Clone, Debug)]
 pub struct Rng {
     seed: [u8; 32],
@@ -12,7 +15,7 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// The stream of this seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: [u8; 32]) -> Rng {
         Rng {
             seed,
@@ -20,7 +23,8 @@ impl Rng {
         }
     }
 
-    /// The child with this label: depends on the seed and the label only, not on what was drawn before.
+    /// Derives a child generator. It depends only on the seed and `label`, not on how many values
+    /// have been generated.
     pub fn child(&self, label: u64) -> Rng {
         let mut stream = ChaCha8Rng::from_seed(self.seed);
         stream.set_stream(label.wrapping_add(1));
@@ -29,19 +33,19 @@ impl Rng {
         Rng::new(seed)
     }
 
-    /// The next 64 bits.
+    /// Generates 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.stream.next_u64()
     }
 
-    /// 16 random bytes, as an id needs them.
+    /// Generates 16 random bytes, the size of a UUID.
     pub fn next_16(&mut self) -> [u8; 16] {
         let mut bytes = [0; 16];
         self.stream.fill_bytes(&mut bytes);
         bytes
     }
 
-    /// A number below `limit`; `limit` must not be 0.
+    /// Generates a number less than `limit`. Panics if `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
         assert!(limit > 0, "a draw needs room");
         // The high half of the product is uniform up to a bias of limit/2^64, which no caller here can notice.

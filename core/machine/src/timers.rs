@@ -1,10 +1,10 @@
-//! Deadlines by key: set, cancel, take what is due. At most one deadline per key.
+//! A timer queue with at most one deadline per key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Time;
 
-/// Deadlines of one part.
+/// The deadlines of one component, indexed by key and by time.
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
     by_key: BTreeMap<K, Time>,
@@ -35,7 +35,7 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
-    /// Takes one key whose time has come, the earliest first.
+    /// Removes and returns the key with the earliest deadline, if that deadline has expired.
     pub fn due(&mut self, now: Time) -> Option<K> {
         let (at, _) = self.by_time.first()?;
         if *at > now {
@@ -56,12 +56,12 @@ impl<K: Ord + Clone> Timers<K> {
         self.by_key.contains_key(&key)
     }
 
-    /// How many keys have one.
+    /// The number of keys that have a deadline.
     pub fn count(&self) -> usize {
         self.by_key.len()
     }
 
-    /// Forgets all.
+    /// Cancels all deadlines.
     pub fn clear(&mut self) {
         self.by_key.clear();
         self.by_time.clear();
