@@ -1,7 +1,7 @@
-//! A whole batch over borrowed bytes, and a run of them.
+//! Borrowed views of one record batch and of a sequence of batches.
 //!
-//! Invariants
-//! - R3: `Batch::bytes` is exactly `Header::size` long, and at least `HEADER_LEN`.
+//! Invariants:
+//! - R3: `Batch::bytes` is exactly `Header::size` bytes long, and at least `HEADER_LEN`.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -12,40 +12,42 @@ use crate::header::{ATTRIBUTES_AT, HEADER_LEN, Header};
 use crate::records::{Record, Records, RecordsIter, stream};
 use crate::{Compression, Malformed, crc32c, unpack};
 
-/// A whole batch, borrowed.
+/// A borrowed view of a complete record batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
     header: Header,
     bytes: &'a [u8],
 }
 
-/// What a look at every record found.
+/// A summary of all the records in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Survey {
     /// The offset delta of the first record without a key.
     pub first_without_key: Option<i32>,
-    /// The smallest and the greatest timestamp of any record.
+    /// The smallest timestamp of any record.
     pub min_timestamp: i64,
-    /// See `min_timestamp`.
+    /// The largest timestamp of any record.
     pub max_timestamp: i64,
-    /// The offset delta of the first record that bears `max_timestamp`.
+    /// The offset delta of the first record that has `max_timestamp`.
     pub max_timestamp_at: i32,
-    /// The bytes of the records, unpacked.
+    /// The uncompressed size of the records in bytes.
     pub unpacked: usize,
 }
 
-/// The records of a batch, which may be more than anybody wants to hold.
+/// Iterates over the records of a batch that may be too large to decompress into memory at once.
 #[derive(Clone, Debug)]
 pub struct Stream<'a> {
     batch: Batch<'a>,
-    /// They fit.
+    /// All the records, if they fit within the limit.
     whole: Option<Records<'a>>,
     limit: usize,
 }
 
 impl Stream<'_> {
-    /// Shows `see` the records in order, until it answers `Break`: with what. Only a record that is larger than half of the limit alone is
-    /// `TooLarge`, and what zstd packed with a window of more than 8 MiB.
+    /// Calls `see` for each record in order. If `see` returns `Break`, stops and returns its value.
+    ///
+    /// Fails with `TooLarge` only if a single record exceeds half of the limit, or if a zstd frame
+    /// needs a window larger than 8 MiB.
     pub fn each<B>(
         &self,
         mut see: impl FnMut(&Record<'_>) -> ControlFlow<B>,
@@ -66,7 +68,8 @@ impl Stream<'_> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the front of `bytes`, which may go on after it. The checksum is not looked at.
+    /// Parses the batch at the start of `bytes` and ignores any bytes after it. Does not verify the
+    /// checksum.
     pub fn parse(bytes: &'a [u8]) -> Result<Batch<'a>, Malformed> {
         let header = Header::parse(bytes)?;
         let bytes = bytes.get(..header.size()).ok_or(Malformed::Short)?;
@@ -78,22 +81,22 @@ impl<'a> Batch<'a> {
         &self.header
     }
 
-    /// The batch as it came, header included.
+    /// The raw bytes of the batch, including the header.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The bytes after the header, packed as they came.
+    /// The bytes after the header, without decompressing them.
     pub fn packed(&self) -> &'a [u8] {
         &self.bytes[HEADER_LEN..]
     }
 
-    /// Whether the checksum fits the bytes.
+    /// Whether the checksum matches the contents.
     pub fn crc_is_right(&self) -> bool {
         crc32c(&self.bytes[ATTRIBUTES_AT..]) == self.header.crc
     }
 
-    /// The records, unpacked if need be to at most `limit` bytes.
+    /// Returns the records, decompressing them to at most `limit` bytes if necessary.
     pub fn records(&self, limit: usize) -> Result<Records<'a>, Malformed> {
         let bytes = match self.header.compression()? {
             Compression::None => Cow::Borrowed(self.packed()),
@@ -102,7 +105,7 @@ impl<'a> Batch<'a> {
         Records::new(bytes, self.header.records_count)
     }
 
-    /// The records, to be looked at one after the other; of packed ones at most `limit` bytes are held at a time.
+    /// Returns a streaming reader that holds at most `limit` decompressed bytes at a time.
     pub fn stream(&self, limit: usize) -> Result<Stream<'a>, Malformed> {
         let (codec, count) = (self.header.compression()?, self.header.records_count);
         let whole = match codec {
@@ -119,8 +122,9 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// What a leader asks of a producer's batch without unpacking it: as many records as offsets, at least one, and, when
-    /// they are not packed, that they are really there, whole and in a row.
+    /// Validates a produced batch as far as a leader can without decompressing it. The batch must
+    /// have at least one record, and its record count must match its offset range. Uncompressed
+    /// records must also be complete and have consecutive offsets.
     pub fn check_shallow(&self) -> Result<(), Malformed> {
         self.check_count()?;
         match self.header.compression()? {
@@ -129,8 +133,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// As `check_shallow`, and looks at every record, unpacking them to at most `limit` bytes. What is wrong within the limit comes before
-    /// `TooLarge`.
+    /// Like `check_shallow`, but also validates compressed records, decompressing at most `limit`
+    /// bytes. An error found within the limit takes precedence over `TooLarge`.
     pub fn survey(&self, limit: usize) -> Result<Survey, Malformed> {
         self.check_count()?;
         match self.header.compression()? {
@@ -151,7 +155,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Looks at every record; where not the whole of them is there, at those that are.
+    /// Validates and summarizes the records. If `whole` is false, `bytes` is only a prefix of them.
     fn walk(&self, bytes: &[u8], whole: bool) -> Result<Survey, Malformed> {
         let mut survey = Survey {
             first_without_key: None,
@@ -191,7 +195,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The batches of a run of bytes. The first that is malformed, or torn at the end, is an error; after it nothing comes.
+/// An iterator over consecutive batches in a buffer. It yields an error for the first malformed or
+/// truncated batch and then ends.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     rest: &'a [u8],
@@ -200,7 +205,7 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Over `bytes`, which begin at a batch.
+    /// Creates an iterator over `bytes`, which must start at a batch boundary.
     pub fn new(bytes: &'a [u8]) -> Batches<'a> {
         Batches {
             rest: bytes,
@@ -209,7 +214,7 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Where the next batch begins: all before it were well formed.
+    /// The byte position of the next batch. All batches before it were well formed.
     pub fn position(&self) -> usize {
         self.position
     }

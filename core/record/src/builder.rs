@@ -1,7 +1,8 @@
-//! Makes a batch record by record. Its caller is ourselves, so a wrong order of calls is a bug and not an answer.
+//! Builds a batch one record at a time. The input comes from Ottla itself, so misuse is a bug and
+//! panics instead of returning an error.
 //!
-//! Invariants
-//! - R4: a batch built here has offset deltas that ascend, and a last offset that covers them.
+//! Invariants:
+//! - R4: a built batch has increasing offset deltas, and none exceeds its last offset delta.
 
 use bytes::Bytes;
 
@@ -15,30 +16,32 @@ use crate::records::RecordHeader;
 use crate::rewrite::seal;
 use crate::{Compression, pack};
 
-/// What a batch says about itself, apart from its records. `..Default::default()` is a plain, unpacked batch at offset 0.
+/// The header fields of a new batch. The default is an uncompressed batch at offset 0 with no
+/// producer ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuilderSettings {
-    /// How the records are packed.
+    /// The compression codec.
     pub compression: Compression,
-    /// The codec's level; none is its default.
+    /// The compression level, or `None` for the codec's default.
     pub level: Option<i32>,
     /// The offset of the first record.
     pub base_offset: i64,
-    /// The epoch of the leader that appends it; -1 from a producer.
+    /// The epoch of the leader that appends the batch; producers send -1.
     pub leader_epoch: i32,
-    /// The idempotent producer, or `NO_PRODUCER_ID`.
+    /// The producer ID, or `NO_PRODUCER_ID`.
     pub producer_id: i64,
-    /// Its epoch, or `NO_PRODUCER_EPOCH`.
+    /// The producer epoch, or `NO_PRODUCER_EPOCH`.
     pub producer_epoch: i16,
     /// The first record's sequence number, or `NO_SEQUENCE`.
     pub base_sequence: i32,
-    /// Whether it is part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub transactional: bool,
     /// Whether the records are control records.
     pub control: bool,
-    /// What the timestamps say.
+    /// The timestamp type.
     pub timestamp_type: TimestampType,
-    /// When compaction may drop the tombstones and markers within, if that has been decided.
+    /// The time after which compaction may remove the batch's tombstones and transaction markers,
+    /// if one has been set.
     pub delete_horizon: Option<i64>,
 }
 
@@ -60,7 +63,8 @@ impl Default for BuilderSettings {
     }
 }
 
-/// Records beyond so many bytes are packed while there are more to come: a batch may hold a thousand times what it takes.
+/// The number of buffered bytes above which the builder compresses records incrementally. The
+/// uncompressed records can be a thousand times larger than the batch.
 const PACKED_AHEAD: usize = 8 << 20;
 
 /// Builds one batch.
@@ -71,14 +75,14 @@ pub struct Builder {
     max_timestamp: i64,
     next_offset: i64,
     records_count: i32,
-    /// The header's room, then the records that are not packed yet.
+    /// Space for the header, followed by the records that have not been compressed yet.
     bytes: Vec<u8>,
-    /// The records before them, and their size.
+    /// The compressor that holds the earlier records, and their uncompressed size.
     ahead: Option<(Packer, usize)>,
 }
 
 impl Builder {
-    /// An empty batch.
+    /// Starts an empty batch.
     pub fn new(settings: BuilderSettings) -> Builder {
         Builder {
             settings,
@@ -91,7 +95,7 @@ impl Builder {
         }
     }
 
-    /// Adds a record at the next offset, which is returned.
+    /// Appends a record at the next offset and returns that offset.
     pub fn append(
         &mut self,
         timestamp: i64,
@@ -104,7 +108,8 @@ impl Builder {
         offset
     }
 
-    /// Adds a record at `offset`, which may leave a gap behind the last one, as compaction does.
+    /// Appends a record at `offset`, which may leave a gap after the previous record, as compaction
+    /// does.
     pub fn append_at(
         &mut self,
         offset: i64,
@@ -163,8 +168,8 @@ impl Builder {
         self.bytes.truncate(HEADER_LEN);
     }
 
-    /// Lets the batch end at `last_offset` although its last record does not, as compaction does; and, where no record is
-    /// left to say so, at `max_timestamp`.
+    /// Extends the batch to `last_offset` and raises its maximum timestamp to `max_timestamp`.
+    /// Compaction uses this to preserve both after removing the records that defined them.
     pub fn reach(&mut self, last_offset: i64, max_timestamp: i64) {
         assert!(
             last_offset + 1 >= self.next_offset,
@@ -175,12 +180,12 @@ impl Builder {
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
     }
 
-    /// How many records there are.
+    /// The number of records appended so far.
     pub fn count(&self) -> i32 {
         self.records_count
     }
 
-    /// The bytes the batch would have, not packed.
+    /// The uncompressed size of the batch in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len() + self.ahead.as_ref().map_or(0, |(_, size)| *size)
     }
@@ -190,7 +195,7 @@ impl Builder {
         self.next_offset
     }
 
-    /// The finished batch.
+    /// Finishes the batch and returns its bytes.
     pub fn finish(mut self) -> Bytes {
         if self.ahead.is_some() {
             self.pack_ahead();
@@ -243,7 +248,7 @@ impl Builder {
     }
 }
 
-/// A length as the format writes it. Two gigabytes in one batch would be our own doing.
+/// Converts a length to the format's `i32`. A batch of 2 GiB or more would be a bug in the caller.
 fn length(len: usize) -> i32 {
     i32::try_from(len).expect("a batch is smaller than 2 GiB")
 }

@@ -1,11 +1,12 @@
-//! The codecs a batch's records may be packed with.
+//! The compression codecs for record batches.
 //!
-//! Invariants
-//! - P1: unpacking never holds more output than the limit, nor beside it more than a block or two of the codec's, below 1 MiB, whatever
-//!   window a frame asks for: what was unpacked is the window. Where the output moves to a larger buffer, the smaller was at most half of
-//!   the limit.
-//! - P2: what `pack` makes, Kafka's own readers unpack.
-//! - P3: packing within a limit never holds more output than the limit and a block.
+//! Invariants:
+//! - P1: decompression never holds more output than the limit, plus one or two codec blocks (less
+//!   than 1 MiB). This is true for any window size that a frame requests, because the output itself
+//!   serves as the window. When the output moves to a larger buffer, the old buffer is at most half
+//!   of the limit.
+//! - P2: Kafka's own readers can decompress the output of `pack`.
+//! - P3: compression with a limit never holds more output than the limit plus one block.
 
 mod gzip;
 mod lz4;
@@ -17,19 +18,19 @@ use std::io::{Error, ErrorKind, Read, Write};
 
 use crate::Malformed;
 
-/// How the records of a batch are packed.
+/// The compression codec of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
-    /// gzip members.
+    /// One or more gzip members.
     Gzip,
-    /// Blocks of snappy in the framing of its Java library, or one raw block.
+    /// Snappy blocks in the snappy-java framing, or a single raw block.
     Snappy,
-    /// An lz4 frame of independent blocks.
+    /// One LZ4 frame of independent blocks.
     Lz4,
-    /// zstd frames.
+    /// One or more zstd frames.
     Zstd,
 }
 
@@ -43,7 +44,7 @@ impl Compression {
         Compression::Zstd,
     ];
 
-    /// The codec with this number in a batch's attributes.
+    /// Decodes the codec ID from a batch's attributes.
     pub fn from_bits(bits: i16) -> Result<Compression, Malformed> {
         match bits {
             0 => Ok(Compression::None),
@@ -55,7 +56,7 @@ impl Compression {
         }
     }
 
-    /// The codec's number in a batch's attributes.
+    /// The codec ID used in a batch's attributes.
     pub fn bits(self) -> i16 {
         match self {
             Compression::None => 0,
@@ -66,7 +67,7 @@ impl Compression {
         }
     }
 
-    /// The codec's name in configurations.
+    /// The codec name used in configuration.
     pub fn name(self) -> &'static str {
         match self {
             Compression::None => "none",
@@ -78,7 +79,7 @@ impl Compression {
     }
 }
 
-/// Unpacks to at most `limit` bytes; what would be more is `TooLarge`.
+/// Decompresses `packed`. Fails with `TooLarge` if the output would exceed `limit` bytes.
 pub fn unpack(codec: Compression, packed: &[u8], limit: usize) -> Result<Vec<u8>, Malformed> {
     match unpack_front(codec, packed, limit)? {
         Front::Whole(bytes) => Ok(bytes),
@@ -86,15 +87,15 @@ pub fn unpack(codec: Compression, packed: &[u8], limit: usize) -> Result<Vec<u8>
     }
 }
 
-/// What was unpacked within a limit.
+/// The output of decompression with a size limit.
 pub(crate) enum Front {
-    /// All there is.
+    /// The complete output.
     Whole(Vec<u8>),
-    /// There is more, of which the first byte or block would not fit.
+    /// A prefix of the output. The next byte or block would exceed the limit.
     Cut(Vec<u8>),
 }
 
-/// Unpacks at most `limit` bytes.
+/// Decompresses at most `limit` bytes.
 pub(crate) fn unpack_front(
     codec: Compression,
     packed: &[u8],
@@ -110,12 +111,13 @@ pub(crate) fn unpack_front(
     }
 }
 
-/// Packs. `level` is the codec's own (gzip 1..=9, zstd up to 22; lz4 and snappy have one), none its default.
+/// Compresses `bytes`. `level` is specific to the codec: 1 to 9 for gzip, up to 22 for zstd, and
+/// ignored for LZ4 and Snappy. `None` selects the codec's default.
 pub fn pack(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
     pack_within(codec, level, bytes, usize::MAX).expect("P3: nothing is too large for no limit")
 }
 
-/// Packs to at most `limit` bytes; what would be more is `TooLarge`.
+/// Compresses `bytes`. Fails with `TooLarge` if the output would exceed `limit` bytes.
 pub(crate) fn pack_within(
     codec: Compression,
     level: Option<i32>,
@@ -140,7 +142,7 @@ pub(crate) fn pack_within(
     }
 }
 
-/// A buffer that takes no more than its limit.
+/// A buffer that rejects writes beyond its limit.
 struct Bounded {
     out: Vec<u8>,
     limit: usize,
@@ -160,11 +162,11 @@ impl Write for Bounded {
     }
 }
 
-/// The first buffer of an unpacking is this many times the packed bytes, and then doubles.
+/// The initial size of the output buffer, as a multiple of the compressed size.
 const FIRST_RATIO: usize = 4;
 const FIRST_LEAST: usize = 1024;
 
-/// Reads to the end, or to `limit`: grows with what really came, never past the limit.
+/// Reads to the end or to `limit`. The buffer grows with the actual output, never past the limit.
 fn read_bounded(reader: &mut impl Read, packed: usize, limit: usize) -> Result<Front, Malformed> {
     let mut out = Vec::new();
     let mut filled = 0;
@@ -204,7 +206,8 @@ pub(crate) fn read(reader: &mut (impl Read + ?Sized), into: &mut [u8]) -> Result
     }
 }
 
-/// Lengthens `out` by `more` zeros. The buffer doubles as a vector's does, but from half of the limit on it is as large as the limit.
+/// Appends `more` zeros to `out`. The capacity doubles as usual, but jumps straight to `limit` once
+/// it would exceed half of it.
 fn grow(out: &mut Vec<u8>, more: usize, limit: usize) {
     let to = out.len() + more;
     assert!(to <= limit, "P1: {to} bytes within {limit}");

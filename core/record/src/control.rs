@@ -1,8 +1,9 @@
-//! Control records: what brokers tell each other inside a log, never shown to applications.
+//! Control records, which brokers write to a log and clients never expose to applications.
 //!
-//! A key is `version i16, kind i16`; the value depends on the kind. Transaction markers stand alone in their batch; a raft
-//! leader writes several in one (LEADER_CHANGE, KRAFT_VERSION, KRAFT_VOTERS). Their values are the protocol crate's; only the
-//! marker's, six bytes, is here.
+//! The key is `version i16, kind i16`, and the value depends on the kind. A transaction marker is
+//! the only record in its batch, whereas a Raft leader writes `LEADER_CHANGE`, `KRAFT_VERSION` and
+//! `KRAFT_VOTERS` in one batch. This module encodes only the six-byte value of transaction markers;
+//! the protocol crate defines the other values.
 
 use bytes::Bytes;
 
@@ -10,28 +11,29 @@ use crate::builder::{Builder, BuilderSettings};
 use crate::header::NO_SEQUENCE;
 use crate::{Compression, Malformed};
 
-/// The transaction before it is void.
+/// Aborts the producer's open transaction.
 pub const ABORT: i16 = 0;
-/// The transaction before it holds.
+/// Commits the producer's open transaction.
 pub const COMMIT: i16 = 1;
-/// A leader of a raft epoch was elected.
+/// Records the election of the leader of a Raft epoch.
 pub const LEADER_CHANGE: i16 = 2;
-/// A snapshot begins.
+/// Marks the start of a snapshot.
 pub const SNAPSHOT_HEADER: i16 = 3;
-/// A snapshot is whole.
+/// Marks the end of a complete snapshot.
 pub const SNAPSHOT_FOOTER: i16 = 4;
-/// The version of the raft protocol from here on.
+/// Sets the KRaft protocol version from this offset on.
 pub const KRAFT_VERSION: i16 = 5;
-/// The voters from here on.
+/// Sets the voters from this offset on.
 pub const KRAFT_VOTERS: i16 = 6;
 
-/// The key of a control record.
+/// Encodes the key of a control record.
 pub fn control_key(kind: i16) -> [u8; 4] {
     let [high, low] = kind.to_be_bytes();
     [0, 0, high, low]
 }
 
-/// The kind that a control record's key tells. Later versions may lengthen the key; kinds unknown here are to be skipped.
+/// Decodes the kind from a control record's key. Later versions may use a longer key, and callers
+/// should skip kinds that they do not know.
 pub fn control_kind(key: Option<&[u8]>) -> Result<i16, Malformed> {
     match key.and_then(|key| key.first_chunk()) {
         Some(&[v0, v1, k0, k1]) if i16::from_be_bytes([v0, v1]) >= 0 => {
@@ -41,14 +43,14 @@ pub fn control_kind(key: Option<&[u8]>) -> Result<i16, Malformed> {
     }
 }
 
-/// The value of an ABORT or COMMIT marker, written by a coordinator of this epoch.
+/// Encodes the value of an `ABORT` or `COMMIT` marker.
 pub fn end_transaction_value(coordinator_epoch: i32) -> [u8; 6] {
     let mut value = [0; 6];
     value[2..].copy_from_slice(&coordinator_epoch.to_be_bytes());
     value
 }
 
-/// The coordinator's epoch in the value of an ABORT or COMMIT marker.
+/// Decodes the coordinator epoch from the value of an `ABORT` or `COMMIT` marker.
 pub fn end_transaction_epoch(value: Option<&[u8]>) -> Result<i32, Malformed> {
     match value.and_then(|value| value.first_chunk()) {
         Some(&[v0, v1, e0, e1, e2, e3]) if i16::from_be_bytes([v0, v1]) >= 0 => {
@@ -58,7 +60,8 @@ pub fn end_transaction_epoch(value: Option<&[u8]>) -> Result<i32, Malformed> {
     }
 }
 
-/// A batch of control records, each a kind and its value. Offsets, leader epoch and producer are taken from `settings`.
+/// Builds a control batch from pairs of kind and value. The base offset, leader epoch and producer
+/// come from `settings`.
 pub fn control_batch(settings: BuilderSettings, timestamp: i64, records: &[(i16, &[u8])]) -> Bytes {
     let mut builder = Builder::new(BuilderSettings {
         control: true,

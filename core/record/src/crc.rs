@@ -1,11 +1,15 @@
-//! CRC-32C, the checksum of a batch.
+//! CRC-32C, the checksum of a record batch.
 //!
-//! Two crates can do it. Measured on a machine with VPCLMULQDQ (release, bytes in cache), crc-fast 1.10 is ahead of crc32c at
-//! 64 B (3 against 6 ns), 1 KiB (16 against 48) and 64 KiB (0.6 against 2.5 us), and 2 ns behind only between 320 and 384 B:
-//! there is nothing to choose by size. Where crc-fast has no kernel it falls back to one table, and crc32c, which then has an
-//! instruction (an ARM core without PMULL) or eight tables, stands in.
+//! The implementation is chosen by CPU, not by input size. On a machine with VPCLMULQDQ (release
+//! build, input in cache), crc-fast 1.10 is faster than crc32c at 64 B (3 ns against 6), 1 KiB (16
+//! ns against 48) and 64 KiB (0.6 µs against 2.5). It is slower, by 2 ns, only between 320 and 384
+//! B.
+//!
+//! On CPUs for which crc-fast has no SIMD kernel, it falls back to a single lookup table. The
+//! crc32c crate is used there instead: it has a hardware instruction (on ARM cores without PMULL)
+//! or eight tables.
 
-/// CRC-32C of the bytes.
+/// Computes the CRC-32C of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
     if folds() {
         crc_fast::crc32_iscsi(bytes)
@@ -14,20 +18,20 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     }
 }
 
-/// Whether the processor multiplies without carry, which is what crc-fast's kernels need.
+/// Whether the CPU supports carry-less multiplication, which crc-fast's kernels need.
 #[cfg(any(target_arch = "x86", target_arch = "x86_64"))]
 fn folds() -> bool {
     std::arch::is_x86_feature_detected!("sse4.1")
         && std::arch::is_x86_feature_detected!("pclmulqdq")
 }
 
-/// Whether the processor multiplies without carry, which is what crc-fast's kernels need.
+/// Whether the CPU supports carry-less multiplication, which crc-fast's kernels need.
 #[cfg(target_arch = "aarch64")]
 fn folds() -> bool {
     std::arch::is_aarch64_feature_detected!("aes")
 }
 
-/// Whether the processor multiplies without carry, which is what crc-fast's kernels need.
+/// Whether the CPU supports carry-less multiplication, which crc-fast's kernels need.
 #[cfg(not(any(target_arch = "x86", target_arch = "x86_64", target_arch = "aarch64")))]
 fn folds() -> bool {
     false
@@ -35,7 +39,8 @@ fn folds() -> bool {
 
 #[cfg(test)]
 mod tests {
-    /// The definition: reflected, polynomial 0x1EDC6F41, all ones in and out.
+    /// The bitwise reference: reflected, polynomial 0x1EDC6F41, initial value and final XOR all
+    /// ones.
     fn by_the_bit(bytes: &[u8]) -> u32 {
         !bytes.iter().fold(!0, |crc, &byte| {
             (0..8).fold(crc ^ u32::from(byte), |crc, _| {

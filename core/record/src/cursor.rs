@@ -1,14 +1,14 @@
-//! A place in bytes that moves forward: the one way this crate reads what it does not trust.
+//! A bounds-checked cursor, through which this crate reads untrusted bytes, and varint encoding.
 //!
-//! - C1: a read either returns bytes that were there and moves past them, or fails.
+//! C1: a read either returns bytes from the input and advances past them, or fails.
 
 use crate::Malformed;
 
-/// The longest varint of 32 bits, and of 64.
+/// The maximum encoded lengths of a 32-bit and a 64-bit varint.
 const VARINT_LEN: usize = 5;
 const VARLONG_LEN: usize = 10;
 
-/// The bytes not read yet.
+/// The unread part of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 
@@ -29,20 +29,20 @@ impl<'a> Cursor<'a> {
         Ok(first)
     }
 
-    /// A zigzag varint of 32 bits.
+    /// Reads a 32-bit zigzag varint.
     pub(crate) fn varint(&mut self) -> Result<i32, Malformed> {
         // Bits past the 32nd are dropped, as the Java reader drops them.
         let raw = self.unsigned(VARINT_LEN)? as u32;
         Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
-    /// A zigzag varint of 64 bits.
+    /// Reads a 64-bit zigzag varint.
     pub(crate) fn varlong(&mut self) -> Result<i64, Malformed> {
         let raw = self.unsigned(VARLONG_LEN)?;
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
-    /// Bytes behind their length; -1 is null.
+    /// Reads length-prefixed bytes. A length of -1 means null.
     pub(crate) fn nullable(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
         match self.varint()? {
             -1 => Ok(None),
@@ -70,22 +70,22 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Appends a zigzag varint of 32 bits.
+/// Appends a 32-bit zigzag varint.
 pub(crate) fn put_varint(out: &mut Vec<u8>, value: i32) {
     put_unsigned(out, u64::from((value << 1) as u32 ^ (value >> 31) as u32));
 }
 
-/// Appends a zigzag varint of 64 bits.
+/// Appends a 64-bit zigzag varint.
 pub(crate) fn put_varlong(out: &mut Vec<u8>, value: i64) {
     put_unsigned(out, (value << 1) as u64 ^ (value >> 63) as u64);
 }
 
-/// How many bytes `put_varint` appends.
+/// The number of bytes that `put_varint` appends.
 pub(crate) fn varint_len(value: i32) -> usize {
     unsigned_len(u64::from((value << 1) as u32 ^ (value >> 31) as u32))
 }
 
-/// How many bytes `put_varlong` appends.
+/// The number of bytes that `put_varlong` appends.
 pub(crate) fn varlong_len(value: i64) -> usize {
     unsigned_len((value << 1) as u64 ^ (value >> 63) as u64)
 }

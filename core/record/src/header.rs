@@ -1,23 +1,24 @@
-//! The 61 bytes in front of a batch's records, parsed once and copied around freely.
+//! The 61-byte header of a record batch. It is parsed once and is cheap to copy.
 //!
-//! Invariants
-//! - H1: a parsed header has magic 2 and a `size` of at least `HEADER_LEN`; every other field is as the peer sent it.
+//! Invariants:
+//! - H1: a parsed header has magic 2 and a `size` of at least `HEADER_LEN`. No other field has been
+//!   validated.
 
 use crate::records::Record;
 use crate::{Compression, Malformed};
 
-/// The bytes before the records.
+/// The size of the batch header in bytes.
 pub const HEADER_LEN: usize = 61;
-/// `producer_id` of a batch that no idempotent producer sent.
+/// The `producer_id` of a batch from a non-idempotent producer.
 pub const NO_PRODUCER_ID: i64 = -1;
-/// `producer_epoch` of a batch that no idempotent producer sent.
+/// The `producer_epoch` of a batch from a non-idempotent producer.
 pub const NO_PRODUCER_EPOCH: i16 = -1;
-/// `base_sequence` of a batch that no idempotent producer sent, and of control batches.
+/// The `base_sequence` of a control batch, or of a batch from a non-idempotent producer.
 pub const NO_SEQUENCE: i32 = -1;
-/// A timestamp that is not known.
+/// The sentinel for an unknown timestamp.
 pub const NO_TIMESTAMP: i64 = -1;
 
-/// The bytes in front of what `batch_length` counts.
+/// The size of the prefix that `batch_length` does not include.
 pub(crate) const LENGTH_END: usize = 12;
 pub(crate) const EPOCH_AT: usize = 12;
 pub(crate) const MAGIC_AT: usize = 16;
@@ -32,48 +33,48 @@ pub(crate) const TRANSACTIONAL_BIT: i16 = 0x10;
 pub(crate) const CONTROL_BIT: i16 = 0x20;
 pub(crate) const DELETE_HORIZON_BIT: i16 = 0x40;
 
-/// What a record's timestamp says.
+/// The meaning of a record's timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// When the producer made it.
+    /// The time at which the producer created the record.
     #[default]
     CreateTime,
-    /// When the broker appended it; one time for the whole batch, its `max_timestamp`.
+    /// The time at which the broker appended the batch. All records share its `max_timestamp`.
     LogAppendTime,
 }
 
-/// The 61-byte v2 header, parsed once, Copy.
+/// The parsed header of a v2 record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The offset of the first record (of the first there once was, after compaction).
+    /// The offset of the first record, even if compaction has removed that record.
     pub base_offset: i64,
-    /// The bytes after this field.
+    /// The number of bytes in the batch after this field.
     pub batch_length: i32,
-    /// The epoch of the leader that appended the batch; -1 from a producer.
+    /// The epoch of the leader that appended the batch; producers send -1.
     pub partition_leader_epoch: i32,
     /// Always 2.
     pub magic: i8,
-    /// CRC-32C from `attributes` to the end.
+    /// The CRC-32C of the bytes from `attributes` to the end of the batch.
     pub crc: u32,
-    /// Codec and flags.
+    /// The compression codec and flags.
     pub attributes: i16,
-    /// The last record's offset less `base_offset`.
+    /// The offset of the last record, relative to `base_offset`.
     pub last_offset_delta: i32,
-    /// What timestamp deltas count from.
+    /// The timestamp that the records' timestamp deltas are relative to.
     pub base_timestamp: i64,
-    /// The newest timestamp within.
+    /// The largest timestamp in the batch.
     pub max_timestamp: i64,
-    /// The idempotent producer, or -1.
+    /// The producer ID, or -1.
     pub producer_id: i64,
-    /// Its epoch, or -1.
+    /// The producer epoch, or -1.
     pub producer_epoch: i16,
     /// The sequence number of the first record, or -1.
     pub base_sequence: i32,
-    /// How many records follow.
+    /// The number of records in the batch.
     pub records_count: i32,
 }
 
-/// The N bytes at `at`; the caller has seen that they are there.
+/// Copies the `N` bytes at position `at`, which must be within the header.
 fn field<const N: usize>(bytes: &[u8; HEADER_LEN], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&bytes[at..at + N]);
@@ -81,7 +82,7 @@ fn field<const N: usize>(bytes: &[u8; HEADER_LEN], at: usize) -> [u8; N] {
 }
 
 impl Header {
-    /// Reads the header at the front of `bytes`. Magic and length are validated, the rest is taken as it is.
+    /// Parses the header at the start of `bytes`. Validates only the magic and the length.
     pub fn parse(bytes: &[u8]) -> Result<Header, Malformed> {
         // Old messages are shorter than our header; their magic lies at the same place.
         match bytes.get(MAGIC_AT).map(|&byte| byte as i8) {
@@ -113,7 +114,7 @@ impl Header {
         }
     }
 
-    /// The header as bytes, the opposite of `parse`.
+    /// Encodes the header; the inverse of `parse`.
     pub fn to_bytes(&self) -> [u8; HEADER_LEN] {
         let mut out = [0; HEADER_LEN];
         let mut put = |at: usize, bytes: &[u8]| out[at..at + bytes.len()].copy_from_slice(bytes);
@@ -133,13 +134,13 @@ impl Header {
         out
     }
 
-    /// The bytes of the whole batch.
+    /// The size of the entire batch in bytes.
     pub fn size(&self) -> usize {
         // H1: parse let no negative length through.
         self.batch_length.max(0) as usize + LENGTH_END
     }
 
-    /// The offset of the last record (of the last there once was, after compaction).
+    /// The offset of the last record, even if compaction has removed that record.
     pub fn last_offset(&self) -> i64 {
         self.base_offset
             .saturating_add(i64::from(self.last_offset_delta))
@@ -150,12 +151,12 @@ impl Header {
         self.last_offset().saturating_add(1)
     }
 
-    /// How the records are packed.
+    /// The compression codec.
     pub fn compression(&self) -> Result<Compression, Malformed> {
         Compression::from_bits(self.attributes & CODEC_MASK)
     }
 
-    /// What the timestamps say.
+    /// The timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & APPEND_TIME_BIT == 0 {
             TimestampType::CreateTime
@@ -169,22 +170,23 @@ impl Header {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether the records are control records, never shown to applications.
+    /// Whether this is a control batch, whose records clients never expose to applications.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
 
-    /// Whether `base_timestamp` is the time after which compaction may drop tombstones and markers.
+    /// Whether `base_timestamp` holds the delete horizon: the time after which compaction may
+    /// remove tombstones and transaction markers.
     pub fn has_delete_horizon(&self) -> bool {
         self.attributes & DELETE_HORIZON_BIT != 0
     }
 
-    /// Whether an idempotent producer (or a transaction's coordinator) wrote the batch.
+    /// Whether an idempotent producer or a transaction coordinator wrote the batch.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// The sequence number of the last record; after `i32::MAX` comes 0.
+    /// The sequence number of the last record. Sequence numbers wrap from `i32::MAX` to 0.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence == NO_SEQUENCE {
             NO_SEQUENCE
@@ -208,7 +210,7 @@ impl Header {
     }
 }
 
-/// The sequence number `count` after `sequence`; after `i32::MAX` comes 0.
+/// Adds `count` to a sequence number, wrapping from `i32::MAX` to 0.
 pub fn sequence_after(sequence: i32, count: i32) -> i32 {
     (i64::from(sequence) + i64::from(count)).rem_euclid(1 << 31) as i32
 }

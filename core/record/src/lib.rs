@@ -1,7 +1,9 @@
-//! Record batches (magic 2): a view over bytes, never a copy of them; and what is needed to make, stamp, pack and check one.
+//! Kafka record batches (magic 2): zero-copy parsing, validation, building, offset assignment and
+//! compression.
 //!
-//! Inputs are bytes a peer sent or a disk kept, so nothing here trusts them; effects there are none: bytes in, bytes or a
-//! `Malformed` out. A batch on the wire and on disk (all integers big-endian):
+//! The input comes from a peer or from disk and is never trusted. Functions have no side effects:
+//! they take bytes and return a result or a `Malformed` error. A batch has the same layout on the
+//! wire and on disk, with big-endian integers:
 //!
 //! ```text
 //!  byte  0        8          12           16      17     21          23              27
@@ -11,26 +13,28 @@
 //!        │ i64    │ i32      │ epoch i32  │ i8    │ u32  │ i16       │ i32           │
 //!        └────────┴──────────┴────────────┴───────┴──────┴───────────┴───────────────┘
 //!  byte 27          35          43         51         53           57         61
-//!        ├───────────┼───────────┼──────────┼──────────┼────────────┼──────────┼───────────┄
-//!        │ base      │ max       │ producer │ producer │ base       │ records  │ records   ┄
-//!        │ timestamp │ timestamp │ id i64   │ epoch    │ sequence   │ count    │ (packed   ┄
-//!        │ i64       │ i64       │          │ i16      │ i32        │ i32      │ as a run) ┄
-//!        └───────────┴───────────┴──────────┴──────────┴────────────┴──────────┴───────────┄
+//!        ├───────────┼───────────┼──────────┼──────────┼────────────┼──────────┼─────────────┄
+//!        │ base      │ max       │ producer │ producer │ base       │ records  │ records     ┄
+//!        │ timestamp │ timestamp │ id i64   │ epoch    │ sequence   │ count    │ (compressed ┄
+//!        │ i64       │ i64       │          │ i16      │ i32        │ i32      │ together)   ┄
+//!        └───────────┴───────────┴──────────┴──────────┴────────────┴──────────┴─────────────┄
 //!
-//!  batch length counts the bytes from 12 on. The crc covers the bytes from 21 on, so that a leader stamps base offset and
-//!  leader epoch without touching it. Compression covers the records only.
+//!  attributes:  bits 0-2 codec · 3 log append time · 4 transactional · 5 control
+//!               · 6 base timestamp is the delete horizon
 //!
-//!  attributes:  bit 0-2 codec · 3 append time · 4 transactional · 5 control · 6 base timestamp is the delete horizon
-//!
-//!  record:  length · attributes i8 · timestamp delta · offset delta · key length, key · value length, value
-//!           · header count · (key length, key, value length, value)*      every number but attributes a zigzag varint
+//!  record:  length · attributes i8 · timestamp delta · offset delta · key length, key
+//!           · value length, value · header count · (key length, key, value length, value)*
 //! ```
 //!
-//! Invariants
-//! - R1: no input makes a function here panic or read past the bytes it was given.
-//! - R2: an allocation is bounded by the bytes present, or by the limit the caller gave.
-//! - R3: `Batch::bytes` is exactly `Header::size` long, and at least `HEADER_LEN`.
-//! - R4: a batch built here has offset deltas that ascend, and a last offset that covers them.
+//! The batch length counts the bytes from position 12. The CRC covers the bytes from position 21,
+//! so a leader can set the base offset and leader epoch without recomputing it. Compression applies
+//! only to the records. Within a record, every number except the attributes is a zigzag varint.
+//!
+//! Invariants:
+//! - R1: no input causes a panic or an out-of-bounds read.
+//! - R2: every allocation is bounded by the size of the input or by a limit from the caller.
+//! - R3: `Batch::bytes` is exactly `Header::size` bytes long, and at least `HEADER_LEN`.
+//! - R4: a built batch has increasing offset deltas, and none exceeds its last offset delta.
 #![forbid(unsafe_code)]
 
 mod batch;

@@ -1,35 +1,36 @@
-//! What can be wrong with bytes that claim to be a batch. The peer (or the disk) is to blame, never us.
+//! Errors for invalid record batches. They indicate bad input from a peer or from disk, never a bug
+//! in Ottla.
 
 use std::fmt;
 
-/// Why bytes are not the batch, record or packed run they claim to be.
+/// The reason a batch, a record or compressed data is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
-    /// The bytes end before the thing does.
+    /// The input is truncated.
     Short,
-    /// A message of format 0 or 1, older than record batches.
+    /// The message has magic 0 or 1, the formats that predate record batches.
     OldMagic(i8),
-    /// A format nobody has defined.
+    /// The magic is unknown.
     Magic(i8),
-    /// A batch length that cannot even hold the header.
+    /// The batch length is too small for a header.
     Length(i32),
-    /// The checksum does not fit the bytes.
+    /// The checksum does not match the contents.
     Crc,
-    /// A codec number nobody has defined.
+    /// The codec ID is unknown.
     Codec(u8),
-    /// A varint that does not end where the longest one must.
+    /// A varint exceeds the maximum length.
     Varint,
-    /// A record whose own lengths contradict each other.
+    /// The length fields of a record are inconsistent.
     Record,
-    /// The count is not the number of records.
+    /// The record count does not match the records.
     Count,
-    /// The offset deltas are not 0, 1, 2, .. up to the last offset delta.
+    /// The offset deltas are not consecutive from 0 to the last offset delta.
     Offsets,
-    /// The codec cannot make sense of the packed bytes.
+    /// The compressed data is corrupt.
     Packed,
-    /// The packed bytes unpack, or are packed again, to more than the limit.
+    /// The decompressed or recompressed records exceed the size limit.
     TooLarge,
-    /// A control record's key or value is not one.
+    /// The key or value of a control record is invalid.
     Control,
 }
 

@@ -1,7 +1,8 @@
-//! The records of one batch, read in place.
+//! Zero-copy parsing of the records in a batch.
 //!
-//! Invariants
-//! - E1: a record that is handed out has been walked to its end, headers included, and filled its own length exactly.
+//! Invariants:
+//! - E1: every returned record has been fully parsed, including its headers, and its contents match
+//!   its declared length exactly.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -11,7 +12,7 @@ use crate::Malformed;
 use crate::compression::read;
 use crate::cursor::Cursor;
 
-/// The records of a batch: borrowed from it, or unpacked into a buffer of their own.
+/// The records of a batch, either borrowed from it or decompressed into an owned buffer.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     bytes: Cow<'a, [u8]>,
@@ -26,17 +27,19 @@ impl<'a> Records<'a> {
         Ok(Records { bytes, count })
     }
 
-    /// How many records the header announces. Believe it when `iter` came to its end without an error.
+    /// The record count from the batch header. It is verified only once `iter` has finished without
+    /// an error.
     pub fn count(&self) -> i32 {
         self.count
     }
 
-    /// The records as one run of unpacked bytes.
+    /// The uncompressed bytes of all the records.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The records in order. A wrong count is an error at the end; after an error nothing comes.
+    /// Iterates over the records in order. An incorrect record count yields an error as the last
+    /// item, and the iterator ends after any error.
     pub fn iter(&self) -> RecordsIter<'_> {
         RecordsIter {
             cursor: Cursor(&self.bytes),
@@ -54,7 +57,7 @@ impl<'r> IntoIterator for &'r Records<'_> {
     }
 }
 
-/// Walks the records of one batch.
+/// An iterator over the records of one batch.
 #[derive(Clone, Debug)]
 pub struct RecordsIter<'r> {
     cursor: Cursor<'r>,
@@ -62,7 +65,8 @@ pub struct RecordsIter<'r> {
 }
 
 impl<'r> RecordsIter<'r> {
-    /// Over unpacked records that stand apart from their batch, `count` of them by its header.
+    /// Creates an iterator over uncompressed records without their batch. `count` is the record
+    /// count from the batch header.
     pub fn over(bytes: &'r [u8], count: i32) -> RecordsIter<'r> {
         RecordsIter {
             cursor: Cursor(bytes),
@@ -70,7 +74,7 @@ impl<'r> RecordsIter<'r> {
         }
     }
 
-    /// Whether the bytes are used up and records are missing.
+    /// Whether the input ended before the declared number of records.
     pub(crate) fn is_short(&self) -> bool {
         self.left > 0 && self.cursor.is_empty()
     }
@@ -98,11 +102,11 @@ impl<'r> Iterator for RecordsIter<'r> {
     }
 }
 
-/// The first buffer for records that are unpacked piece by piece.
+/// The initial buffer size for streaming decompression.
 const PIECE: usize = 256 << 10;
 
-/// Shows `see` the records that `reader` unpacks, `count` of them by their header, until it answers `Break`. Holds one record at least, and at
-/// most `limit` bytes.
+/// Reads `count` records from `reader` and calls `see` for each, until it returns `Break`. The
+/// buffer must fit at least one record and grows to at most `limit` bytes.
 pub(crate) fn stream<B>(
     reader: &mut dyn Read,
     count: i32,
@@ -147,13 +151,13 @@ pub(crate) fn stream<B>(
 /// One record, borrowed from its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Its offset less the batch's base offset; `Header::offset_of` adds them.
+    /// The offset relative to the batch's base offset; see `Header::offset_of`.
     pub offset_delta: i32,
-    /// Its timestamp less the batch's base timestamp; `Header::timestamp_of` adds them.
+    /// The timestamp relative to the batch's base timestamp; see `Header::timestamp_of`.
     pub timestamp_delta: i64,
-    /// The key; none and empty differ.
+    /// The key. A null key is distinct from an empty one.
     pub key: Option<&'a [u8]>,
-    /// The value; none is a tombstone in a compacted topic.
+    /// The value. In a compacted topic, a null value is a tombstone.
     pub value: Option<&'a [u8]>,
     headers: Headers<'a>,
 }
@@ -194,7 +198,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// The headers in the order sent, duplicates and null values included.
+    /// The headers in their original order, including duplicates and null values.
     pub fn headers(&self) -> Headers<'a> {
         self.headers
     }
@@ -203,9 +207,9 @@ impl<'a> Record<'a> {
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
-    /// The name; UTF-8 by custom, any bytes in fact.
+    /// The key. It is UTF-8 by convention, but may contain any bytes.
     pub key: &'a [u8],
-    /// The value; none and empty differ.
+    /// The value. A null value is distinct from an empty one.
     pub value: Option<&'a [u8]>,
 }
 
@@ -219,7 +223,7 @@ impl<'a> RecordHeader<'a> {
     }
 }
 
-/// The headers of a record.
+/// An iterator over the headers of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headers<'a> {
     cursor: Cursor<'a>,

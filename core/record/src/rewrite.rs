@@ -1,10 +1,11 @@
-//! Changes a leader makes to a batch that a producer sent: always its first 16 bytes, and in three cases more.
+//! The changes that a leader makes to a produced batch. It always rewrites the first 16 bytes, and
+//! may also change the timestamp type, the maximum timestamp or the compression codec.
 //!
-//! The batches given here were parsed before: one that is no batch is our bug.
+//! The caller must have parsed the batch already; passing an invalid batch is a bug.
 //!
-//! Invariants
-//! - W1: `stamp` changes nothing the checksum covers.
-//! - W2: every other function here leaves a batch whose checksum is right.
+//! Invariants:
+//! - W1: `stamp` changes no byte that the checksum covers.
+//! - W2: every other function returns a batch with a correct checksum.
 
 use crate::compression::pack_within;
 use crate::header::{
@@ -13,7 +14,8 @@ use crate::header::{
 };
 use crate::{Batch, Compression, Malformed, crc32c, unpack};
 
-/// The first 16 bytes of a batch with base offset and leader epoch patched. The rest of the batch stays as it is.
+/// Returns the first 16 bytes of a batch with the base offset and leader epoch replaced. The rest
+/// of the batch needs no change.
 pub fn stamp(header16: &[u8], base_offset: i64, leader_epoch: i32) -> [u8; 16] {
     let mut out = *header16
         .first_chunk::<16>()
@@ -23,7 +25,7 @@ pub fn stamp(header16: &[u8], base_offset: i64, leader_epoch: i32) -> [u8; 16] {
     out
 }
 
-/// The batch as appended at `now_ms` to a topic that keeps append times.
+/// Returns a copy of the batch with `now_ms` as its log append time.
 pub fn restamp_append_time(batch: &[u8], now_ms: i64) -> Vec<u8> {
     let mut out = owned(batch);
     put_attributes(&mut out, |attributes| attributes | APPEND_TIME_BIT);
@@ -32,7 +34,8 @@ pub fn restamp_append_time(batch: &[u8], now_ms: i64) -> Vec<u8> {
     out
 }
 
-/// The batch with the timestamp-type bit off, as a topic that keeps create times stores it.
+/// Returns a copy of the batch with the timestamp type bit cleared, for a topic that uses
+/// `CreateTime`.
 pub fn clear_timestamp_type_bit(batch: &[u8]) -> Vec<u8> {
     let mut out = owned(batch);
     put_attributes(&mut out, |attributes| attributes & !APPEND_TIME_BIT);
@@ -40,7 +43,8 @@ pub fn clear_timestamp_type_bit(batch: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The batch with another max timestamp, where the producer's did not fit its records.
+/// Returns a copy of the batch with a corrected maximum timestamp, for when the producer's value
+/// does not match the records.
 pub fn set_max_timestamp(batch: &[u8], max_timestamp: i64) -> Vec<u8> {
     let mut out = owned(batch);
     out[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&max_timestamp.to_be_bytes());
@@ -48,8 +52,8 @@ pub fn set_max_timestamp(batch: &[u8], max_timestamp: i64) -> Vec<u8> {
     out
 }
 
-/// The batch packed with another codec, as a topic's `compression.type` wants it; unpacks to at most `limit` bytes, and makes a batch of at
-/// most `most` bytes.
+/// Recompresses a batch with the codec that the topic's `compression.type` requires. `limit` bounds
+/// the decompressed size, and `most` bounds the size of the new batch.
 pub fn recompress(
     batch: &Batch<'_>,
     codec: Compression,
@@ -72,7 +76,7 @@ pub fn recompress(
     Ok(out)
 }
 
-/// Writes the checksum that fits the bytes.
+/// Recomputes and stores the batch's checksum.
 pub(crate) fn seal(batch: &mut [u8]) {
     let crc = crc32c(&batch[ATTRIBUTES_AT..]);
     batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());

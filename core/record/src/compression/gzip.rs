@@ -1,4 +1,4 @@
-//! gzip: one member or several, each with its checksum.
+//! The gzip codec. The input is one or more members, each with its own checksum.
 
 use std::io::{Error, Read, Write};
 

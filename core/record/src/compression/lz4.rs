@@ -1,13 +1,16 @@
-//! lz4: one frame of independent blocks.
+//! The LZ4 codec: one frame of independent blocks.
 //!
-//! Frames are read here and not by the library, because its reader takes a frame without its end for a whole one, and makes
-//! room for the greatest block before it has seen one. As in Kafka, blocks that lean on each other, dictionaries and a wrong
-//! header checksum (a mistake of old clients, confined to messages of magic 0) are refused: no consumer could read them.
+//! This module parses frames itself, because the library's reader accepts a truncated frame as
+//! complete and allocates the maximum block size before it has read a block. Like Kafka, it rejects
+//! linked blocks, dictionaries and an incorrect header checksum, since no consumer could read them.
+//! (Old clients computed that checksum incorrectly, but only for messages with magic 0.)
 //!
 //! ```text
-//!  magic u32 · flags u8 · block size u8 · [content size u64] · header checksum u8     (integers little-endian)
-//!  (block length u32, top bit: stored as it is · block · [checksum u32])* · 0 u32 · [content checksum u32]
+//!  magic u32 · flags u8 · block size u8 · [content size u64] · header checksum u8
+//!  (block length u32 · block · [checksum u32])* · 0 u32 · [content checksum u32]
 //! ```
+//!
+//! Integers are little-endian. The top bit of a block length marks an uncompressed block.
 
 use std::io::{Error, Write};
 
@@ -20,16 +23,16 @@ use crate::Malformed;
 use crate::cursor::Cursor;
 
 const MAGIC: [u8; 4] = 0x184D_2204u32.to_le_bytes();
-/// Version 1 and independent blocks: the bits of the flags that must be so.
+/// The required flag bits: version 1 and independent blocks.
 const FIXED_FLAGS: u8 = 0b0110_0000;
 const BLOCK_CHECKSUM: u8 = 0b0001_0000;
 const CONTENT_SIZE: u8 = 0b0000_1000;
 const CONTENT_CHECKSUM: u8 = 0b0000_0100;
 const STORED: u32 = 1 << 31;
-/// One byte of a block makes at most this many.
+/// The maximum number of output bytes per compressed byte.
 const DENSEST: usize = 255;
 
-/// What a frame's header says.
+/// A parsed frame header.
 struct Frame {
     block_max: usize,
     block_checksum: bool,
@@ -106,7 +109,7 @@ fn frame(cursor: &mut Cursor<'_>) -> Result<Frame, Malformed> {
     })
 }
 
-/// Appends what a block unpacks to, unless it does not fit.
+/// Decompresses a block and appends it to `out`. Returns `false` if it would exceed `limit`.
 fn unpack_block(
     block: &[u8],
     block_max: usize,
@@ -130,7 +133,7 @@ fn unpack_block(
     }
 }
 
-/// Appends a block that is stored as it is, unless it does not fit.
+/// Appends an uncompressed block to `out`. Returns `false` if it would exceed `limit`.
 fn store_block(
     block: &[u8],
     block_max: usize,
@@ -160,7 +163,7 @@ fn word(cursor: &mut Cursor<'_>) -> Result<u32, Malformed> {
         .ok_or(Malformed::Packed)
 }
 
-/// Blocks of 64 KiB, no content size, no checksums: what Kafka writes.
+/// The frame settings that Kafka writes: 64 KiB blocks, no content size and no checksums.
 pub(super) fn frame_info() -> FrameInfo {
     FrameInfo::new()
         .block_size(BlockSize::Max64KB)

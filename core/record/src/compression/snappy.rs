@@ -1,5 +1,8 @@
-//! snappy: raw blocks in the framing of the Java library (an eight-byte magic, two versions, then blocks behind their length,
-//! big-endian), or one raw block without any framing, as some clients send it.
+//! The Snappy codec.
+//!
+//! The usual input is the snappy-java framing: an eight-byte magic, two version numbers, and raw
+//! blocks that are each prefixed with a big-endian length. Some clients send a single raw block
+//! without framing instead.
 
 use std::io::{Error, Write};
 
@@ -10,12 +13,13 @@ use crate::Malformed;
 use crate::cursor::Cursor;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// The magic, the version and the least version able to read it.
+/// The length of the magic, the version and the minimum compatible version.
 const FRAMING_LEN: usize = 16;
 const VERSION: [u8; 4] = 1u32.to_be_bytes();
-/// What the Java library cuts its input into.
+/// The uncompressed block size that snappy-java uses.
 const BLOCK_LEN: usize = 32 * 1024;
-/// The densest element makes 64 bytes of three: a block that announces more than this times its own bytes lies.
+/// The maximum expansion ratio: the densest element expands 3 bytes to 64. A block that declares a
+/// higher ratio is invalid.
 const DENSEST: usize = 22;
 
 pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
@@ -45,7 +49,8 @@ fn next_block<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
     cursor.take(len as usize)
 }
 
-/// Appends what `block` unpacks to, unless it does not fit; its announced length is checked before anything is allocated.
+/// Decompresses a block and appends it to `out`. Returns `false` if it would exceed `limit`. The
+/// declared length is checked before anything is allocated.
 fn unpack_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<bool, Malformed> {
     let len = decompress_len(block).map_err(|_| Malformed::Packed)?;
     if len > block.len().saturating_mul(DENSEST) {
@@ -67,7 +72,7 @@ pub(super) fn pack(bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
     pack_blocks(bytes, out)
 }
 
-/// What stands before the blocks.
+/// The header that precedes the blocks.
 pub(super) fn framing() -> Vec<u8> {
     [&MAGIC[..], &VERSION, &VERSION].concat()
 }

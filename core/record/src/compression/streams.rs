@@ -1,7 +1,9 @@
-//! Packing and unpacking piece by piece, for batches of which nobody wants to hold all records at once.
+//! Streaming compression and decompression, for batches whose records are too large to hold in
+//! memory at once.
 //!
-//! S1: beside what its user holds, a stream holds the codec's window: at most 8 MiB. Frames of zstd's levels beyond 19 may ask for more, and
-//! are too large for it.
+//! S1: in addition to the caller's buffers, a stream holds only the codec's window, which is at
+//! most 8 MiB. Frames written at zstd levels above 19 may need a larger window and are rejected as
+//! too large.
 
 use std::fmt;
 use std::io::{Cursor, Read, Write};
@@ -14,10 +16,10 @@ use zstd::stream::{read, write};
 use super::{Compression, Front, gzip, lz4, snappy, zstd as frames};
 use crate::Malformed;
 
-/// Log2 of the largest window.
+/// The base-2 logarithm of the maximum window size.
 const WINDOW_LOG: u32 = 23;
 
-/// What was packed, to be read.
+/// Returns a reader that decompresses `packed`.
 pub(crate) fn unpacked<'a>(
     codec: Compression,
     packed: &'a [u8],
@@ -43,7 +45,7 @@ pub(crate) fn unpacked<'a>(
     })
 }
 
-/// Packs what it is given.
+/// An incremental compressor.
 pub(crate) enum Packer {
     Plain(Vec<u8>),
     Gzip(GzEncoder<Vec<u8>>),
@@ -52,7 +54,7 @@ pub(crate) enum Packer {
     Zstd(write::Encoder<'static, Vec<u8>>),
 }
 
-/// Why a write cannot fail.
+/// The reason a write cannot fail.
 const BUFFER: &str = "P2: a buffer takes every write";
 
 impl Packer {
@@ -83,7 +85,7 @@ impl Packer {
         written.expect(BUFFER);
     }
 
-    /// All that was packed.
+    /// Finishes the stream and returns the compressed bytes.
     pub(crate) fn finish(self) -> Vec<u8> {
         match self {
             Packer::Plain(out) | Packer::Snappy(out) => out,

@@ -1,7 +1,8 @@
-//! zstd: one frame or several.
+//! The zstd codec. The input is one or more frames.
 //!
-//! What is unpacked is its own window: a frame may ask for one of 128 MiB (what clients at the highest level do), and beside the output
-//! it would be touched as far as the output goes.
+//! The decoder uses the output buffer as its window. A frame may request a 128 MiB window, as
+//! clients do at the highest level, and a separate window would keep a second copy of the output in
+//! memory.
 
 use std::io::{Error, ErrorKind};
 
@@ -15,13 +16,15 @@ use super::{Bounded, Front};
 use crate::Malformed;
 
 const DEFAULT_LEVEL: i32 = 3;
-/// The densest block makes 128 KiB of four bytes: frames that announce more than this times their own bytes lie.
+/// The maximum expansion ratio: the densest block expands 4 bytes to 128 KiB. A frame that declares
+/// a higher ratio is invalid.
 const DENSEST: usize = 32 << 10;
-/// The largest block with its header, and then some.
+/// A generous upper bound on the size of a block and its header.
 const BLOCK: usize = 256 << 10;
-/// Of a frame that begins, so much is enough for the library to say how much it wants.
+/// The number of bytes at the start of a frame that the library needs before it can report how much
+/// more input it wants.
 const FRAME_FRONT: usize = 5;
-/// How the library says that the output does not fit.
+/// The library's error code for an output buffer that is too small.
 const TOO_SMALL: ErrorCode = (ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
 pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
@@ -54,7 +57,7 @@ pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
     Ok(Front::Whole(out))
 }
 
-/// The most that these frames can make, by their blocks.
+/// An upper bound on the decompressed size of these frames, based on their blocks.
 fn room(packed: &[u8]) -> Result<usize, Malformed> {
     let most = packed.len().saturating_mul(DENSEST);
     match decompress_bound(packed) {
@@ -84,7 +87,8 @@ pub(super) fn level(level: Option<i32>) -> i32 {
     level.unwrap_or(DEFAULT_LEVEL)
 }
 
-/// Log2 of the window for which the first frame asks; 0 when it says only how long it is, and needs no other.
+/// The base-2 logarithm of the window that the first frame requests. Returns 0 for a single-segment
+/// frame, which declares its content size instead of a window.
 pub(super) fn window_log(packed: &[u8]) -> u32 {
     const SINGLE_SEGMENT: u8 = 1 << 5;
     match packed.get(4..6) {
