@@ -1,8 +1,11 @@
-//! The runtime for replicated state: decide, append, replay, park, release. One for the controller, groups and
-//! transactions. It knows offsets only: what a record means is its [`Replicated`](ottla_machine::Replicated)'s business, where it is written
-//! its [`Tail`]'s.
+//! The runtime for replicated state machines, shared by the controller, the group coordinator and
+//! the transaction coordinator.
 //!
-//! [`Runtime`] is the whole of it; `parking` keeps the answers that wait for the high watermark.
+//! For each input, [`Runtime`] asks the state machine for a decision, appends the resulting records
+//! and replays them. It then parks the responses until the high watermark passes those records.
+//!
+//! The runtime deals only in offsets. The [`Replicated`](ottla_machine::Replicated) implementation
+//! defines what a record means, and the [`Tail`] implementation defines where it is written.
 #![forbid(unsafe_code)]
 
 pub mod limits;

@@ -1,8 +1,10 @@
-//! The bounds of the runtime.
+//! Limits of the replicated state machine runtime.
 
-/// Answers that may wait for the high watermark at once. A request beyond it is given back undecided; each one is an
-/// open question of some connection, so far more than a node has connections.
+/// The maximum number of responses that wait for the high watermark. Further requests are rejected
+/// without being processed. Each response belongs to an in-flight request, so the limit is far
+/// above the number of connections to a node.
 pub const PARKED: usize = 65_536;
 
-/// Deadlines decided in one call; the rest stay due, so that a burst of expiries does not hold up the turn.
+/// The maximum number of expired deadlines handled per call. The rest stay due, so that a burst of
+/// expirations does not stall the turn.
 pub const EXPIRED: usize = 64;

@@ -1,14 +1,14 @@
-//! Answers that wait until the high watermark has passed the offset they depend on. Filled by [`crate::Runtime`],
-//! emptied by it in the order of the offsets.
+//! Holds the responses of a [`crate::Runtime`] until the high watermark passes the offsets that
+//! they depend on.
 //!
-//! K1: answers leave in the order of their offsets, and those of one offset in the order in which they came.
-//! K2: nothing leaves before its offset is below the high watermark.
+//! - K1: responses are released in offset order, and in arrival order within one offset.
+//! - K2: no response is released until its offset is below the high watermark.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::{Offset, Ticket};
 
-/// Answers by the offset they wait for.
+/// Parked responses, ordered by the offset that they wait for.
 #[derive(Clone, Debug)]
 pub(crate) struct Parking<Response> {
     waiting: BTreeMap<(Offset, u64), (Ticket, Response)>,
@@ -27,7 +27,7 @@ impl<Response> Parking<Response> {
         self.waiting.len()
     }
 
-    /// The highest offset that anybody waits for.
+    /// The highest offset that any response waits for.
     pub(crate) fn last(&self) -> Option<Offset> {
         self.waiting
             .last_key_value()
@@ -40,7 +40,7 @@ impl<Response> Parking<Response> {
             .insert((after, self.arrivals), (ticket, response));
     }
 
-    /// Takes out everything that waited for an offset below `high_watermark`.
+    /// Moves every response whose offset is below `high_watermark` to `out`.
     pub(crate) fn release(&mut self, high_watermark: Offset, out: &mut Vec<(Ticket, Response)>) {
         while let Some(entry) = self.waiting.first_entry() {
             if entry.key().0 >= high_watermark {
@@ -50,7 +50,8 @@ impl<Response> Parking<Response> {
         }
     }
 
-    /// Takes out every ticket; the answers are dropped, for what they say may never have happened.
+    /// Removes and returns all tickets. The responses are dropped, because the records that they
+    /// depend on may never be committed.
     pub(crate) fn give_back(&mut self) -> Vec<Ticket> {
         std::mem::take(&mut self.waiting)
             .into_values()

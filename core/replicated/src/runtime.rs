@@ -1,19 +1,33 @@
-//! The runtime itself. Causes come in from the owner of the log (shard, quorum), records go out through its [`Tail`],
-//! answers come back as an [`Outcome`] or, once committed, as [`Passed`].
+//! Runs one replicated state machine.
 //!
-//! | state | `load` | `begin` | `step`, `on_time` | `on_high_watermark` | `end` | `restart` |
-//! |---|---|---|---|---|---|---|
-//! | idle: follows the log | replays | → leader term | bug | moves | nothing to give back | replaced |
-//! | leader term | replays (others' entries) | bug | decides, appends, replays, parks | releases, calls | → idle or stale | bug |
-//! | stale: replayed what may never be committed | bug | bug | bug | ignored | nothing to give back | → idle |
+//! The owner of the log (the shard or the quorum) passes in causes, and the runtime appends records
+//! through the owner's [`Tail`]. It returns responses either immediately in an [`Outcome`], or in
+//! [`Passed`] once their records are committed.
 //!
-//! R1: hard state == replay(log to `end_offset`); offsets only grow, nothing is replayed that was not appended, and the runtime is
-//! told of everything that others append to the same log (`load`, `skip`) before it appends again.
-//! R2: no answer leaves before the records it depends on are committed; in the order of their offsets.
-//! R3: every ticket that came in leaves exactly once: answered, refused, or given back at the end of the leader term.
-//! R4: soft state and timers live exactly as long as the leader term.
-//! R5: a leader term that ended with uncommitted records leaves its hard state unusable until it is replaced.
-//! R6: the high watermark never goes back and never passes `end_offset`.
+//! The runtime is *idle* while it follows the log and *leading* during a leader term. It is *stale*
+//! after a term that replayed records which may never be committed.
+//!
+//! | Method | Idle | Leading | Stale |
+//! |---|---|---|---|
+//! | `load` | replays | replays other writers' entries | panics |
+//! | `begin` | becomes leading | panics | panics |
+//! | `step` | panics | decides, appends, replays, parks | panics |
+//! | `on_time` | no effect | like `step`, for expired deadlines | no effect |
+//! | `on_high_watermark` | records it | releases responses and calls | no effect |
+//! | `end` | no effect | becomes idle or stale | no effect |
+//! | `restart` | replaces the state | panics | replaces the state, becomes idle |
+//!
+//! - R1: hard state equals the result of replaying the log to `end_offset`. Offsets only increase,
+//!   and only appended records are replayed. Before the runtime appends again, the owner reports
+//!   everything that other writers appended to the log, through `load` or `skip`.
+//! - R2: a response is released only after the records that it depends on are committed. Responses
+//!   are released in offset order.
+//! - R3: every ticket is returned exactly once: with a response, with a rejection, or at the end of
+//!   the leader term.
+//! - R4: soft state and timers exist for exactly the duration of the leader term.
+//! - R5: if a leader term ends with uncommitted records, hard state is unusable until it is
+//!   replaced.
+//! - R6: the high watermark never decreases and never exceeds `end_offset`.
 
 use ottla_machine::{
     Cause, Decision, Emit, Entry, Now, Offset, Release, Replicated, Ticket, Time, Timers,
@@ -22,14 +36,14 @@ use ottla_machine::{
 use crate::parking::Parking;
 use crate::{Refused, Tail, limits};
 
-/// What a step led to at once.
+/// The immediate results of a step.
 #[must_use]
 pub struct Outcome<R: Replicated> {
-    /// Answers that depend on nothing uncommitted.
+    /// Responses that depend on no uncommitted record.
     pub replies: Vec<(Ticket, R::Response)>,
-    /// Questions that could not be taken: nothing was written for them, and nobody else will answer them.
+    /// Rejected requests. Nothing was appended for them, and the caller must respond to them.
     pub refused: Vec<(Ticket, Refused)>,
-    /// Work to hand away; its products come back as [`Cause::Computed`].
+    /// Jobs to offload. The caller passes their results back as [`Cause::Computed`].
     pub jobs: Vec<R::Job>,
 }
 
@@ -43,12 +57,13 @@ impl<R: Replicated> Default for Outcome<R> {
     }
 }
 
-/// What the high watermark set free.
+/// The responses and calls released by an advance of the high watermark.
 #[must_use]
 pub struct Passed<R: Replicated> {
-    /// Answers, in the order of the offsets they waited for.
+    /// Responses, in the order of the offsets that they waited for.
     pub replies: Vec<(Ticket, R::Response)>,
-    /// What must now go on outside; once it is done it comes back as [`Cause::Returned`].
+    /// External actions that are now due. The caller reports each completion as
+    /// [`Cause::Returned`].
     pub calls: Vec<R::Call>,
 }
 
@@ -68,7 +83,7 @@ struct LeaderTerm<R: Replicated> {
     parked: Parking<R::Response>,
 }
 
-/// One replicated state with its place in its log.
+/// A replicated state machine and its position in its log.
 pub struct Runtime<R: Replicated> {
     state: R,
     end: Offset,
@@ -94,7 +109,8 @@ where
 }
 
 impl<R: Replicated> Runtime<R> {
-    /// A state as it stands before the entry at `at` (0, or the end of a snapshot, which is committed).
+    /// Creates a runtime whose `state` reflects all entries before `at`. That offset is either 0 or
+    /// the end of a snapshot, so those entries are committed.
     pub fn new(mut state: R, at: Offset) -> Runtime<R> {
         state.skipped(at);
         Runtime {
@@ -106,7 +122,7 @@ impl<R: Replicated> Runtime<R> {
         }
     }
 
-    /// Hard state to the end of the log: not all of it need be committed.
+    /// The hard state at the end of the log, which may include uncommitted records.
     pub fn state(&self) -> &R {
         &self.state
     }
@@ -116,29 +132,29 @@ impl<R: Replicated> Runtime<R> {
         self.end
     }
 
-    /// Everything below it is committed, as far as the runtime was told.
+    /// The last reported high watermark. All offsets below it are committed.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Whether there is a leader term.
+    /// Whether a leader term is active.
     pub fn leads(&self) -> bool {
         self.term.is_some()
     }
 
-    /// Who waits for something else than the high watermark.
+    /// The tickets of requests that wait for something other than the high watermark.
     pub fn waiting(&self) -> Vec<Ticket> {
         let term = self.term.as_ref();
         term.map_or_else(Vec::new, |term| R::waiting(&term.soft))
     }
 
-    /// How many answers wait for the high watermark.
+    /// The number of responses that wait for the high watermark.
     pub fn parked(&self) -> usize {
         self.term.as_ref().map_or(0, |term| term.parked.len())
     }
 
-    /// Takes an entry in that is in the log already: loading, following, or one that others wrote to the same log.
-    /// Holes (compaction) are fine.
+    /// Replays an entry that is already in the log: during loading, while following, or after
+    /// another writer appended it. Offset gaps left by compaction are allowed.
     pub fn load(&mut self, offset: Offset, entry: Entry<&R::Record>) {
         assert!(!self.stale, "R5: hard state must be replaced first");
         assert!(offset >= self.end, "R1: {offset} was replayed already");
@@ -146,7 +162,7 @@ impl<R: Replicated> Runtime<R> {
         self.end = offset.plus(1);
     }
 
-    /// Steps over entries that mean nothing to the state (control batches, holes): the log is read to `end`.
+    /// Advances to `end`, skipping control batches and gaps that do not affect the state.
     pub fn skip(&mut self, end: Offset) {
         assert!(!self.stale, "R5: hard state must be replaced first");
         assert!(end >= self.end, "R1: the log never ends earlier");
@@ -154,7 +170,8 @@ impl<R: Replicated> Runtime<R> {
         self.end = end;
     }
 
-    /// A leader term starts; the log is loaded to its end and says what is committed.
+    /// Starts a leader term. The caller must have loaded the log to its end and reported the high
+    /// watermark.
     pub fn begin(&mut self, now: Now, view: &R::View) -> Passed<R> {
         assert!(self.term.is_none(), "R4: one leader term at a time");
         assert!(!self.stale, "R5: hard state must be replaced first");
@@ -177,7 +194,8 @@ impl<R: Replicated> Runtime<R> {
         passed
     }
 
-    /// Decides one cause: appends what was decided, replays it, parks the answers that wait.
+    /// Handles one cause: makes a decision, appends and replays its records, and parks the
+    /// responses that must wait for a commit.
     pub fn step(
         &mut self,
         now: Now,
@@ -191,7 +209,8 @@ impl<R: Replicated> Runtime<R> {
         outcome
     }
 
-    /// Decides the deadlines that have come, a bounded number of them; [`Runtime::deadline`] tells when to come back.
+    /// Handles a bounded number of expired deadlines. [`Runtime::deadline`] returns the time for
+    /// the next call.
     pub fn on_time(
         &mut self,
         now: Now,
@@ -211,12 +230,13 @@ impl<R: Replicated> Runtime<R> {
         outcome
     }
 
-    /// When [`Runtime::on_time`] is due next.
+    /// The time at which [`Runtime::on_time`] must next be called.
     pub fn deadline(&self) -> Option<Time> {
         self.term.as_ref()?.timers.next()
     }
 
-    /// Everything below `high_watermark` is committed: answers leave, and what must go on outside is told.
+    /// Marks all offsets below `high_watermark` as committed, and returns the responses and
+    /// external calls that this releases.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) -> Passed<R> {
         let mut passed = Passed::default();
         if self.stale || high_watermark <= self.high_watermark {
@@ -236,8 +256,9 @@ impl<R: Replicated> Runtime<R> {
         passed
     }
 
-    /// The leader term is over: resigned, fenced, or an accepted append failed. The tickets given back are nobody's any
-    /// more; the owner answers them NOT_CONTROLLER or NOT_COORDINATOR.
+    /// Ends the leader term, because the leader resigned or was fenced, or an accepted append
+    /// failed. Returns the outstanding tickets, which the owner must fail with `NOT_CONTROLLER` or
+    /// `NOT_COORDINATOR`.
     pub fn end(&mut self) -> Vec<Ticket> {
         let Some(mut term) = self.term.take() else {
             return Vec::new();
@@ -248,7 +269,8 @@ impl<R: Replicated> Runtime<R> {
         tickets
     }
 
-    /// Replaces hard state: `state` is the replay of all that is committed below `at`.
+    /// Replaces the hard state. `state` must be the result of replaying the committed log below
+    /// `at`.
     pub fn restart(&mut self, state: R, at: Offset) {
         assert!(
             self.term.is_none(),
@@ -257,12 +279,13 @@ impl<R: Replicated> Runtime<R> {
         *self = Runtime::new(state, at);
     }
 
-    /// Whether hard state holds what may never be committed, so that [`Runtime::restart`] must come next.
+    /// Whether hard state includes records that may never be committed. If so, the caller must call
+    /// [`Runtime::restart`] next.
     pub fn is_stale(&self) -> bool {
         self.stale
     }
 
-    /// The invariants that hold between calls.
+    /// Asserts the invariants that must be true between calls.
     pub fn check(&self) {
         assert!(self.high_watermark <= self.end, "R6");
         assert!(!self.stale || self.term.is_none(), "R5");

@@ -1,4 +1,5 @@
-//! The runtime under a toy: a counter that is added to, read, and reset by a timer. Transcripts: causes in, answers out.
+//! Tests the runtime with a toy state machine: a counter that supports additions, reads and a timed
+//! reset. Each test feeds in causes and checks the responses.
 
 use ottla_machine::{
     Cause, Deadlines, Decision, Emit, Entry, Forgets, NoJob, Now, Offset, ProducerId, Release,
@@ -7,7 +8,7 @@ use ottla_machine::{
 
 use crate::{Refused, Runtime, Tail, limits};
 
-/// Sums what was added; in soft state it counts how often it was asked in this leader term.
+/// Sums the added values. Its soft state counts the requests in the current leader term.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Counter {
     sum: i64,
@@ -93,7 +94,7 @@ impl Replicated for Counter {
     }
 }
 
-/// A log in memory that refuses what it is told to refuse.
+/// An in-memory log that can be set to reject appends.
 #[derive(Default)]
 struct Log {
     records: Vec<i64>,
@@ -116,7 +117,7 @@ impl Tail<i64> for Log {
     }
 }
 
-/// Answers and refusals by ticket number.
+/// Responses and rejections, by ticket number.
 type Answers = (Vec<(u32, Told)>, Vec<(u32, Refused)>);
 
 struct World {
@@ -155,7 +156,7 @@ impl World {
         }
     }
 
-    /// Asks; answers what came at once.
+    /// Sends a request and returns the immediate results.
     fn ask(&mut self, ask: Ask) -> Answers {
         self.asked += 1;
         let cause = Cause::Request(ticket(self.asked), ask);
@@ -172,7 +173,7 @@ impl World {
         by_slot(passed.replies)
     }
 
-    /// R1, against a replay from nothing.
+    /// Checks R1 by replaying the log from the start.
     fn check(&self) {
         self.runtime.check();
         let mut again = Counter::default();
