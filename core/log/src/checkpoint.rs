@@ -1,16 +1,17 @@
-//! Kafka's small text files: offset checkpoints of a log directory, a log's leader epochs, `partition.metadata`.
-//! Bytes in, values out, and back; reading and replacing the files is [`crate::Load`]'s and [`crate::Rewrite`]'s.
+//! Parses and prints Kafka's small text files: the offset checkpoints of a log directory,
+//! `leader-epoch-checkpoint` and `partition.metadata`. This module does no I/O; [`crate::Load`]
+//! reads the files and [`crate::Rewrite`] replaces them.
 //!
-//! Invariants
-//! - C1: what is printed parses to the same value.
-//! - C2: no input makes a parser allocate more than a multiple of its length.
+//! Invariants:
+//! - C1: parsing printed output returns the original value.
+//! - C2: a parser's allocations are at most proportional to the length of its input.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use ottla_machine::{LeaderEpoch, Offset};
 
-/// Why bytes are not the checkpoint they should be, for people.
+/// A human-readable description of why a checkpoint file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadCheckpoint(pub String);
 
@@ -29,14 +30,14 @@ fn bad(what: impl Into<String>) -> BadCheckpoint {
 /// Offsets by topic name and partition index.
 pub type Offsets = BTreeMap<(String, i32), i64>;
 
-/// The largest offset checkpoint of a log directory that is read: a million partitions.
+/// The maximum size of an offset checkpoint that is read; enough for a million partitions.
 pub const CHECKPOINT_BYTES: u32 = 64 << 20;
 
-/// The file that says up to where each log had been durable.
+/// The name of the file that records the offset up to which each log is durable.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 
-/// Reads `recovery-point-offset-checkpoint`, `replication-offset-checkpoint`, `log-start-offset-checkpoint` or
-/// `cleaner-offset-checkpoint`.
+/// Parses `recovery-point-offset-checkpoint`, `replication-offset-checkpoint`,
+/// `log-start-offset-checkpoint` or `cleaner-offset-checkpoint`.
 pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, BadCheckpoint> {
     let mut offsets = Offsets::new();
     for line in entries(bytes)? {
@@ -51,7 +52,7 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, BadCheckpoint> {
     Ok(offsets)
 }
 
-/// Writes an offset checkpoint.
+/// Serializes an offset checkpoint.
 pub fn print_offsets(offsets: &Offsets) -> Vec<u8> {
     let mut out = format!("0\n{}\n", offsets.len());
     for ((topic, index), offset) in offsets {
@@ -60,7 +61,7 @@ pub fn print_offsets(offsets: &Offsets) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Reads `leader-epoch-checkpoint`: epochs with their start offsets, as they stand there.
+/// Parses `leader-epoch-checkpoint` into epochs and their start offsets, in file order.
 pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>, BadCheckpoint> {
     let mut epochs = Vec::new();
     for line in entries(bytes)? {
@@ -75,7 +76,7 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>, BadCheck
     Ok(epochs)
 }
 
-/// Writes `leader-epoch-checkpoint`.
+/// Serializes `leader-epoch-checkpoint`.
 pub fn print_epochs(epochs: &[(LeaderEpoch, Offset)]) -> Vec<u8> {
     let mut out = format!("0\n{}\n", epochs.len());
     for (epoch, start) in epochs {
@@ -84,8 +85,9 @@ pub fn print_epochs(epochs: &[(LeaderEpoch, Offset)]) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// The lines after version and count, as many as the count says. No bytes are no lines: Kafka makes its checkpoints empty when it
-/// starts, and may be killed before it has something to write.
+/// Returns the lines after the version and the count, and checks that they match the count. An
+/// empty file has no entries: Kafka creates empty checkpoints at startup and may be killed before
+/// it writes to them.
 fn entries(bytes: &[u8]) -> Result<Vec<&str>, BadCheckpoint> {
     if bytes.is_empty() {
         return Ok(Vec::new());
@@ -113,7 +115,7 @@ fn number<N: std::str::FromStr>(word: Option<&str>) -> Result<N, BadCheckpoint> 
         .ok_or_else(|| bad(format!("{word:?} is not a number that fits")))
 }
 
-/// Reads the topic id out of `partition.metadata`.
+/// Parses the topic ID from `partition.metadata`.
 pub fn parse_partition_metadata(bytes: &[u8]) -> Result<[u8; 16], BadCheckpoint> {
     let text = std::str::from_utf8(bytes).map_err(|_| bad("it is not text"))?;
     let mut version = None;
@@ -133,14 +135,14 @@ pub fn parse_partition_metadata(bytes: &[u8]) -> Result<[u8; 16], BadCheckpoint>
         .ok_or_else(|| bad(format!("{topic_id:?} is not a topic id")))
 }
 
-/// Writes `partition.metadata`.
+/// Serializes `partition.metadata`.
 pub fn print_partition_metadata(topic_id: &[u8; 16]) -> Vec<u8> {
     format!("version: 0\ntopic_id: {}", print_id(topic_id)).into_bytes()
 }
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// An id as Kafka prints it: 22 characters of the URL-safe base 64, without padding.
+/// Formats an ID as Kafka does: 22 characters of URL-safe base64, without padding.
 fn print_id(id: &[u8; 16]) -> String {
     let number = u128::from_be_bytes(*id);
     // 132 bits make 22 digits; the lowest four of them are zero.

@@ -1,61 +1,72 @@
-//! The settings of one log, by Kafka's topic configuration names.
+//! The configuration of a log. Most fields correspond to Kafka topic configurations.
 
 use ottla_record::Compression;
 
-/// What a topic's configuration says about its logs. Shared by all partitions of the topic.
+/// The log configuration of a topic, shared by all of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment that would grow past this is rolled.
+    /// `segment.bytes`: the log rolls before a segment exceeds this size.
     pub segment_bytes: u64,
-    /// `segment.ms`: a segment whose first record is older than this is rolled at the next append.
+    /// `segment.ms`: the log rolls at the next append if the active segment's first record is older
+    /// than this.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`, drawn once by the owner: taken off `segment_ms`.
+    /// The jitter to subtract from `segment_ms`. The owner chooses it once, at random, based on
+    /// `segment.jitter.ms`.
     pub segment_jitter_ms: i64,
-    /// `segment.index.bytes`: a segment whose index would grow past this is rolled.
+    /// `segment.index.bytes`: the log rolls before a segment's index exceeds this size.
     pub segment_index_bytes: u32,
-    /// `index.interval.bytes`: how many bytes lie between two index entries, about.
+    /// `index.interval.bytes`: the approximate number of bytes between index entries.
     pub index_interval_bytes: u32,
-    /// `retention.ms`; negative: for ever.
+    /// `retention.ms`; a negative value means no limit.
     pub retention_ms: i64,
-    /// `retention.bytes`; negative: without limit.
+    /// `retention.bytes`; a negative value means no limit.
     pub retention_bytes: i64,
-    /// `cleanup.policy` holds `delete`.
+    /// Whether `cleanup.policy` includes `delete`.
     pub delete: bool,
-    /// `cleanup.policy` holds `compact`: every record needs a key.
+    /// Whether `cleanup.policy` includes `compact`, in which case every record needs a key.
     pub compact: bool,
-    /// `min.cleanable.dirty.ratio`, in millionths: a log is compacted when more of it is dirty.
+    /// `min.cleanable.dirty.ratio`, in millionths: a log is compacted when its dirty ratio exceeds
+    /// this.
     pub min_cleanable_dirty_ratio: u32,
-    /// `min.compaction.lag.ms`: younger segments are not compacted.
+    /// `min.compaction.lag.ms`: segments younger than this are not compacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: what is older is compacted however little it is.
+    /// `max.compaction.lag.ms`: records older than this are compacted regardless of the dirty
+    /// ratio.
     pub max_compaction_lag_ms: i64,
-    /// `delete.retention.ms`: how long a tombstone stays after a compaction has met it.
+    /// `delete.retention.ms`: how long a tombstone is retained after compaction first processes it.
     pub delete_retention_ms: i64,
-    /// `max.message.bytes`: the largest batch.
+    /// `max.message.bytes`: the maximum batch size.
     pub max_message_bytes: usize,
-    /// `message.timestamp.type` is `LogAppendTime`.
+    /// Whether `message.timestamp.type` is `LogAppendTime`.
     pub append_time: bool,
     /// `message.timestamp.before.max.ms`.
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `compression.type`: `None` is `producer`, else the codec and its level.
+    /// `compression.type`: the codec and its level, or `None` for `producer`.
     pub compression: Option<(Compression, Option<i32>)>,
-    /// `produce.batch.validation` is `strict`: compressed batches are unpacked before they are believed.
+    /// Whether `produce.batch.validation` is `strict`, in which case every compressed batch is
+    /// decompressed and validated.
     pub strict_validation: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
-    /// No setting: a life begins one epoch, once all before it is durable. So it is with the metadata log.
+    /// Internal, set for the metadata log of a single-node quorum: each run of the process starts
+    /// one epoch, and only after all earlier records are durable. Recovery uses this to distinguish
+    /// corruption from a torn write.
     pub one_epoch_a_life: bool,
-    /// No setting: whether the log ends where it should is for its owner to say, who knows of snapshots. So it is with the metadata log.
+    /// Internal, set for the metadata log: the owner checks whether the log ends at the expected
+    /// offset, because only the owner knows about snapshots.
     pub end_is_judged: bool,
-    /// No setting: what finds no room set aside for it is written all the same, since a disk may keep some back. So it is with the metadata
-    /// log: without it no topic could be deleted to make room.
+    /// Internal, set for the metadata log: attempt a write even if preallocation fails, since the
+    /// file system may have reserved space. Otherwise no topic could be deleted to free space on a
+    /// full disk.
     pub insists: bool,
-    /// No setting: a batch that was durable, and whose checksum does not fit any more, stays where it lies, and whoever reads it looks. So it is
-    /// with the log of groups: such a batch costs what it said, not every group.
+    /// Internal, set for `__consumer_offsets`: a durable batch with a checksum mismatch stays in
+    /// the log, and readers must verify checksums. The corruption then loses only that batch's
+    /// records instead of making all of the partition's groups unavailable.
     pub keeps_damage: bool,
-    /// No setting: the last stop was clean, so all of the log was durable, although it is read again.
+    /// Internal: the last shutdown was clean, so the entire log was durable even though it is being
+    /// recovered.
     pub was_durable: bool,
 }
 

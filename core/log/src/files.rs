@@ -1,4 +1,5 @@
-//! The files beside a segment, read for people: what lies in them, as a log itself reads them. Bytes in, entries out.
+//! Parsers for a segment's index and snapshot files, for use by inspection tools. They use the same
+//! code as the log itself and do no I/O.
 
 pub use crate::disk::file_names::{FileName, aside_name};
 pub use crate::producer_state::ProducerEntry;
@@ -13,42 +14,43 @@ use crate::producer_state::Producers;
 /// An entry of `.index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
-    /// The last offset of a batch less the segment's base.
+    /// The last offset of a batch, relative to the segment's base offset.
     pub relative: u32,
-    /// Where the batch begins.
+    /// The byte position at which the batch starts.
     pub position: u32,
 }
 
 /// An entry of `.timeindex`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
-    /// The newest timestamp so far, milliseconds.
+    /// The largest timestamp so far, in milliseconds.
     pub timestamp: i64,
-    /// The last offset of the batch that has it, less the segment's base.
+    /// The last offset of the batch with that timestamp, relative to the segment's base offset.
     pub relative: u32,
 }
 
 /// An entry of `.txnindex`: an aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedEntry {
-    /// Whose it was.
+    /// The ID of the transaction's producer.
     pub producer_id: i64,
-    /// Its first offset.
+    /// The first offset of the transaction.
     pub first: i64,
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub last: i64,
-    /// The last stable offset then.
+    /// The last stable offset at the time of the abort.
     pub last_stable: i64,
 }
 
-/// Reads the `.index` of a segment of so many bytes. `None`: it is none, or does not rise, or points beyond the segment.
+/// Parses the `.index` file of a segment of `segment_bytes` bytes. Returns `None` if the file is
+/// malformed, is not strictly increasing, or points beyond the segment.
 pub fn offset_index(bytes: &[u8], segment_bytes: u64) -> Option<Vec<IndexEntry>> {
     let index = OffsetIndex::parse(bytes, segment_bytes)?;
     let entry = |&(relative, position): &(u32, u32)| IndexEntry { relative, position };
     Some(index.from(0).iter().map(entry).collect())
 }
 
-/// Reads a `.timeindex`. `None`: it is none, or does not rise.
+/// Parses a `.timeindex` file. Returns `None` if it is malformed or not strictly increasing.
 pub fn time_index(bytes: &[u8]) -> Option<Vec<TimeEntry>> {
     let index = TimeIndex::parse(bytes)?;
     let entry = |(timestamp, relative)| TimeEntry {
@@ -58,7 +60,7 @@ pub fn time_index(bytes: &[u8]) -> Option<Vec<TimeEntry>> {
     Some(index.entries().map(entry).collect())
 }
 
-/// Reads a `.txnindex`; whether all of it was one.
+/// Parses a `.txnindex` file. Returns the valid entries and whether the entire file was valid.
 pub fn transaction_index(bytes: &[u8]) -> (Vec<AbortedEntry>, bool) {
     let mut aborted = AbortedTransactions::default();
     let whole = aborted.take_file(bytes, Offset(0), Offset(i64::MAX));
@@ -71,7 +73,7 @@ pub fn transaction_index(bytes: &[u8]) -> (Vec<AbortedEntry>, bool) {
     (entries.collect(), whole)
 }
 
-/// Reads a `.snapshot`. `None`: it is none, or not whole.
+/// Parses a producer `.snapshot` file. Returns `None` if it is malformed or truncated.
 pub fn producer_snapshot(bytes: &[u8]) -> Option<Vec<ProducerEntry>> {
     Some(Producers::parse(bytes)?.entries().collect())
 }

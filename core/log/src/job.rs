@@ -1,4 +1,5 @@
-//! The CPU work of a log that would hold up a step: validation by records, looking into packed ones, and what a compaction does with its chunks.
+//! A log's CPU-bound work that would take too long inside a step: validating records, reading the
+//! timestamps of compressed records, and processing chunks for compaction.
 
 use std::sync::Arc;
 
@@ -10,40 +11,42 @@ use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
 use crate::read::time_lookup::times;
 use crate::{LogConfig, Origin, Ready, Refusal};
 
-/// Work on owned inputs.
+/// A CPU-bound job that owns its inputs.
 #[derive(Clone, Debug)]
 pub enum LogJob {
-    /// Validate a batch by its records. Product: [`LogProduct::Validated`].
+    /// Validates the records of a batch. Produces [`LogProduct::Validated`].
     Validate {
-        /// The topic's settings.
+        /// The topic's configuration.
         config: Arc<LogConfig>,
-        /// When it came.
+        /// The time at which the batch arrived.
         now: WallMs,
         /// The batch.
         records: Bytes,
-        /// The size of the buffer that it keeps alive.
+        /// The size of the buffer that `records` keeps alive.
         pins: usize,
-        /// Who appends it.
+        /// The source of the batch.
         origin: Origin,
     },
-    /// Find out when the records of the packed batch at the front of these bytes were made. Product: [`LogProduct::Times`].
+    /// Extracts the record timestamps from the compressed batch at the start of these bytes.
+    /// Produces [`LogProduct::Times`].
     Times(Bytes),
-    /// Note the keys of a chunk for a compaction. Product: [`LogProduct::Mapped`].
+    /// Collects the keys of a chunk for compaction. Produces [`LogProduct::Mapped`].
     Map(Box<Mapping>),
-    /// Leave out of a chunk what a compaction does. Product: [`LogProduct::Filtered`].
+    /// Removes from a chunk the records that compaction discards. Produces
+    /// [`LogProduct::Filtered`].
     Filter(Box<Filtering>),
 }
 
-/// What comes of a [`LogJob`].
+/// The result of a [`LogJob`].
 #[derive(Clone, Debug)]
 pub enum LogProduct {
-    /// Of `Validate`: what to give to [`crate::Log::append_ready`].
+    /// The result of `Validate`. Pass a valid batch to [`crate::Log::append_ready`].
     Validated(Result<Ready, Refusal>),
-    /// Of `Times`: to be put into [`crate::Blocks`].
+    /// The result of `Times`. Store it in [`crate::Blocks`].
     Times(Result<Bytes, Malformed>),
-    /// Of `Map`: to be given to [`crate::Log::on_product`].
+    /// The result of `Map`. Pass it to [`crate::Log::on_product`].
     Mapped(Result<Mapped, String>),
-    /// Of `Filter`: to be given to [`crate::Log::on_product`].
+    /// The result of `Filter`. Pass it to [`crate::Log::on_product`].
     Filtered(Result<Filtered, String>),
 }
 

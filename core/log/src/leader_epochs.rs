@@ -1,7 +1,7 @@
-//! Which leader epoch began at which offset.
+//! The leader epoch cache, which maps each leader epoch to its start offset.
 //!
-//! Invariants
-//! - L1: epochs rise strictly, and so do their start offsets.
+//! Invariants:
+//! - L1: epochs and their start offsets are strictly increasing.
 
 use ottla_machine::{LeaderEpoch, Offset};
 
@@ -10,7 +10,8 @@ use ottla_machine::{LeaderEpoch, Offset};
 pub(crate) struct LeaderEpochs(Vec<(LeaderEpoch, Offset)>);
 
 impl LeaderEpochs {
-    /// From a checkpoint. Entries that contradict later ones are dropped, as when they had been assigned in order.
+    /// Builds the cache from checkpoint entries by assigning them in order, which drops conflicting
+    /// entries.
     pub(crate) fn from_entries(entries: Vec<(LeaderEpoch, Offset)>) -> LeaderEpochs {
         let mut epochs = LeaderEpochs::default();
         for (epoch, start) in entries {
@@ -29,7 +30,8 @@ impl LeaderEpochs {
         self.0.last().map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
     }
 
-    /// `epoch` starts at `start` unless it has begun already. Answers whether anything changed.
+    /// Starts `epoch` at `start`, unless it or a later epoch has already started. Returns whether
+    /// the cache changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if epoch <= self.latest() {
             return false;
@@ -40,7 +42,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// A batch of `epoch` lies at `base`, and nothing is known of what lies behind it. What contradicts it goes.
+    /// Records that recovery found a batch of `epoch` at `base`, without implying anything about
+    /// later batches. Removes conflicting entries and returns whether the cache changed.
     pub(crate) fn found(&mut self, epoch: LeaderEpoch, base: Offset) -> bool {
         if self.at(base) == epoch {
             return false;
@@ -58,14 +61,15 @@ impl LeaderEpochs {
         self.assign(epoch, base) || cut
     }
 
-    /// The log ends at `end` now; epochs that began there or later were those of records that are gone.
+    /// Removes the epochs that start at or after `end`, the new log end offset.
     pub(crate) fn truncate_end(&mut self, end: Offset) -> bool {
         let before = self.0.len();
         self.0.retain(|(_, start)| *start < end);
         before != self.0.len()
     }
 
-    /// Appends from `from` on never happened; the newest epoch has begun nevertheless.
+    /// Undoes the appends from `from` on. The latest epoch is preserved and starts no later than
+    /// `from`.
     pub(crate) fn undo(&mut self, from: Offset) -> bool {
         match self.0.last().copied() {
             Some((epoch, start)) if start > from => {
@@ -77,7 +81,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// The log starts at `start` now.
+    /// Trims the cache to `start`, the new log start offset.
     pub(crate) fn truncate_start(&mut self, start: Offset) -> bool {
         let below = self.0.partition_point(|(_, old)| *old <= start);
         match below.checked_sub(1) {
@@ -90,7 +94,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// The largest epoch at or below `epoch`, and where it ends in a log that ends at `end`.
+    /// The largest epoch at or below `epoch` and its end offset, given the log end offset `end`.
     pub(crate) fn end_of(&self, epoch: LeaderEpoch, end: Offset) -> (LeaderEpoch, Offset) {
         let undefined = (LeaderEpoch::NONE, Offset(-1));
         if epoch <= LeaderEpoch::NONE {
@@ -127,11 +131,12 @@ impl LeaderEpochs {
     }
 }
 
-/// The epochs of a log, and how much of them `leader-epoch-checkpoint` does not say.
+/// The leader epoch cache, and the extent to which `leader-epoch-checkpoint` lags behind it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SavedEpochs {
     known: LeaderEpochs,
-    /// From where on the file says something else, and what a rewrite on its way will put right.
+    /// `unsaved` is the first offset at which the file differs from the cache. `saving` is the same
+    /// for the changes that an in-progress rewrite covers.
     unsaved: Option<Offset>,
     saving: Option<Offset>,
 }
@@ -141,12 +146,12 @@ impl SavedEpochs {
         &self.known
     }
 
-    /// What the file said.
+    /// Loads the entries from the checkpoint file.
     pub(crate) fn load(&mut self, entries: Vec<(LeaderEpoch, Offset)>) {
         self.known = LeaderEpochs::from_entries(entries);
     }
 
-    /// The file says something else of offsets from `from` on.
+    /// Marks the file as out of date for offsets from `from` on.
     pub(crate) fn differ_from(&mut self, from: Offset) {
         let known = self.unsaved.unwrap_or(Offset(i64::MAX));
         self.unsaved = Some(known.min(from));
@@ -188,25 +193,26 @@ impl SavedEpochs {
         self.note(moved, Offset(i64::MAX));
     }
 
-    /// Below which offset the file is right.
+    /// The offset below which the file is up to date.
     pub(crate) fn saved_to(&self) -> Offset {
         let unsaved = [self.unsaved, self.saving].into_iter().flatten();
         unsaved.min().unwrap_or(Offset(i64::MAX))
     }
 
-    /// Whether the file is to be written anew. An epoch in which nothing was appended leaves no trace, so one that has just begun waits for its
-    /// first record: a start with thousands of partitions would else write thousands of files.
+    /// Whether the file needs rewriting. An epoch without records need not be persisted, so a new
+    /// epoch waits for its first record. Otherwise, a broker that starts with thousands of
+    /// partitions would write thousands of files.
     pub(crate) fn wants_saving(&self, written: Offset, assigned: Offset) -> bool {
         let differs = |from: Offset| from != written || from != assigned;
         self.unsaved.is_some_and(differs)
     }
 
-    /// The file is being written.
+    /// Records that a rewrite of the file has started.
     pub(crate) fn begin_saving(&mut self) {
         self.saving = self.unsaved.take();
     }
 
-    /// The file was written, or not.
+    /// Records whether the rewrite succeeded.
     pub(crate) fn end_saving(&mut self, is_written: bool) {
         let from = self.saving.take();
         if !is_written {

@@ -1,34 +1,36 @@
-//! One partition's log: Kafka's segments, indexes, leader epochs and producer state. `FORMAT.md` beside this crate
-//! says which bytes lie in which file, when they are synced, and what a crash leaves.
+//! The log of one partition: segments, indexes, leader epochs and producer state, in Kafka's
+//! on-disk format. This crate's `FORMAT.md` describes the files, when they are synced, and what a
+//! crash can leave behind.
 //!
-//! | where | what |
+//! | Module | Responsibility |
 //! |---|---|
-//! | `log`, `offsets` | the state of an open log, how events reach its parts, and where it stands |
-//! | `open` | from a directory to a log: recovery after a crash, repair of damage |
-//! | `append` | validation of what clients send, the writer, new segments |
-//! | `read` | records by offset and by time, the cache of recent batches |
-//! | `segments`, `indexes` | the files of a log and what is known of them |
-//! | `producer_state`, `leader_epochs` | who wrote what: duplicates, transactions, terms |
-//! | `retention`, `compaction` | what goes, and what takes its place |
-//! | `shutdown` | a clean stop, and the removal of a log |
-//! | `disk`, `rewrites`, `checkpoint`, `files` | names, small files read and replaced whole, their formats |
+//! | `log`, `offsets` | The state of a log, event dispatch, and its offsets |
+//! | `open` | Opening a directory, crash recovery, and repair of corruption |
+//! | `append` | Validating produced batches, writing them, and rolling segments |
+//! | `read` | Lookups by offset and by time, and the cache of recent batches |
+//! | `segments`, `indexes` | Segment files and their metadata |
+//! | `producer_state`, `leader_epochs` | Duplicate detection, transactions, and leader epochs |
+//! | `retention`, `compaction` | Deleting and compacting old segments |
+//! | `shutdown` | Clean shutdown, and deleting a log |
+//! | `disk`, `rewrites`, `checkpoint`, `files` | File names, and small files and their formats |
 //!
-//! Inputs are calls of the owner and completions of its operations; effects go out through [`ottla_machine::Emit`], what the owner
-//! must know through a list of [`LogEvent`]s.
+//! The inputs of a log are calls from its owner and the completions of its disk operations. It
+//! emits effects through [`ottla_machine::Emit`] and notifies its owner through a list of
+//! [`LogEvent`]s.
 //!
 //! ```text
-//! Opening --files read--> Open --stop, remove--> Closing --all let go--> Closed
-//! Opening --what was durable is not as it was--> Damaged --remove--> Closing
-//!    any of them, when the disk is not believed any more --> Offline
+//! Opening --files read--> Open --stop, remove--> Closing --files released--> Closed
+//! Opening --durable data is corrupt--> Damaged --remove--> Closing
+//! any phase --disk failure--> Offline
 //! ```
 //!
-//! Invariants
-//! - A1: assigned >= written >= flushed, written >= high watermark >= start.
-//! - A2: at most one write is outstanding; what it writes lies behind everything written before, and room for it was
-//!   set aside, unless the log insists ([`LogConfig::insists`]).
-//! - A3: the segments' offsets rise; only the last one is written to.
-//! - A4: no write is issued before the directory and `partition.metadata` are durable; nothing counts as flushed
-//!   before the name of its file is durable.
+//! Invariants:
+//! - A1: `assigned >= written >= flushed`, and `written >= high watermark >= start`.
+//! - A2: at most one write is outstanding, and it starts after all earlier writes. Its space was
+//!   preallocated, unless [`LogConfig::insists`] is set.
+//! - A3: segment offsets are increasing, and only the last segment is written to.
+//! - A4: no write is issued until the directory and `partition.metadata` are durable. Data does not
+//!   count as flushed until its file's directory entry is durable.
 #![forbid(unsafe_code)]
 
 mod append;

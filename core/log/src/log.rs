@@ -1,4 +1,4 @@
-//! An open log's state, and how events reach the part of it that waits for them.
+//! The state of a log, and the dispatch of completions to its components.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::{Dirty, LogConfig, LogEvent, Phase, Place, Start};
 pub struct Log {
     pub(crate) config: Arc<LogConfig>,
     pub(crate) phase: Phase,
-    /// Whether its owner knows that it is open.
+    /// Whether the owner has received [`LogEvent::Opened`].
     pub(crate) announced: bool,
     pub(crate) ops: Ops,
     pub(crate) names: Names,
@@ -44,33 +44,35 @@ pub struct Log {
     pub(crate) high_watermark: Offset,
     pub(crate) epochs: SavedEpochs,
     pub(crate) producers: Producers,
-    /// The offsets of the producer snapshots that are there.
+    /// The offsets of the producer snapshots on disk.
     pub(crate) snapshots: BTreeSet<i64>,
     pub(crate) aborted: AbortedTransactions,
-    /// Those that ended above the high watermark, by their markers.
+    /// Transactions whose markers are not yet below the high watermark, in marker order.
     pub(crate) ended_transactions: VecDeque<EndedTransaction>,
 
     pub(crate) queue: AppendQueue,
     pub(crate) writer: Writer,
     pub(crate) cache: TailCache,
     pub(crate) rewrites: Rewrites,
-    /// When what found no room is tried again.
+    /// The time at which to retry an operation that failed for lack of resources.
     pub(crate) retry_at: Option<Time>,
     pub(crate) sealed: SealedSegments,
     pub(crate) retention: Retention,
     pub(crate) compaction: CompactionState,
-    /// Files that are not read any more, but that responses may still refer to.
+    /// Files that the log no longer reads, but that in-flight responses may still refer to.
     pub(crate) files_to_close: Vec<File>,
-    /// Whether a clean stop has to write anything.
+    /// Whether a clean shutdown has anything to write.
     pub(crate) modified: bool,
-    /// The log that is being opened: it takes the place of this one.
+    /// The state of opening. The log inside it replaces this one when opening finishes.
     pub(crate) opening: Option<Box<Opening>>,
     pub(crate) shutdown: Option<Shutdown>,
 }
 
 impl Log {
-    /// Opens a log, or names one that is made at its first append. Goes on in `on_done` and `settle` until
-    /// [`LogEvent::Opened`] or [`LogEvent::Offline`].
+    /// Starts opening a log. With [`Start::Absent`], the directory is created at the first append.
+    ///
+    /// The owner then calls `on_done` and `settle` until it receives [`LogEvent::Opened`],
+    /// [`LogEvent::Damaged`] or [`LogEvent::Offline`].
     pub fn open(
         place: Place,
         config: Arc<LogConfig>,
@@ -127,8 +129,11 @@ impl Log {
         log
     }
 
-    /// The same, by [`Start::Recover`], and the log ends at `end` or before it: what lies behind was another leader's and is cut off. Everything below
-    /// `end` that is known to be durable must lie below the recovery point, or the next start would miss it.
+    /// Like [`Log::open`] with [`Start::Recover`], but also truncates the log to end at or before
+    /// `end`, removing records that diverge from the leader's log.
+    ///
+    /// The recovery point must cover everything below `end` that is known to be durable. Otherwise,
+    /// the next startup could not detect the loss of that data.
     pub fn open_cut(
         place: Place,
         config: Arc<LogConfig>,
@@ -144,7 +149,7 @@ impl Log {
         log
     }
 
-    /// Goes on opening, or is what was opened.
+    /// Stores an unfinished `opening`, or replaces `self` with the log that it produced.
     fn take_opened(&mut self, opening: Box<Opening>, out: &mut Vec<LogEvent>) {
         if opening.log.phase == Phase::Opening {
             self.opening = Some(opening);
@@ -157,12 +162,12 @@ impl Log {
         }
     }
 
-    /// Where it is in its life.
+    /// The current lifecycle phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Takes the end of an operation in. Unknown numbers are dropped.
+    /// Handles the completion of a disk operation. Ignores unknown sequence numbers.
     pub fn on_done(
         &mut self,
         now: Now,
@@ -220,9 +225,11 @@ impl Log {
         }
     }
 
-    /// Ends a turn: one write of what was appended, a roll, room set aside, or one slice of opening. To be called
-    /// after every turn in which the log was touched, and when [`Log::deadline`] is due. What it returns is to be
-    /// synced and answered by [`Log::on_durable`]; the bytes it names are written already.
+    /// Ends a turn by advancing pending work: a write, a roll, a preallocation or one slice of
+    /// opening. Call it after every turn that used the log, and when [`Log::deadline`] is due.
+    ///
+    /// If it returns a [`Dirty`] file, the data is already written. The owner must sync the file
+    /// and then call [`Log::on_durable`].
     pub fn settle(
         &mut self,
         now: Now,
@@ -261,7 +268,8 @@ impl Log {
         self.dirty()
     }
 
-    /// When `settle` is due; [`Time::ZERO`] means unfinished work.
+    /// The time at which `settle` must next be called. [`Time::ZERO`] means that work is
+    /// unfinished.
     pub fn deadline(&self) -> Option<Time> {
         let unfinished = match self.phase {
             Phase::Offline(_) | Phase::Damaged | Phase::Closed => return None,
@@ -291,7 +299,7 @@ impl Log {
         }
     }
 
-    /// Nothing of the disk is believed any more.
+    /// Takes the log offline because its disk can no longer be trusted.
     pub(crate) fn offline(&mut self, fault: Fault, what: &str, out: &mut Vec<LogEvent>) {
         if matches!(self.phase, Phase::Offline(_)) {
             return;
@@ -306,7 +314,8 @@ impl Log {
         ));
     }
 
-    /// What was durable is not as it was, and must not be taken for what a crash tore.
+    /// Marks the log as damaged: durable data is corrupt and must not be truncated like a torn
+    /// write.
     pub(crate) fn refuse(&mut self, what: &str, out: &mut Vec<LogEvent>) {
         self.phase = Phase::Damaged;
         self.directory.state = DirectoryState::There;
@@ -323,7 +332,7 @@ impl Log {
         fx.note(level, format!("{}: {text}", self.directory.name));
     }
 
-    /// The file that is written to.
+    /// The active segment, which receives writes.
     pub(crate) fn active(&self) -> Option<&Segment> {
         self.segments.last_key_value().map(|(_, segment)| segment)
     }

@@ -1,185 +1,194 @@
-//! What a log and its owner tell each other.
+//! The types that a log and its owner exchange.
 
 use bytes::Bytes;
 use ottla_machine::{Dir, Fault, File, Name, Names, Offset, Owner, Parts, ProducerId};
 use ottla_record::Header;
 
-/// Where a log lives and who answers for it.
+/// The location and identity of a log.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// Under which owner its operations run; a log uses all numbers of it.
+    /// The owner of the log's operations. The log has exclusive use of its sequence numbers.
     pub owner: Owner,
-    /// A range of names of its own ([`Names::range`]).
+    /// The log's own range of handles; see [`Names::range`].
     pub names: Names,
     /// The log directory.
     pub parent: Dir,
-    /// The partition's directory in it, `topic-0`.
+    /// The name of the partition directory, such as `topic-0`.
     pub dir_name: Name,
-    /// The topic's id, for `partition.metadata`.
+    /// The topic ID to write to `partition.metadata`.
     pub topic_id: [u8; 16],
 }
 
-/// What is known of a log before it is opened.
+/// How to open a log, based on what is known about the last shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// There is no directory; it is made at the first append.
+    /// The directory does not exist and is created at the first append.
     Absent,
-    /// The last stop was clean: files are believed as far as they fit each other.
+    /// The last shutdown was clean. Files are trusted as long as they are consistent with each
+    /// other.
     Clean {
-        /// The start offset by the checkpoint; 0 when there is none.
+        /// The checkpointed log start offset, or 0 if there is none.
         log_start: Offset,
-        /// How far it reached at least, by the recovery point checkpoint.
+        /// The checkpointed recovery point, which the log must reach.
         end: Offset,
     },
-    /// It was not: the segment that holds `from` and all after it are read whole and validated.
+    /// The last shutdown was unclean. The segment that contains `from`, and all later segments, are
+    /// read in full and validated.
     Recover {
-        /// The recovery point: what lies below was durable.
+        /// The recovery point, below which all data was durable.
         from: Offset,
-        /// The start offset by the checkpoint; 0 when there is none.
+        /// The checkpointed log start offset, or 0 if there is none.
         log_start: Offset,
-        /// Everything is read from the log's start, validated, and handed out as [`LogEvent::Batch`].
+        /// Whether to validate the log from its start and emit each batch as [`LogEvent::Batch`].
         show: bool,
     },
 }
 
-/// The life of a log.
+/// The lifecycle phase of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Files are being read; nothing else is possible.
+    /// The log is reading its files and cannot be used yet.
     Opening,
-    /// Appends and reads.
+    /// The log accepts appends and reads.
     Open,
-    /// Its disk is not believed any more. Nothing is emitted again.
+    /// The disk can no longer be trusted. The log emits no further effects.
     Offline(Fault),
-    /// What had been durable is not as it was. The files are left as they are; they can be removed.
+    /// Durable data is corrupt or missing. The files are left untouched, and the log can only be
+    /// removed.
     Damaged,
-    /// Stopping or being removed.
+    /// The log is stopping or being removed.
     Closing,
-    /// Every file is closed.
+    /// All files have been released.
     Closed,
 }
 
-/// What a log tells its owner.
+/// A notification from a log to its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEvent {
-    /// It is open: start and end offsets, epochs and producers are known.
+    /// The log is open: its start and end offsets, leader epochs and producer state are known.
     Opened,
-    /// A batch that opening read, in order (`Start::Recover` with `show`).
+    /// A batch read while opening with `Start::Recover` and `show`. Batches arrive in offset order.
     Batch(Bytes),
-    /// Everything below is written.
+    /// All offsets below this one are written.
     Written(Offset),
-    /// The disk is full: appends from here on never happened, their offsets will be given again.
+    /// The disk is full, so the appends from `from` on were undone. Their offsets will be
+    /// reassigned.
     Undone {
-        /// The first offset undone.
+        /// The first undone offset.
         from: Offset,
     },
-    /// Segments went, or records were deleted: the log starts here now.
+    /// Segments or records were deleted; holds the new log start offset.
     Started(Offset),
-    /// The segment with this base offset can be read now (or never): ask again.
+    /// Warming of the segment with this base offset has ended, successfully or not. Retry the read.
     Warm(Offset),
-    /// A compaction is over: [`crate::Log::cleaned`] says how far.
+    /// A compaction finished. [`crate::Log::cleaned`] returns the offset that it reached.
     Cleaned,
-    /// The log reads this file no more. To be closed when no answer is in work that may name a range of it.
+    /// The log no longer reads this file. Close it once no in-flight response refers to it.
     FileToClose(File),
-    /// Opening found that what had been durable is not as it was: this log is not served, the disk may well be sound otherwise.
+    /// Opening found that durable data is corrupt or missing. This log cannot be served, but the
+    /// rest of the disk may be healthy.
     Damaged(String),
-    /// The disk is not believed any more: take the log directory offline.
+    /// The disk can no longer be trusted. Take the log directory offline.
     Offline(Fault, String),
-    /// The log is being removed, and its directory has this name now, durably: the old one is free.
+    /// The directory of a log that is being removed has been durably renamed to this name. The old
+    /// name can be reused.
     Renamed(Name),
-    /// The last event: every file was let go. After `stop` without a fault they are as after a clean stop.
+    /// The last event: all files have been released. After a `stop` without faults, the files are
+    /// in the state of a clean shutdown.
     Closed,
 }
 
-/// A file with bytes to be made durable; the owner's flusher syncs it and answers [`crate::Log::on_durable`].
+/// A file with unsynced writes. The owner syncs it and then calls [`crate::Log::on_durable`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dirty {
     /// The file.
     pub file: File,
-    /// What is durable when it is synced.
+    /// The offset up to which the sync makes the log durable.
     pub to: Offset,
 }
 
-/// Who appends.
+/// The source of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A client: nothing is believed.
+    /// A client. The batch is untrusted and must be validated.
     Client {
-        /// Whether it has named a transactional id.
+        /// Whether the request included a transactional ID.
         transactional: bool,
     },
-    /// This node itself: control batches are allowed, sequences are not checked.
+    /// This node. Control batches are allowed, and sequence numbers are not checked.
     Node,
 }
 
-/// Where a batch will lie.
+/// The offsets assigned to an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The first record's offset.
     pub base: Offset,
-    /// The offset after the last.
+    /// The offset after the last record.
     pub next: Offset,
-    /// The append time of a topic that keeps it, else -1; a duplicate answers its batch's timestamp.
+    /// The log append time if the topic uses `LogAppendTime`, and otherwise -1. For a duplicate,
+    /// this is the timestamp of the original batch.
     pub append_time_ms: i64,
-    /// Nothing was appended: these are the offsets it was given before.
+    /// Whether the batch is a duplicate. If so, nothing was appended and the offsets are those of
+    /// the original batch.
     pub duplicate: bool,
 }
 
-/// What is remembered of an idempotent producer.
+/// A summary of an idempotent producer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerView {
-    /// Which producer.
+    /// The producer ID.
     pub id: ProducerId,
-    /// Its newest epoch.
+    /// The latest producer epoch.
     pub epoch: i16,
-    /// Of its newest batch; -1 when none is remembered.
+    /// The last sequence number of the latest batch, or -1 if no batch is retained.
     pub last_sequence: i32,
 }
 
-/// What was wrong with an append.
+/// The reason an append was rejected. Each variant corresponds to a Kafka error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalKind {
-    /// CORRUPT_MESSAGE: checksum, magic or length.
+    /// `CORRUPT_MESSAGE`: the checksum, magic or length is invalid.
     Corrupt,
-    /// UNSUPPORTED_FOR_MESSAGE_FORMAT: a leader has sent a message of format 0 or 1.
+    /// `UNSUPPORTED_FOR_MESSAGE_FORMAT`: a leader has sent a message of format 0 or 1.
     OldFormat,
-    /// INVALID_RECORD.
+    /// `INVALID_RECORD`.
     InvalidRecord,
-    /// UNSUPPORTED_COMPRESSION_TYPE.
+    /// `UNSUPPORTED_COMPRESSION_TYPE`.
     UnknownCodec,
-    /// MESSAGE_TOO_LARGE: beyond `max.message.bytes`.
+    /// `MESSAGE_TOO_LARGE`: the batch exceeds `max.message.bytes` or the decompression limit.
     TooLarge,
-    /// RECORD_LIST_TOO_LARGE: beyond `segment.bytes`.
+    /// `RECORD_LIST_TOO_LARGE`: the batch exceeds `segment.bytes`.
     LargerThanSegment,
-    /// INVALID_TIMESTAMP.
+    /// `INVALID_TIMESTAMP`.
     InvalidTimestamp,
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER.
+    /// `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     OutOfOrderSequence,
-    /// INVALID_PRODUCER_EPOCH.
+    /// `INVALID_PRODUCER_EPOCH`.
     InvalidProducerEpoch,
-    /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED: a transactional batch without a transactional id.
+    /// `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`: a transactional batch has no transactional ID.
     NoTransactionalId,
-    /// INVALID_TXN_STATE: its producer has a transaction open, and the batch is not part of it.
+    /// `INVALID_TXN_STATE`: the producer has an open transaction, but the batch is not part of it.
     InvalidTransaction,
-    /// TRANSACTION_COORDINATOR_FENCED.
+    /// `TRANSACTION_COORDINATOR_FENCED`.
     FencedCoordinator,
-    /// KAFKA_STORAGE_ERROR: the log is not open.
+    /// `KAFKA_STORAGE_ERROR`: the log is not open.
     Storage,
 }
 
-/// An append refused.
+/// The error for a rejected append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Why.
+    /// The reason for the rejection.
     pub kind: RefusalKind,
-    /// A sentence.
+    /// The error message.
     pub message: String,
-    /// Which records, by index in the batch, with a sentence each.
+    /// The invalid records: the index of each in the batch, and its error message.
     pub record_errors: Vec<(i32, Option<String>)>,
 }
 
 impl Refusal {
-    /// One without record errors.
+    /// Creates a rejection without record errors.
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Refusal {
         Refusal {
             kind,
@@ -189,7 +198,8 @@ impl Refusal {
     }
 }
 
-/// One validated batch, ready to be appended. Only [`crate::Log::prepare`] and [`crate::LogJob`] make it.
+/// A validated batch that is ready to append. Only [`crate::Log::prepare`] and [`crate::LogJob`]
+/// create one.
 #[derive(Clone, Debug)]
 pub struct Ready {
     pub(crate) header: Header,
@@ -200,23 +210,23 @@ pub struct Ready {
     pub(crate) origin: Origin,
 }
 
-/// What became of records that are to be appended.
+/// The result of preparing a batch for appending.
 #[derive(Clone, Debug)]
 pub enum Prepared {
-    /// Give it to [`crate::Log::append_ready`].
+    /// The batch is valid. Pass it to [`crate::Log::append_ready`].
     Ready(Ready),
-    /// Run it elsewhere; later appends of the partition wait in line.
+    /// Validation must run as a job. Later appends to the partition must wait for it.
     Job(crate::LogJob),
 }
 
-/// What was read.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Slice {
-    /// The bytes; a file range may end with a torn batch.
+    /// The data. A file range may end with a partial batch.
     pub parts: Parts,
-    /// The next read may begin here: the offset after the last batch that is known to be in `parts` whole.
+    /// The offset for the next read, which follows the last batch known to be complete in `parts`.
     pub next: Offset,
 }
 
-/// A record found by time: its offset and timestamp, and the epoch of its batch.
+/// The result of a lookup by time: a record's offset and timestamp, and its batch's leader epoch.
 pub type Found = (Offset, i64, ottla_machine::LeaderEpoch);

@@ -1,4 +1,4 @@
-//! Where a log stands, what its owner tells it of that, and its invariants.
+//! Accessors for a log's offsets, epochs and producer state, and its invariant checks.
 
 use std::sync::Arc;
 
@@ -7,24 +7,28 @@ use ottla_machine::{Emit, LeaderEpoch, Offset, Switch, planted};
 use crate::{Log, LogConfig, Phase, ProducerView};
 
 impl Log {
-    /// The next offset to be given.
+    /// The log end offset: the next offset to assign.
     pub fn assigned(&self) -> Offset {
         self.queue.tail.offset
     }
 
-    /// Everything below is written.
+    /// The offset below which all records are written.
     pub fn written(&self) -> Offset {
         self.written
     }
 
-    /// Everything below is durable.
+    /// The offset below which all records are durable.
     pub fn flushed(&self) -> Offset {
         self.flushed
     }
 
-    /// What `recovery-point-offset-checkpoint` may say: everything below is durable, the epochs and aborted transactions included. The
-    /// other index files need no waiting for: they are put in place whole, and one that is missing is rebuilt. Of the active segment's aborted
-    /// transactions only its records tell: a crash right after the next roll must find them judged.
+    /// The offset to store in `recovery-point-offset-checkpoint`. Below it, the records, leader
+    /// epochs and aborted transactions are all durable.
+    ///
+    /// It does not wait for offset and time indexes, which are replaced atomically and rebuilt if
+    /// missing. It never passes an abort marker in the active segment, which has no transaction
+    /// index file yet: after a crash just past the next roll, recovery must scan that segment
+    /// again.
     pub fn recovery_point(&self) -> Offset {
         let aborted = self.rewrites.oldest_aborted().map(Offset);
         let active = self.active().filter(|_| self.phase == Phase::Open);
@@ -34,18 +38,19 @@ impl Log {
         untold.fold(saved, Offset::min)
     }
 
-    /// Whether `leader-epoch-checkpoint` is to be written anew.
+    /// Whether `leader-epoch-checkpoint` needs rewriting.
     pub(crate) fn epochs_due(&self) -> bool {
         self.epochs
             .wants_saving(self.written, self.queue.tail.offset)
     }
 
-    /// The first offset that may be read.
+    /// The log start offset: the first offset that may be read.
     pub fn start_offset(&self) -> Offset {
         self.start
     }
 
-    /// Whether a read may begin here: at the end there is nothing yet, below the start nothing any more.
+    /// Whether a read may start at `from`, which must be between the log start offset and the log
+    /// end offset, inclusive.
     pub fn reaches(&self, from: Offset) -> bool {
         let deleted = from < self.start;
         let lies = planted!(self.switch, "deleted-records-still-read")
@@ -57,18 +62,19 @@ impl Log {
         (!deleted || lies) && from <= self.queue.tail.offset
     }
 
-    /// As the owner set it.
+    /// The high watermark, as set by the owner.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Sets it, at most to what is written, at least to the start.
+    /// Sets the high watermark, clamped between the log start offset and the written offset.
     pub fn set_high_watermark(&mut self, to: Offset) {
         self.high_watermark = to.clamp(self.start, self.written);
         self.settle_transactions();
     }
 
-    /// Moves the start up (DeleteRecords), at most to the high watermark. The owner makes its checkpoint durable.
+    /// Advances the log start offset for DeleteRecords, at most to the high watermark. The owner
+    /// must checkpoint the new offset durably.
     pub fn advance_start(&mut self, to: Offset) {
         let to = to.min(self.high_watermark);
         if to > self.start {
@@ -76,23 +82,25 @@ impl Log {
         }
     }
 
-    /// A leader term begins: the epoch starts at `assigned`, and `leader-epoch-checkpoint` will say so.
+    /// Starts a leader epoch at the log end offset. `leader-epoch-checkpoint` is updated later.
     pub fn start_epoch(&mut self, epoch: LeaderEpoch, _fx: &mut impl Emit) {
         self.epochs.assign(epoch, self.queue.tail.offset);
     }
 
-    /// A leader term is over: an epoch in which nothing was appended leaves no trace, also where it all found no room.
+    /// Ends a leader term. Removes its epoch if it has no records, including when all of its
+    /// appends were undone because the disk was full.
     pub fn end_epoch(&mut self) {
         self.epochs.truncate_end(self.queue.tail.offset);
     }
 
-    /// The newest epoch; `NONE` when there is none.
+    /// The latest leader epoch, or `NONE` if there is none.
     pub fn latest_epoch(&self) -> LeaderEpoch {
         self.epochs.known().latest()
     }
 
-    /// The largest known epoch at or below `epoch`, and where it ends; for an epoch older than all known ones, where
-    /// those begin. `(NONE, -1)` when there is none.
+    /// The largest known epoch at or below `epoch`, and its end offset. For an epoch older than all
+    /// known epochs, the end offset is the start of the earliest one. Returns `(NONE, -1)` if the
+    /// end offset is unknown.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
         self.epochs.known().end_of(epoch, self.queue.tail.offset)
     }
@@ -102,12 +110,12 @@ impl Log {
         self.epochs.known().at(offset)
     }
 
-    /// Producer ids and first offsets of the aborted transactions that reach into `from..upto`.
+    /// The producer IDs and first offsets of the aborted transactions that overlap `from..upto`.
     pub fn aborted(&self, from: Offset, upto: Offset) -> Vec<(i64, i64)> {
         self.aborted.within(from, upto)
     }
 
-    /// The topic's configuration is another one.
+    /// Applies a changed topic configuration.
     pub fn update(&mut self, config: Arc<LogConfig>) {
         if let Some(opening) = &mut self.opening {
             opening.log.config = config.clone();
@@ -115,37 +123,37 @@ impl Log {
         self.config = config;
     }
 
-    /// Bytes on disk, segments only.
+    /// The total size of the segments in bytes, excluding indexes.
     pub fn size(&self) -> u64 {
         self.segments.values().map(|segment| segment.size).sum()
     }
 
-    /// How many producers are remembered.
+    /// The number of producers in the producer state.
     pub fn producers(&self) -> usize {
         self.producers.len()
     }
 
-    /// All that is remembered of producers.
+    /// The full state of each producer.
     pub fn producer_entries(&self) -> impl Iterator<Item = crate::ProducerEntry> {
         self.producers.entries()
     }
 
-    /// The producers that are remembered.
+    /// A summary of each producer's state.
     pub fn producer_views(&self) -> impl Iterator<Item = ProducerView> {
         self.producers.views()
     }
 
-    /// Bytes of recent batches held in memory.
+    /// The size of the cache of recent batches, in bytes.
     pub fn cached_bytes(&self) -> usize {
         self.cache.bytes()
     }
 
-    /// Drops the oldest recent batches until at most `to_bytes` are held.
+    /// Evicts the oldest cached batches until the cache is at most `to_bytes` bytes.
     pub fn trim_cache(&mut self, to_bytes: usize) {
         self.cache.trim(to_bytes, self.switch);
     }
 
-    /// Which planted mistake its effects' buffer had switched on when it was opened.
+    /// The simulation switch of the effects buffer that the log was opened with.
     pub fn switch(&self) -> Switch {
         self.switch
     }

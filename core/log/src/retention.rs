@@ -1,19 +1,26 @@
-//! Dropping what is no longer kept: whole segments from the oldest on, by age, by size, or because the log's start has
-//! passed them; and the memory of producers that fell silent.
+//! Enforces retention. Deletes segments, oldest first, by age, by size or because they are below
+//! the log start offset. Also expires the state of inactive producers.
 //!
-//! Invariants
-//! - N1: a segment goes only when all of it lies below the high watermark, and never the one that is written to.
-//! - N2: a segment goes by age only when its newest timestamp was counted here, or the batch that has it was looked at:
-//!   a time index bears no checksum.
-//! - N3: a segment's file goes only when those of all before it are durably gone. Recovery from an older recovery point
-//!   would take a hole for one that the crash made, and end the log there.
-//! - N4: nor before the name of the newest segment is durable: where all segments are gone, nothing says which offsets had been given.
-//! - N5: what is known of epochs below the first segment goes last: after a crash among the removals a segment may be there again, and
-//!   where records were deleted the start may be the first segment's again.
-//! - N6: a segment goes only when a producer snapshot of its end or later is durable: else a crash would make the log forget whose
-//!   batches lay in it, and take them again.
-//! - N7: a segment goes when no index of it is on its way to the disk: that would be left behind by itself.
-//! - N8: its producer snapshot goes when its file is durably gone: a crash may bring that back, and what was known before it is nowhere else.
+//! Invariants:
+//! - N1: a segment is deleted only if it is entirely below the high watermark. The active segment
+//!   is never deleted.
+//! - N2: a segment is deleted by age only if its newest timestamp was computed from its batches or
+//!   verified against the batch that has it, because the time index has no checksum.
+//! - N3: a segment's file is removed only after the files of all earlier segments are durably
+//!   removed. Otherwise, recovery from an older recovery point would attribute the gap to the crash
+//!   and truncate the log there.
+//! - N4: a segment's file is removed only after the newest segment's directory entry is durable. If
+//!   a crash left no segments, nothing would record which offsets had been assigned.
+//! - N5: leader epochs below the first segment are removed last. A crash during the removals may
+//!   restore a segment, and after DeleteRecords the log start offset may revert to the first
+//!   segment's base offset.
+//! - N6: a segment is deleted only if a producer snapshot at or after its end is durable.
+//!   Otherwise, a crash would lose the state of its producers, and the log would accept their
+//!   duplicates.
+//! - N7: a segment is not deleted while one of its indexes is being written, because that index
+//!   would be orphaned.
+//! - N8: a segment's producer snapshot is removed only after the segment's file is durably removed.
+//!   A crash may restore the segment, and the snapshot is the only record of the state before it.
 
 use std::collections::VecDeque;
 
@@ -29,7 +36,7 @@ use crate::rewrites::Purpose;
 use crate::segments::{Certainty, Newest, Segment, newest_timestamp};
 use crate::{Log, LogEvent, Phase};
 
-/// The search for the batch that is said to be a segment's newest.
+/// A search for the batch that, according to the time index, has a segment's newest timestamp.
 #[derive(Clone, Debug)]
 pub(crate) struct AgeCheck {
     pub(crate) base: i64,
@@ -37,36 +44,37 @@ pub(crate) struct AgeCheck {
     position: u64,
 }
 
-/// The oldest segments of a log that may go.
+/// The oldest segments of a log that are eligible for deletion.
 #[derive(Debug, Default)]
 struct Expired {
     bases: Vec<i64>,
-    /// Where the last of them ends.
+    /// The end offset of the last eligible segment.
     end: i64,
-    /// The next one would go if it is as old as its time index says, or how old it is was not read yet.
+    /// The next segment, if its eligibility depends on a timestamp that is unread or unverified.
     age_unknown: Option<i64>,
-    /// Another one may go when what it waits for is done.
+    /// Whether another segment becomes eligible once a pending operation completes.
     waits: bool,
 }
 
-/// What is on its way out of a log.
+/// The state of a log's in-progress deletions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Retention {
     pub(crate) age_check: Option<AgeCheck>,
-    /// The segment whose age is to be checked once it is open.
+    /// The segment whose age must be checked once it is open.
     pub(crate) age_check_once_open: Option<i64>,
-    /// Segments that are no more, oldest first: their files still have to go.
+    /// Dropped segments whose files still have to be removed, oldest first.
     pub(crate) dropped: VecDeque<i64>,
-    /// The oldest of their files is being removed.
+    /// Whether the files of a dropped segment are being removed.
     pub(crate) removing: bool,
-    /// More may go than went: it waits for something that is under way.
+    /// Whether further deletions are waiting for a pending operation.
     pub(crate) waits: bool,
-    /// Where the look at silent producers goes on.
+    /// The producer ID at which the expiration scan resumes.
     pub(crate) producers_expired_to: Option<ProducerId>,
 }
 
 impl Log {
-    /// Drops what retention, the start offset and the expiry of producers allow to drop.
+    /// Deletes the segments that are past retention or below the log start offset, and expires
+    /// inactive producers.
     pub fn retain(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         if self.phase != Phase::Open {
             return;
@@ -102,17 +110,18 @@ impl Log {
         }
     }
 
-    /// Whether the files of segments that went are still being removed.
+    /// Whether the files of deleted segments are still being removed.
     pub fn is_dropping(&self) -> bool {
         self.retention.removing || !self.retention.dropped.is_empty()
     }
 
-    /// Whether more may go than the last look at what may took away: a look a little later finds it.
+    /// Whether the last retention check had to defer some deletions. If so, the owner should check
+    /// again soon.
     pub fn retention_waits(&self) -> bool {
         self.retention.waits
     }
 
-    /// Which segments may go, the oldest first.
+    /// Finds the segments that are eligible for deletion, oldest first.
     fn expired_segments(&mut self, now: Now, fx: &mut impl Emit) -> Expired {
         let mut expired = Expired::default();
         let mut surplus = self.surplus();
@@ -158,7 +167,7 @@ impl Log {
         expired
     }
 
-    /// A slice of the producers; settles go on until all were looked at.
+    /// Checks one slice of the producers for expiration. `settle` continues until all are checked.
     pub(crate) fn expire_producers(&mut self, now: Now) {
         let early = planted!(self.switch, "producers-forgotten-early");
         self.retention.producers_expired_to = self.producers.expire(
@@ -169,26 +178,26 @@ impl Log {
         );
     }
 
-    /// Whether an index that goes with a segment is on its way to the disk.
+    /// Whether one of the segment's indexes is still being written (N7).
     fn waits_for_index(&self, segment: &Segment, fx: &mut impl Emit) -> bool {
         let waits = self.rewrites.has_index(segment.base);
         sometimes!(fx, "retention waited for an index to be written", if waits);
         waits
     }
 
-    /// Whether the snapshot that must be there before a segment goes is on its way to the disk.
+    /// Whether the producer snapshot at the segment's end is still being written (N6).
     fn waits_for_snapshot(&self, segment: &Segment, fx: &mut impl Emit) -> bool {
         let waits = self.rewrites.has_snapshot(segment.end.0);
         sometimes!(fx, "retention waited for a producer snapshot", if waits);
         waits
     }
 
-    /// Whether a crash would make it forget producers once everything below this offset is gone (N6).
+    /// Whether a crash would lose producer state after deleting everything below `below` (N6).
     fn forgets(&self, below: i64) -> bool {
         self.producers.len() > 0 && self.snapshots.range(below..).next().is_none()
     }
 
-    /// No snapshot is new enough, and none is under way: it was damaged, or never written.
+    /// Arranges for a new producer snapshot, because the required one was corrupt or never written.
     fn snapshot_producers(&mut self) {
         let Some(active) = self.active().filter(|_| self.queue.batches.is_empty()) else {
             return;
@@ -203,7 +212,7 @@ impl Log {
         self.writer.roll_wanted |= !empty;
     }
 
-    /// Looks for the batch that is said to be a segment's newest.
+    /// Starts verifying a segment's newest timestamp by finding the batch that has it (N2).
     pub(crate) fn check_age(&mut self, base: i64, fx: &mut impl Emit) {
         let Some(segment) = self
             .segments
@@ -238,7 +247,8 @@ impl Log {
         self.ops.issue(Waiting::AgeCheck, op, fx);
     }
 
-    /// A header came: it is the one looked for, or one before it, or the indexes are wrong.
+    /// Handles a batch header read by the age check. It is either the target batch, an earlier
+    /// batch, or evidence that the indexes are wrong.
     pub(crate) fn on_age_check(
         &mut self,
         now: Now,
@@ -282,7 +292,7 @@ impl Log {
         }
     }
 
-    /// By how many bytes the log is larger than it may be.
+    /// The number of bytes by which the log exceeds `retention.bytes`.
     fn surplus(&self) -> Option<u64> {
         let limit = u64::try_from(self.config.retention_bytes).ok()?;
         let surplus = self.size().checked_sub(limit)?;
@@ -319,7 +329,8 @@ impl Log {
         compacted
     }
 
-    /// Whether it could be dropped: not while its indexes are being rebuilt, nor while a compaction is replacing or opening it.
+    /// Drops a segment and returns `true`, unless its indexes are being rebuilt or a compaction is
+    /// replacing or opening it.
     fn drop_segment(&mut self, base: i64, fx: &mut impl Emit) -> bool {
         if self.is_rebuilt(base, fx) || self.is_compacted(base, fx) {
             return false;
@@ -358,7 +369,8 @@ impl Log {
         true
     }
 
-    /// Removes the files of the oldest segment that was dropped, unless that is under way (N3), or a newer one may still lose its name (N4).
+    /// Removes the files of the oldest dropped segment, unless a removal is in progress (N3) or a
+    /// newer segment's directory entry is not yet durable (N4).
     pub(crate) fn remove_dropped(&mut self, fx: &mut impl Emit) {
         let named = self.writer.unsynced.iter().all(|unsynced| unsynced.named);
         sometimes!(fx, "a segment's removal waited for a newer one's name", if !named && !self.retention.dropped.is_empty());

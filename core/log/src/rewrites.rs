@@ -1,4 +1,5 @@
-//! Files that are to be replaced whole, one at a time: `partition.metadata`, leader epochs, the indexes of sealed segments and producer snapshots.
+//! The queue of files that a log replaces atomically, one at a time: `partition.metadata`, the
+//! leader epoch checkpoint, the indexes of sealed segments, and producer snapshots.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,29 +14,30 @@ use crate::disk::ops::Waiting;
 use crate::disk::rewrite::{Progress, Rewrite};
 use crate::{Log, LogEvent, Phase};
 
-/// What a rewrite is for.
+/// The file that a rewrite replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// `partition.metadata`, before anything else.
+    /// `partition.metadata`, which is written before any other file.
     PartitionMetadata,
     /// `leader-epoch-checkpoint`.
     Epochs,
-    /// An index of the sealed segment with this base.
+    /// The offset or time index of the sealed segment with this base offset.
     Index(i64),
-    /// Which transactions were aborted in it. Reading the segment again would tell, but nobody would know that it must be read.
+    /// The transaction index of the segment with this base offset. It could be rebuilt from the
+    /// segment, but its absence cannot be detected, so it must not be skipped.
     Aborted(i64),
     /// A producer snapshot.
     Snapshot(i64),
 }
 
-/// A rewrite that has begun.
+/// The rewrite in progress.
 #[derive(Clone, Debug)]
 struct Current {
     purpose: Purpose,
     rewrite: Rewrite,
 }
 
-/// Files to be replaced, in order.
+/// The files to replace, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rewrites {
     current: Option<Current>,
@@ -52,17 +54,17 @@ impl Rewrites {
         self.queue.push_back((purpose, name, bytes.into()));
     }
 
-    /// Whether the producer snapshot of this offset is still to be written.
+    /// Whether the producer snapshot at `offset` is queued or being written.
     pub(crate) fn has_snapshot(&self, offset: i64) -> bool {
         self.owe(Purpose::Snapshot(offset))
     }
 
-    /// Whether an index of this segment is still to be written.
+    /// Whether an index of the segment at `base` is queued or being written.
     pub(crate) fn has_index(&self, base: i64) -> bool {
         self.owe(Purpose::Index(base)) || self.owe(Purpose::Aborted(base))
     }
 
-    /// The oldest segment whose aborted transactions are not on the disk yet.
+    /// The base offset of the oldest segment whose transaction index is not yet on disk.
     pub(crate) fn oldest_aborted(&self) -> Option<i64> {
         let aborted = |purpose| match purpose {
             Purpose::Aborted(base) => Some(base),
@@ -80,12 +82,13 @@ impl Rewrites {
         current.chain(self.queue.iter().map(|(purpose, ..)| *purpose))
     }
 
-    /// What has not begun is not wanted any more.
+    /// Discards the rewrites that have not started.
     pub(crate) fn give_up(&mut self) {
         self.queue.clear();
     }
 
-    /// Forgets all of them; the directory goes. What is being opened for one.
+    /// Cancels all rewrites because the directory is being removed. Returns the pending open, if
+    /// any.
     pub(crate) fn abandon(&mut self, fx: &mut impl Emit) -> Option<(u64, File)> {
         self.queue.clear();
         self.current.take()?.rewrite.abandon(fx)
@@ -96,7 +99,7 @@ impl Rewrites {
     }
 }
 
-/// How long what found the disk full waits before it is tried again.
+/// The delay before retrying an operation that failed for lack of resources.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
 impl Log {
@@ -108,7 +111,7 @@ impl Log {
         any && self.retry_at.is_none() && self.rewrites.current.is_none()
     }
 
-    /// Begins the next rewrite.
+    /// Starts the next rewrite.
     pub(crate) fn settle_rewrites(&mut self, now: Now, fx: &mut impl Emit) {
         // A removal's own attempts are its own business; it has no rewrites.
         if !self.is_removing() {
@@ -129,7 +132,7 @@ impl Log {
         }
     }
 
-    /// Queues `leader-epoch-checkpoint` as it should be now, if it is not.
+    /// Queues a rewrite of `leader-epoch-checkpoint` if it is out of date.
     pub(crate) fn write_epochs(&mut self) {
         if !self.epochs_due() {
             return;
@@ -205,7 +208,8 @@ impl Log {
         self.retry_at = Some(now.mono.after(RETRY));
     }
 
-    /// A snapshot is there: those that neither begin a segment nor are newer are of no more use.
+    /// Records a new producer snapshot, and removes older ones that are not at a segment's base
+    /// offset.
     fn on_snapshot(&mut self, offset: i64, fx: &mut impl Emit) {
         self.snapshots.insert(offset);
         let useless: Vec<i64> = self.snapshots.range(..offset).copied().collect();

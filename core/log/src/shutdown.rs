@@ -1,13 +1,17 @@
-//! Stopping, so that the files are as after Kafka's own clean stop; and removing.
+//! Stops a log, leaving its files as a clean Kafka shutdown would, or removes it.
 //!
 //! ```text
-//! stop:   Draining (writes, rewrites) -> Sealing (indexes, snapshot, epochs) -> Syncing (trim, sync) -> (Closed)
-//! remove: Renaming -> Naming -> Removing -> (Closed); each again a second later, when there was no room or no descriptor for it
+//! stop:   Draining (writes, rewrites) -> Sealing (indexes, snapshot, epochs)
+//!           -> Syncing (trim, sync) -> (Closed)
+//! remove: Renaming -> Naming -> Removing -> (Closed)
 //! ```
 //!
-//! Invariants
-//! - E1: `Closed` after a stop means: everything appended is written and durable, and no file says more or less than
-//!   the segments do. When that cannot be had, the log goes offline instead, and no marker may be written.
+//! A removal step that fails for lack of disk space or file descriptors is retried after a second.
+//!
+//! Invariants:
+//! - E1: `Closed` after a stop means that every appended batch is durable and that all other files
+//!   are consistent with the segments. If that cannot be achieved, the log goes offline instead,
+//!   and the owner must not write the clean-shutdown marker.
 
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, planted, sometimes,
@@ -20,24 +24,25 @@ use crate::disk::ops::Waiting;
 use crate::rewrites::{Purpose, RETRY};
 use crate::{Log, LogEvent, Phase};
 
-/// How far the end is.
+/// The current stage of stopping or removing a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shutdown {
     Draining,
     Sealing,
-    /// This many operations are outstanding.
+    /// Waiting for this many operations.
     Syncing(usize),
     Renaming,
     Naming,
     Removing,
-    /// Nothing was there, or all is done: `Closed` is to be told.
+    /// No work remains, except to report `Closed`.
     Over,
 }
 
 impl Log {
-    /// Stops cleanly: what was appended is written, indexes and a producer snapshot too, all is synced, then
-    /// [`LogEvent::Closed`]. Keep calling `settle` until then. A log that is still opening is just left: its files
-    /// are as they were.
+    /// Starts a clean shutdown: writes the pending appends, the indexes and a producer snapshot,
+    /// and syncs them. Keep calling `settle` until [`LogEvent::Closed`].
+    ///
+    /// A log that is still opening closes without further changes to its files.
     pub fn stop(&mut self, _now: Now, fx: &mut impl Emit) {
         match self.phase {
             Phase::Open => {
@@ -57,14 +62,15 @@ impl Log {
         }
     }
 
-    /// What is left of old segments goes in the next life: it lies below the start. A disk may take its time with the one under way.
+    /// Defers the removal of dropped segments to the next run, since they are below the log start
+    /// offset. Does not wait for a removal in progress, which can be slow.
     fn leave_dropped(&mut self, fx: &mut impl Emit) {
         self.retention.dropped.clear();
         let under_way = self.ops.forget_dropped();
         sometimes!(fx, "a stop did not wait for an old segment to go", if under_way);
     }
 
-    /// The topic is deleted: the directory is renamed, removed, then [`LogEvent::Closed`].
+    /// Deletes the log: renames its directory, removes it, and then emits [`LogEvent::Closed`].
     pub fn remove(&mut self, fx: &mut impl Emit) {
         if matches!(self.phase, Phase::Closed) {
             return;
@@ -104,7 +110,7 @@ impl Log {
         self.take_away(Shutdown::Renaming, fx);
     }
 
-    /// One step of a removal.
+    /// Issues one step of a removal.
     fn take_away(&mut self, shutdown: Shutdown, fx: &mut impl Emit) {
         self.shutdown = Some(shutdown);
         let op = match shutdown {
@@ -122,12 +128,13 @@ impl Log {
         self.ops.issue(Waiting::Shutdown, op, fx);
     }
 
-    /// The digits are the topic's id: they are different for every topic there ever was.
+    /// The directory's name during deletion. It includes the topic ID, so it is unique even if the
+    /// topic is recreated.
     fn deleted_name(&self) -> Name {
         aside_name(&self.directory.name, &self.directory.topic_id, "delete")
     }
 
-    /// Nothing more will be emitted or told but `Closed`.
+    /// Abandons all work. The log emits nothing further except `Closed`.
     fn offline_quietly(&mut self) {
         if let Some(opening) = self.opening.take() {
             *self = opening.log;
@@ -138,7 +145,7 @@ impl Log {
         self.shutdown = Some(Shutdown::Over);
     }
 
-    /// Whether the directory is on its way out, or gone.
+    /// Whether the directory is being removed or has been removed.
     pub(crate) fn is_removing(&self) -> bool {
         matches!(
             self.shutdown,
@@ -191,7 +198,7 @@ impl Log {
         }
     }
 
-    /// Queues what a clean start wants to find.
+    /// Queues the files that a clean startup needs.
     fn seal_all(&mut self) {
         match self.directory.state {
             DirectoryState::Absent => return,
@@ -213,7 +220,7 @@ impl Log {
         }
     }
 
-    /// Trims the active segment and syncs every file that no sync is known to cover.
+    /// Trims the active segment and syncs every file that may have unsynced writes.
     fn sync_all(&mut self, fx: &mut impl Emit) {
         let mut ops = Vec::new();
         if let Some(active) = self.active().filter(|_| self.modified)
@@ -245,7 +252,8 @@ impl Log {
         }
     }
 
-    /// Answers in work may name them: of a log that is cut, or moves, its node answers for others.
+    /// Hands the open files to the owner instead of closing them. In-flight responses may refer to
+    /// them, because the node keeps serving while a log is stopped for truncation or relocation.
     fn let_files_go(&mut self) {
         self.flushed = self.written;
         let files = self.take_files();
@@ -260,7 +268,7 @@ impl Log {
         opened.map(|opened| opened.file).collect()
     }
 
-    /// The end of an operation of stopping or removing.
+    /// Handles the completion of an operation that stops or removes the log.
     pub(crate) fn on_shutdown(
         &mut self,
         now: Now,

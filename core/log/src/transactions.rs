@@ -1,8 +1,10 @@
-//! Transactions as one partition sees them: the first batch of a producer opens one, a marker ends it. What was aborted goes to the
-//! transaction index, so that a reader of committed records can leave it out.
+//! Tracks transactions within one partition. A producer's first transactional batch opens a
+//! transaction, and a marker ends it. Aborted transactions are added to the transaction index, so
+//! that `read_committed` consumers can skip their records.
 //!
-//! - X1: a transaction that has ended holds up the last stable offset until its marker is below the high watermark.
-//! - X2: a marker that is undone leaves the transaction open, as it was.
+//! - X1: a completed transaction holds back the last stable offset until its marker is below the
+//!   high watermark.
+//! - X2: undoing a marker restores the open transaction.
 
 use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, planted};
 use ottla_record::{
@@ -14,28 +16,29 @@ use crate::indexes::Aborted;
 use crate::producer_state::{Marker, Producer, ValidationResult};
 use crate::{Appended, Log, Origin, Refusal};
 
-/// From this `transaction.version` on a marker has a later epoch than the records before it (KIP-890).
+/// The first `transaction.version` in which a marker has a higher producer epoch than the
+/// transaction's records (KIP-890).
 const EPOCH_PER_TRANSACTION: i16 = 2;
 
-/// How a transaction ends.
+/// The contents of a transaction marker to append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransaction {
-    /// Whose it is.
+    /// The producer ID.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// Committed, or aborted.
+    /// `true` to commit and `false` to abort.
     pub commit: bool,
-    /// The leader epoch of the coordinator that has decided it.
+    /// The epoch of the coordinator that decided the outcome.
     pub coordinator_epoch: i32,
-    /// By which `transaction.version`.
+    /// The `transaction.version` of the transaction.
     pub version: i16,
 }
 
-/// What a client's batch would do that begins a transaction in a partition.
+/// Describes the transaction that a client's batch would start in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BeginTransaction {
-    /// Whose it is.
+    /// The producer ID.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: i16,
@@ -46,14 +49,15 @@ pub struct BeginTransaction {
 /// A transaction whose marker is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EndedTransaction {
-    /// Its first offset.
+    /// The first offset of the transaction.
     first: i64,
-    /// The marker's.
+    /// The offset of the marker.
     marker: i64,
 }
 
 impl Log {
-    /// Which transaction a client's batch would begin here; `None` when it is of none, or of one that is open.
+    /// The transaction that a client's batch would start. Returns `None` if the batch is not
+    /// transactional, is a duplicate, or belongs to an open transaction.
     pub fn begins_transaction(&self, records: &[u8]) -> Option<BeginTransaction> {
         let header = Header::parse(records).ok()?;
         if !header.is_transactional() || !header.has_producer_id() {
@@ -75,12 +79,12 @@ impl Log {
         })
     }
 
-    /// Whether this producer has a transaction open here.
+    /// Whether the producer has an open transaction in this partition.
     pub fn is_in_transaction(&self, id: ProducerId, epoch: i16) -> bool {
         self.producers.is_in_transaction(id, epoch)
     }
 
-    /// Appends the marker of a transaction's end. One that came before is appended again, and changes nothing.
+    /// Appends a transaction marker. A duplicate marker is appended again but has no effect.
     pub fn end_transaction(
         &mut self,
         now: Now,
@@ -101,7 +105,8 @@ impl Log {
         self.append(now, batch, epoch, Origin::Node)
     }
 
-    /// The first offset that a reader of committed records must not reach yet, because it is of a transaction that may go either way.
+    /// The first offset of the earliest transaction that is still open or whose marker is not yet
+    /// committed. `read_committed` consumers must not read at or beyond it.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let open = self.producers.first_unstable(self.start);
         let ended = self
@@ -111,7 +116,8 @@ impl Log {
         open.into_iter().chain(ended).min()
     }
 
-    /// What a batch says of its producer, offsets stamped. Answers what was known before.
+    /// Applies a batch with assigned offsets to the producer state. Returns the producer's previous
+    /// state.
     pub(crate) fn remember_producer(
         &mut self,
         header: &Header,
@@ -131,7 +137,8 @@ impl Log {
         }
     }
 
-    /// A marker ends the transaction of its producer. Answers what was known before, and the transaction's first offset.
+    /// Applies a marker, which ends its producer's transaction. Returns the producer's previous
+    /// state and the transaction's first offset.
     pub(crate) fn end_of(
         &mut self,
         header: &Header,
@@ -150,7 +157,7 @@ impl Log {
         (before, first)
     }
 
-    /// X1.
+    /// Stops tracking transactions whose markers are below the high watermark (X1).
     pub(crate) fn settle_transactions(&mut self) {
         let stable = match planted!(self.switch, "marker-counts-before-it-is-committed") {
             true => i64::MAX,
@@ -163,14 +170,14 @@ impl Log {
         {}
     }
 
-    /// X2: what lies at `from` and behind it never happened.
+    /// Undoes the markers at or after `from` (X2).
     pub(crate) fn undo_ends(&mut self, from: Offset) {
         self.ended_transactions.retain(|it| it.marker < from.0);
         self.aborted.forget(from, Offset(i64::MAX));
     }
 }
 
-/// The end of a transaction, if the batch is one.
+/// Parses a batch as a transaction marker, if it is one.
 pub(crate) fn marker(header: &Header, bytes: &[u8]) -> Option<Marker> {
     if !header.is_control() {
         return None;

@@ -1,8 +1,8 @@
-//! Making the directory, beginning segments and sealing them.
+//! Creates the partition directory, rolls new segments and seals old ones.
 //!
-//! Invariants
-//! - A4: no write is issued before the directory and `partition.metadata` are durable; nothing counts as flushed
-//!   before the name of its file is durable.
+//! Invariants:
+//! - A4: no write is issued until the directory and `partition.metadata` are durable. Data does not
+//!   count as flushed until its file's directory entry is durable.
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, Emit, File, Level, Mode, Offset, planted, sometimes};
@@ -18,7 +18,7 @@ use crate::segments::Segment;
 use crate::{Log, LogEvent};
 
 impl Log {
-    /// The directory and what must be in it before the first write.
+    /// Creates the directory and `partition.metadata`, which must exist before the first write.
     pub(crate) fn make_directory(&mut self, fx: &mut impl Emit) {
         self.writer.step = WriteStep::Making;
         match self.directory.state {
@@ -58,7 +58,7 @@ impl Log {
         );
     }
 
-    /// Makes the file of a segment that begins at `base`.
+    /// Creates the file for a new segment with the base offset `base`.
     pub(crate) fn roll(&mut self, base: i64, fx: &mut impl Emit) {
         if self.queue.batches.is_empty() {
             // What is appended from now on goes to the new segment.
@@ -128,7 +128,8 @@ impl Log {
         self.cool(fx);
     }
 
-    /// The active segment will not be written to again: its indexes go to disk, room beyond its end is given back.
+    /// Seals the active segment: queues its index files for writing and releases the preallocated
+    /// space beyond its end.
     fn seal(&mut self, fx: &mut impl Emit) {
         let Some(active) = self.active_mut() else {
             return;
@@ -146,19 +147,19 @@ impl Log {
         }
     }
 
-    /// `partition.metadata` is there: appends go on.
+    /// Resumes appends once `partition.metadata` has been written.
     pub(crate) fn on_metadata_written(&mut self) {
         self.directory.state = DirectoryState::There;
         self.writer.step = WriteStep::Idle;
     }
 
-    /// There is no room for `partition.metadata`.
+    /// Undoes the pending appends because there were no resources to write `partition.metadata`.
     pub(crate) fn on_metadata_refused(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.step = WriteStep::Idle;
         self.give_up_writing(fx, out);
     }
 
-    /// Queues the index files of a segment whose index is in memory.
+    /// Queues the index files of a segment whose indexes are in memory.
     pub(crate) fn write_indexes(&mut self, base: i64) {
         let Some(segment) = self.segments.get_mut(&base) else {
             return;

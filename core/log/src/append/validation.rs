@@ -1,16 +1,22 @@
-//! Validates what is to be appended, and makes the bytes that will be: in all but a few cases the very bytes that came.
+//! Validates a batch and produces the bytes to append, which are usually the received bytes
+//! unchanged.
 //!
-//! The checksum is computed once, here. Uncompressed records are walked. Compressed ones are unpacked, in a [`crate::LogJob`], when a rule
-//! needs them (`strict_validation`, a compacted topic, another codec for the topic, an oldest timestamp) or when the header's times may be
-//! wrong: some clients write none, or leave out the records that were given no time. Search by time, retention and Apache Kafka's tools
-//! believe a stored header, so a wrong one is corrected before it is stored.
+//! The checksum is verified once, here. Uncompressed records are always parsed. Compressed records
+//! are decompressed, in a [`crate::LogJob`], in only two cases:
 //!
-//! A batch whose records unpack to more than is allowed is told MESSAGE_TOO_LARGE: it lies or is a bomb, and a producer that did mean it
-//! cuts it in two and sends it again.
+//! - A setting needs the records: `strict_validation`, compaction, a different codec for the topic,
+//!   or a lower bound on timestamps.
+//! - The header's timestamps may be wrong. Some clients write no maximum timestamp, or ignore the
+//!   records that had no explicit timestamp when they compute it. Lookups by time, retention and
+//!   Apache Kafka's tools all trust the stored header, so it is corrected before it is stored.
 //!
-//! Invariants
-//! - V1: what is accepted is exactly one batch of format 2 whose checksum is right.
-//! - V2: where records were unpacked before they were believed, what is stored of them can be unpacked again.
+//! A batch that decompresses to more than the limit is rejected with `MESSAGE_TOO_LARGE`. Such a
+//! batch is usually invalid or a decompression bomb; a legitimate producer splits it and retries.
+//!
+//! Invariants:
+//! - V1: accepted input is exactly one batch with magic 2 and a correct checksum.
+//! - V2: if a batch was decompressed for validation, the stored batch can also be decompressed
+//!   within the limit.
 
 use bytes::Bytes;
 use ottla_machine::WallMs;
@@ -22,7 +28,7 @@ use ottla_record::{
 use crate::limits::{BATCH_BYTES, BELIEVED_MS, RECORD_ERRORS, unpack_limit};
 use crate::{LogConfig, Origin, Ready, Refusal, RefusalKind};
 
-/// Whether the validation of these records takes more than a walk over their bytes.
+/// Whether validation needs decompression or compression, and must therefore run in a job.
 pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin: Origin) -> bool {
     let Ok(header) = Header::parse(records) else {
         return false;
@@ -36,20 +42,22 @@ pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin:
     }
 }
 
-/// Whether the topic wants another codec than this one.
+/// Whether the topic requires a codec other than `codec`.
 fn repacks(config: &LogConfig, codec: Compression) -> bool {
     let wanted = config.compression;
     wanted.is_some_and(|(wanted, _)| wanted != codec)
 }
 
-/// Whether no header tells enough: of times it says the first and the newest, and the oldest may lie between.
+/// Whether the configuration requires inspecting every record. A lower bound on timestamps does,
+/// because the header has only the first and the largest timestamp, not the smallest.
 fn needs_records(config: &LogConfig) -> bool {
     let oldest = !config.append_time && config.timestamp_before_max_ms < i64::MAX;
     config.strict_validation || config.compact || oldest
 }
 
-/// Whether a packed batch's header can be believed about its newest record: it is not older than the first one, and of now. Records are mostly
-/// sent as they are made, so a header that leaves some out names an older time than that.
+/// Whether the maximum timestamp in a compressed batch's header can be trusted: it is no older than
+/// the first record and is close to the current time. Producers usually send records promptly, so a
+/// header that ignores some records tends to have an older timestamp.
 fn times_fit(config: &LogConfig, now: WallMs, header: &Header) -> bool {
     let newest = header.max_timestamp;
     let latest = now.0.saturating_add(config.timestamp_after_max_ms);
@@ -148,7 +156,8 @@ fn too_large(size: usize, config: &LogConfig) -> Refusal {
     )
 }
 
-/// Whatever the topic allows: what recovery would not take for a batch is never acknowledged.
+/// The maximum batch size. Regardless of the topic's setting, a batch that is too large for
+/// recovery to accept must never be acknowledged.
 fn most_bytes(config: &LogConfig) -> usize {
     config.max_message_bytes.min(BATCH_BYTES)
 }
@@ -200,7 +209,8 @@ fn check_header(config: &LogConfig, batch: &Batch<'_>, origin: Origin) -> Result
     Ok(())
 }
 
-/// What the records say, where it is cheap or needed. `None`: they were not read, and keep to the topic's rules by their header.
+/// Summarizes the records when that is cheap or required. Returns `None` if the records were not
+/// read, in which case only the header is checked against the topic's rules.
 fn survey(
     config: &LogConfig,
     now: WallMs,
@@ -279,7 +289,7 @@ fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), Refusal> {
     })
 }
 
-/// Indexes and sentences of the records that `fault_of` finds fault with, the first few.
+/// Returns the index and error message of the first few records that `fault_of` rejects.
 fn offenders(
     batch: &Batch<'_>,
     fault_of: impl Fn(&ottla_record::Record<'_>) -> Option<Option<String>>,
@@ -299,7 +309,7 @@ fn offenders(
     Ok(errors)
 }
 
-/// The bytes to append when they are not the ones that came.
+/// Returns the rewritten batch, or `None` if the received bytes can be appended unchanged.
 fn rewrite(
     config: &LogConfig,
     now: WallMs,

@@ -1,19 +1,22 @@
-//! Writing what was appended: the directory is made, the next segment's file, room is set aside, then one write at a
-//! time; and what is written becomes dirty, file by file.
+//! Writes appended batches to disk.
+//!
+//! The writer creates the directory and the segment file, preallocates space, and then issues one
+//! write at a time. It reports written data to the owner as dirty, one file at a time.
 //!
 //! ```text
-//! Idle -> Making -> Idle                 the directory, partition.metadata, their names durable
-//! Idle -> Clearing -> Idle               index files of the active segment that no longer fit
-//! Idle -> Rolling -> Idle                the next segment's file
-//! Idle -> Granting -> Idle               room for the write
-//! Idle -> Writing -> Idle                the write itself
-//! Writing -Full-> Cutting -> Idle        appends undone, the file cut back to what was written
+//! Idle -> Making -> Idle             durably create the directory and partition.metadata
+//! Idle -> Clearing -> Idle           remove the active segment's stale index files
+//! Idle -> Rolling -> Idle            create the next segment's file
+//! Idle -> Granting -> Idle           preallocate space for the write
+//! Idle -> Writing -> Idle            write the batches
+//! Writing -Full-> Cutting -> Idle    undo the appends, truncate the file to the written size
 //! ```
 //!
-//! Invariants
-//! - A2: at most one write is outstanding; what it writes lies behind everything written before, and room for it was
-//!   set aside, unless the log insists ([`LogConfig::insists`](crate::LogConfig::insists)).
-//! - B1: what is told dirty is written; so a sync that begins after it covers it, whatever is undone later.
+//! Invariants:
+//! - A2: at most one write is outstanding, and it starts after all earlier writes. Its space was
+//!   preallocated, unless [`LogConfig::insists`](crate::LogConfig::insists) is set.
+//! - B1: only written data is reported as dirty. A sync that starts after the report therefore
+//!   covers that data, regardless of which appends are undone later.
 
 use std::collections::VecDeque;
 
@@ -28,34 +31,34 @@ use crate::limits::{FIRST_GRANT, GRANT_STEP, LARGE_BATCH, PIN_SHARE, WRITE_BYTES
 use crate::read::tail_cache::{Cached, Held};
 use crate::{Dirty, Log, LogEvent, Phase};
 
-/// What stands between appends and the disk.
+/// The operation that the writer is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteStep {
-    /// Nothing.
+    /// No operation is in progress.
     Idle,
-    /// The directory is being made.
+    /// Creating the directory.
     Making,
-    /// Stale index files are being removed: this many more.
+    /// Removing stale index files; holds the number of outstanding removals.
     Clearing(usize),
-    /// The next segment's file is being made.
+    /// Creating the next segment's file.
     Rolling,
-    /// Room is being set aside.
+    /// Preallocating disk space.
     Granting,
-    /// The front of what was appended, this many batches, is being written.
+    /// Writing this many batches from the front of the append queue.
     Writing(usize),
-    /// The file is being cut back.
+    /// Truncating the file after a failed write.
     Cutting,
 }
 
-/// The way of what was appended to the disk.
+/// The state of the write path.
 #[derive(Clone, Debug)]
 pub(crate) struct Writer {
     pub(crate) step: WriteStep,
-    /// Index files of the active segment that no longer fit once it is written to.
+    /// Index files of the active segment that become stale at its next write.
     pub(crate) stale_indexes: Vec<Name>,
-    /// Roll the active segment although nothing is appended: all of it is to be deleted.
+    /// Whether to roll the active segment without an append, so that it can be deleted.
     pub(crate) roll_wanted: bool,
-    /// Files with writes that no sync is known to cover, oldest first.
+    /// Files with writes that may not have been synced, oldest first.
     pub(crate) unsynced: VecDeque<Unsynced>,
 }
 
@@ -70,26 +73,26 @@ impl Default for Writer {
     }
 }
 
-/// A file with writes that no sync is known to cover.
+/// A file with writes that may not have been synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unsynced {
     pub(crate) file: File,
-    /// What is durable when it is synced now.
+    /// The offset up to which a sync issued now would make the log durable.
     pub(crate) to: Offset,
-    /// What the owner was told.
+    /// The last offset reported to the owner as dirty.
     pub(crate) told: Option<Offset>,
-    /// Whether the file's name is durable.
+    /// Whether the file's directory entry is durable.
     pub(crate) named: bool,
 }
 
 impl Log {
-    /// Whether `settle` could go on writing.
+    /// Whether `settle` has a write step to perform.
     pub(crate) fn can_write(&self) -> bool {
         let wanted = !self.queue.batches.is_empty() || self.writer.roll_wanted;
         wanted && self.writer.step == WriteStep::Idle && !self.waits_for_room()
     }
 
-    /// Room is being set aside ahead, and the next write needs it.
+    /// Whether the next write needs space that is still being preallocated in the background.
     fn waits_for_room(&self) -> bool {
         let ahead = self
             .ops
@@ -106,7 +109,7 @@ impl Log {
         self.active().map_or(0, |active| active.granted)
     }
 
-    /// How many batches the next write takes, and where it ends.
+    /// The number of batches in the next write, and the file position at which it ends.
     fn run(&self) -> (usize, u64) {
         let mut bytes = 0;
         let mut count = 0;
@@ -122,7 +125,7 @@ impl Log {
         (count, self.queue.written.size + bytes as u64)
     }
 
-    /// The next step towards the disk.
+    /// Starts the next step of the write path.
     pub(crate) fn settle_writing(&mut self, fx: &mut impl Emit) {
         if !self.can_write() {
             return;
@@ -177,8 +180,9 @@ impl Log {
             .issue(Waiting::Granted { file, to, needed }, op, fx);
     }
 
-    /// Writes the first `count` pending batches. Small ones, and those that pin much more than themselves, are copied
-    /// into one buffer; the others go as they came, behind 16 stamped bytes.
+    /// Writes the first `count` pending batches. Small batches, and batches that pin a much larger
+    /// buffer, are copied into one shared buffer. The others are written without copying, after a
+    /// separate 16-byte prefix with their base offset and leader epoch.
     fn write(&mut self, count: usize, end: u64, fx: &mut impl Emit) {
         let Some(file) = self.active().and_then(|active| active.file()) else {
             return;
@@ -237,7 +241,7 @@ impl Log {
         self.ops.issue(Waiting::Written, op, fx);
     }
 
-    /// The end of an operation that writing waits for.
+    /// Handles the completion of a write-path operation.
     pub(crate) fn on_writer(
         &mut self,
         waiting: Waiting,
@@ -305,7 +309,7 @@ impl Log {
         self.remove_dropped(fx);
     }
 
-    /// So much cannot be set aside for the next write.
+    /// Handles a full disk when preallocating up to `to` for the next write.
     fn on_no_room(&mut self, file: File, to: u64, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         let least = self.run().1;
         if to > least {
@@ -318,7 +322,7 @@ impl Log {
         }
     }
 
-    /// None could be set aside; the write itself will tell.
+    /// Attempts the write although preallocation failed. The write itself reports a full disk.
     fn write_without_room(&mut self, file: File, to: u64, fx: &mut impl Emit) {
         sometimes!(
             fx,
@@ -327,7 +331,7 @@ impl Log {
         self.on_granted(file, to, true);
     }
 
-    /// There is no room, or nothing to open a file with, for what the next write needs.
+    /// Handles a lack of disk space or file descriptors while preparing the next write.
     fn on_refused(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         if !planted!(fx, "full-disk-not-healing") {
             self.writer.step = WriteStep::Idle;
@@ -335,7 +339,8 @@ impl Log {
         self.give_up_writing(fx, out);
     }
 
-    /// Room that was asked for ahead may come when the next segment is the active one: it is not that one's.
+    /// Records preallocated space. A background allocation may complete after a roll, in which case
+    /// it does not apply to the new active segment.
     fn on_granted(&mut self, file: File, to: u64, needed: bool) {
         if let Some(active) = self.active_mut().filter(|a| a.file() == Some(file)) {
             active.granted = active.granted.max(to);
@@ -345,7 +350,7 @@ impl Log {
         }
     }
 
-    /// The disk is full: everything not written is undone.
+    /// Undoes all unwritten appends because the disk is full.
     pub(crate) fn give_up_writing(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.roll_wanted = false;
         if self.undo() {
@@ -361,8 +366,8 @@ impl Log {
         }
     }
 
-    /// Cuts the active segment to what was written: a failed write may have left whole batches behind it, and its room
-    /// is given back.
+    /// Truncates the active segment to its written size, because a failed write may have left
+    /// complete batches beyond it. This also releases the preallocated space.
     fn cut_back(&mut self, fx: &mut impl Emit) {
         let Some(file) = self.active().and_then(|active| active.file()) else {
             return;
@@ -407,19 +412,20 @@ impl Log {
         out.push(LogEvent::Written(self.written));
     }
 
-    /// Whether a batch is copied rather than kept as it came.
+    /// Whether to copy a batch instead of keeping a reference to its request buffer.
     fn is_copied(&self, pending: &crate::append::Pending) -> bool {
         let len = pending.records.len();
         len < SMALL || (len < LARGE_BATCH.of(self.switch) && len * PIN_SHARE < pending.pins)
     }
 
-    /// By how much room grows at a file of this size.
+    /// The amount of space to preallocate for a file of this size.
     fn grant_step(&self, size: u64) -> u64 {
         let [least, most] = [FIRST_GRANT, GRANT_STEP].map(|limit| limit.of(self.switch) as u64);
         size.next_power_of_two().clamp(least, most)
     }
 
-    /// What the owner should sync next. Files in order: what lies in a later one is not durable before the earlier is.
+    /// Returns the file that the owner should sync next. Files are synced in order, because data in
+    /// a later file does not count as durable until the earlier files are.
     pub(crate) fn dirty(&mut self) -> Option<Dirty> {
         let at = self.first_dirty()?;
         let dirty = &mut self.writer.unsynced[at];
@@ -446,7 +452,7 @@ impl Log {
         (believed && first.named && news).then_some(at)
     }
 
-    /// The flusher's answer to a [`Dirty`].
+    /// Reports that the owner has synced a [`Dirty`] file, which made the log durable up to `to`.
     pub fn on_durable(&mut self, to: Offset) {
         // B1: no more was told than is written.
         self.flushed = self.flushed.max(to.min(self.written));
@@ -456,5 +462,6 @@ impl Log {
     }
 }
 
-/// Batches below this size are put together: one piece of memory and of an answer instead of many.
+/// Batches smaller than this are coalesced, so that they form one allocation and one part of a
+/// response instead of many.
 const SMALL: usize = 4 << 10;

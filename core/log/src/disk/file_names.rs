@@ -1,8 +1,9 @@
-//! The names of the files of a partition's directory.
+//! The names of the files in a partition directory.
 
 use ottla_machine::Name;
 
-/// What a file of a partition's directory is, by its name. The number is its offset.
+/// The type of a file in a partition directory, parsed from its name. The number is the offset in
+/// the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileName {
     /// `.log`
@@ -15,19 +16,20 @@ pub enum FileName {
     TransactionIndex(i64),
     /// `.snapshot`
     Snapshot(i64),
-    /// `.log.swap`: a compacted segment that was being put in place.
+    /// `.log.swap`: a compacted segment that was being swapped in.
     SwappedSegment(i64),
     /// `.txnindex.swap`
     SwappedTransactionIndex(i64),
-    /// `.log.cleaned`: a compacted segment that was being made.
+    /// `.log.cleaned`: a compacted segment that was being written.
     CleanedSegment(i64),
-    /// Something that was given up or not finished: `*.deleted`, `*.cleaned`, `*.swap` of what can be rebuilt, `*.tmp`.
+    /// An abandoned or unfinished file: `*.deleted`, `*.cleaned`, `*.tmp`, or the `*.swap` of an
+    /// index that can be rebuilt.
     Orphan,
     /// `leader-epoch-checkpoint`
     Epochs,
     /// `partition.metadata`
     PartitionMetadata,
-    /// None of ours nor of Kafka's.
+    /// A name that neither Ottla nor Kafka uses.
     Unknown,
 }
 
@@ -35,7 +37,7 @@ pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
 impl FileName {
-    /// Parses a name.
+    /// Parses a file name.
     pub fn of(name: &str) -> FileName {
         match name {
             EPOCHS => return FileName::Epochs,
@@ -75,8 +77,11 @@ pub(crate) fn name(offset: i64, suffix: &str) -> Name {
     Name::new(&format!("{offset:020}.{suffix}")).expect("twenty digits and a suffix are a name")
 }
 
-/// `topic-0.<32 hex digits>-<why>`: what Kafka calls the directory of a partition that is on its way out (`delete`) or not known (`stray`).
-/// The topic is cut so that it is a name; Kafka does not start where the partition's number is missing. The digits are of `id`.
+/// Returns `topic-0.<32 hex digits of id>-<why>`, Kafka's name for the directory of a partition
+/// that is being deleted (`delete`) or is unknown (`stray`).
+///
+/// The topic is truncated to fit the length limit of a file name. The partition index is always
+/// preserved, because Kafka does not start without it.
 pub fn aside_name(directory: &Name, id: &[u8; 16], why: &str) -> Name {
     let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
     let directory = directory.as_str();
@@ -86,7 +91,7 @@ pub fn aside_name(directory: &Name, id: &[u8; 16], why: &str) -> Name {
     Name::new(&format!("{topic}{rest}")).expect("a cut name is a name")
 }
 
-/// A name known to be one.
+/// Converts a constant that is known to be a valid name.
 pub(crate) fn fixed(name: &'static str) -> Name {
     Name::new(name).expect("our own constants are names")
 }

@@ -1,27 +1,27 @@
-//! Reads a small file whole: open, read, close.
+//! Reads a small file into memory: open, read, close.
 //!
 //! ```text
 //! Opening -> Reading -> Closing -> (Done)
 //! Opening on a fault -> (Failed);  Reading on a fault -> Closing -> (Failed)
 //! ```
 //!
-//! Invariants
-//! - O1: never more than `limit` bytes are asked for; a longer file is `TooLong`.
-//! - O2: a file that was opened is closed.
+//! Invariants:
+//! - O1: at most `limit` bytes are read; a longer file results in `TooLong`.
+//! - O2: every opened file is closed.
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner};
 
-/// How far it is.
+/// The status of a [`Load`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loading {
-    /// Not finished.
+    /// The load is still in progress.
     Going,
-    /// All of the file.
+    /// The contents of the file.
     Done(Bytes),
-    /// It is longer than the limit.
+    /// The file exceeds the limit; holds its length.
     TooLong(u64),
-    /// It could not be read; `Gone`: there is none.
+    /// The file could not be read. The fault is `Gone` if the file does not exist.
     Failed(Fault),
 }
 
@@ -33,7 +33,7 @@ enum Stage {
     Ended,
 }
 
-/// The reading of one file.
+/// An in-progress read of an entire file.
 #[derive(Clone, Debug)]
 pub struct Load {
     owner: Owner,
@@ -44,10 +44,10 @@ pub struct Load {
 }
 
 impl Load {
-    /// How many operation numbers from `first_seq` on it uses.
+    /// The number of operation sequence numbers that a load uses, starting at `first_seq`.
     pub const SEQS: u64 = 3;
 
-    /// Begins.
+    /// Starts reading the file `name` in `dir`.
     pub fn begin(
         owner: Owner,
         first_seq: u64,
@@ -76,12 +76,12 @@ impl Load {
         }
     }
 
-    /// Whether this operation is one of ours.
+    /// Whether the operation `seq` belongs to this load.
     pub fn owns(&self, seq: u64) -> bool {
         (self.first_seq..self.first_seq + Load::SEQS).contains(&seq)
     }
 
-    /// Takes the end of an operation in.
+    /// Handles the completion of the outstanding operation.
     pub fn on_done(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Loading {
         match (std::mem::replace(&mut self.stage, Stage::Ended), result) {
             (Stage::Opening, Ok(DiskOutput::Opened { len })) => match u32::try_from(len) {
@@ -108,8 +108,8 @@ impl Load {
         }
     }
 
-    /// Gives it up: nobody may call `on_done` again. The operation that opens the file, if that is still under way: the file is to be
-    /// closed when it ends well.
+    /// Cancels the load. If the file is still being opened, returns that operation and the file,
+    /// which the caller must close if the open succeeds.
     #[must_use]
     pub fn abandon(self, fx: &mut impl Emit) -> Option<(u64, File)> {
         if matches!(self.stage, Stage::Reading) {

@@ -1,4 +1,5 @@
-//! What a log does with its directory: the names of its files, small files read and replaced whole, and the operations that are outstanding.
+//! A log's access to its directory: file names, reading and atomically replacing small files, and
+//! tracking outstanding operations.
 
 pub(crate) mod file_names;
 pub(crate) mod load;
@@ -10,23 +11,23 @@ use ottla_machine::{Dir, Name};
 /// A partition's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory {
-    /// The log directory that it lies in.
+    /// The log directory that contains it.
     pub(crate) parent: Dir,
-    /// `topic-0`.
+    /// The directory name, such as `topic-0`.
     pub(crate) name: Name,
     pub(crate) dir: Dir,
-    /// For `partition.metadata`.
+    /// The topic ID to write to `partition.metadata`.
     pub(crate) topic_id: [u8; 16],
     pub(crate) state: DirectoryState,
 }
 
-/// What there is of a partition's directory.
+/// How much of a partition's directory exists on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DirectoryState {
-    /// Not there, or not known to be durable.
+    /// The directory does not exist, or is not known to be durable.
     Absent,
-    /// There, but without `partition.metadata`.
+    /// The directory exists, but `partition.metadata` does not.
     Bare,
-    /// There.
+    /// The directory and `partition.metadata` exist.
     There,
 }

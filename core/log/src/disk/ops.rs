@@ -1,66 +1,66 @@
-//! The operations a log has outstanding, by their number: what each is for.
+//! Tracks the purpose of each outstanding disk operation of a log, by sequence number.
 //!
-//! Invariants
-//! - P1: a number is used once; its completion is taken once.
-//! - P2: a file whose opening is under way when nobody wants it any more is closed once it is there.
+//! Invariants:
+//! - P1: each sequence number is used once, and its completion is handled once.
+//! - P2: a file that is abandoned while it is being opened is closed when the open completes.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::{Dir, DiskOp, Emit, File, Offset, Owner};
 
-/// What an outstanding operation is for.
+/// The purpose of an outstanding operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    /// The partition's directory, being made for a new log.
+    /// Creating the directory of a new log.
     Made(Dir),
-    /// The log directory's entries, after that.
+    /// Syncing the parent log directory after creating the partition's directory.
     ParentSynced,
-    /// An index file that no longer fits is being removed before the first write.
+    /// Removing a stale index file before the first write.
     StaleRemoved,
-    /// Room for a segment's file up to `to`; `needed`: appends wait for it.
+    /// Preallocating a segment file up to `to`. `needed` is set if appends are waiting for it.
     Granted { file: File, to: u64, needed: bool },
-    /// The write of the front of what was appended.
+    /// Writing batches from the front of the append queue.
     Written,
-    /// The active segment is cut back after a write that failed.
+    /// Truncating the active segment after a failed write.
     CutBack(File),
-    /// And what was cut off must not come back.
+    /// Syncing that truncation, so that a crash cannot restore the truncated data.
     CutBackSynced,
-    /// What lies before the next segment, up to `to`, is made durable first.
+    /// Syncing the log up to `to` before rolling a new segment at `base`.
     Sealed { base: i64, to: Offset },
-    /// The file of the next segment.
+    /// Creating the next segment's file.
     Rolled { base: i64, file: File },
-    /// The name of a new segment's file.
+    /// Syncing the directory entry of a new segment's file.
     Named(File),
-    /// A step of opening.
+    /// A step of opening the log.
     Opening,
-    /// What opening believed is written once more.
+    /// Rewriting batches that recovery accepted beyond the recovery point.
     WrittenAgain,
-    /// A step of warming the segment with this base.
+    /// A step of warming the segment with this base offset.
     Warming(i64),
-    /// A look at the batch that is said to be the newest of a segment that is too old.
+    /// Reading a batch header to verify the newest timestamp of an expired segment.
     AgeCheck,
-    /// The file of the oldest segment that was dropped is being removed.
+    /// Removing the file of the oldest dropped segment.
     Dropped(i64),
-    /// And must not come back once newer ones are gone.
+    /// Syncing that removal, so that the file cannot reappear after newer ones are removed.
     DroppedSynced(i64),
-    /// A file of a compaction is being opened.
+    /// Opening a file for compaction.
     CleanerOpened(File),
-    /// Another step of a compaction.
+    /// Any other step of a compaction.
     Cleaning,
-    /// A step of stopping or removing.
+    /// A step of stopping or removing the log.
     Shutdown,
-    /// Nobody waits for it, but stopping does.
+    /// A background operation that only shutdown waits for.
     Aside(&'static str),
-    /// This file is being opened, and nobody wants it any more (P2).
+    /// Opening a file that is no longer needed (P2).
     Late(File),
 }
 
-/// Numbers operations and remembers what they are for.
+/// Assigns sequence numbers to operations and records their purposes.
 #[derive(Clone, Debug)]
 pub(crate) struct Ops {
     owner: Owner,
     next_seq: u64,
-    /// With the file that it opens, if it does.
+    /// The purpose of each operation, and the file that it opens, if any.
     waiting: BTreeMap<u64, (Waiting, Option<File>)>,
 }
 
@@ -88,24 +88,26 @@ impl Ops {
         fx.disk(self.owner.op(seq), op);
     }
 
-    /// Sets numbers aside for a machine with operations of its own. The first of them.
+    /// Reserves `count` sequence numbers for a component that issues its own operations, and
+    /// returns the first.
     pub(crate) fn reserve(&mut self, count: u64) -> u64 {
         let first = self.next_seq;
         self.next_seq += count;
         first
     }
 
-    /// What the operation was for. `None`: none of ours, or taken before.
+    /// Removes an operation and returns its purpose, or `None` if it is unknown or already removed.
     pub(crate) fn take(&mut self, seq: u64) -> Option<Waiting> {
         self.waiting.remove(&seq).map(|(waiting, _)| waiting)
     }
 
-    /// Nobody waits for this operation any more: `None` when it is none of ours, else the file that it opens, if it does.
+    /// Stops tracking an operation. Returns `None` if it is unknown, and otherwise the file that it
+    /// opens, if any.
     pub(crate) fn drop_one(&mut self, seq: u64) -> Option<Option<File>> {
         self.waiting.remove(&seq).map(|(_, opens)| opens)
     }
 
-    /// Whether any outstanding operation is for something like this.
+    /// Whether the purpose of any outstanding operation matches `like`.
     pub(crate) fn any(&self, like: impl Fn(&Waiting) -> bool) -> bool {
         self.waiting.values().any(|(waiting, _)| like(waiting))
     }
@@ -114,7 +116,7 @@ impl Ops {
         self.waiting.is_empty()
     }
 
-    /// Forgets the removal of an old segment, if one is under way.
+    /// Stops tracking the removal of an old segment. Returns whether one was in progress.
     pub(crate) fn forget_dropped(&mut self) -> bool {
         let before = self.waiting.len();
         self.waiting
@@ -122,12 +124,13 @@ impl Ops {
         self.waiting.len() < before
     }
 
-    /// Forgets all: what comes of them no longer matters.
+    /// Stops tracking all operations; their results no longer matter.
     pub(crate) fn clear(&mut self) {
         self.waiting.clear();
     }
 
-    /// The same where the process goes on: what is being opened is waited for (P2).
+    /// Like `clear`, for when the process keeps running: pending opens stay tracked, so that their
+    /// files get closed (P2).
     pub(crate) fn abandon(&mut self) {
         self.waiting.retain(|_, (waiting, opens)| {
             if let Some(file) = opens {
@@ -137,14 +140,14 @@ impl Ops {
         });
     }
 
-    /// A machine with operations of its own was given up while it opened this file.
+    /// Tracks the pending open of a component that was abandoned, so that its file gets closed.
     pub(crate) fn wait_for(&mut self, late: Option<(u64, File)>) {
         if let Some((seq, file)) = late {
             self.waiting.insert(seq, (Waiting::Late(file), Some(file)));
         }
     }
 
-    /// Whether a file is still being opened that nobody wants.
+    /// Whether a file that is no longer needed is still being opened.
     pub(crate) fn is_late(&self) -> bool {
         self.any(|waiting| matches!(waiting, Waiting::Late(_)))
     }

@@ -1,28 +1,30 @@
-//! Replaces a small file in one step: `<name>.tmp` is written and synced, renamed over the old one, and the directory
-//! synced. Used for every file that is read as a whole and must never be seen half written.
+//! Atomically replaces a small file: writes and syncs `<name>.tmp`, renames it over the old file,
+//! and syncs the directory. Used for every file that is read in full and must never be seen
+//! partially written.
 //!
 //! ```text
 //! Opening -> Writing -> Syncing -> Closing -> Renaming -> Settling -> (Done)
-//!    any of them, on a fault -> (Failed); the old file is still there, or the new one is
+//! any stage, on a fault -> (Failed), which leaves either the old file or the new one
 //! ```
 //!
-//! Invariants
-//! - T1: the old name keeps the old bytes, or has the new bytes and those are durable; never anything between.
-//! - T2: one operation is outstanding at a time; its number is `first_seq` plus the stage.
+//! Invariants:
+//! - T1: the file has either its old contents or its complete, durable new contents.
+//! - T2: one operation is outstanding at a time; its sequence number is `first_seq` plus the stage.
 
 use bytes::Bytes;
 use ottla_machine::{
     Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner, planted, sometimes,
 };
 
-/// How far it is.
+/// The status of a [`Rewrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Not finished.
+    /// The replacement is still in progress.
     Going,
     /// The new file is in place and durable.
     Done,
-    /// It could not be done; the old file is as it was, unless the fault came from the last step.
+    /// The replacement failed. The old file is unchanged, unless the fault occurred in the last
+    /// step.
     Failed(Fault),
 }
 
@@ -37,7 +39,7 @@ enum Stage {
     Ended,
 }
 
-/// The replacement of one file.
+/// An in-progress atomic replacement of a file.
 #[derive(Clone, Debug)]
 pub struct Rewrite {
     owner: Owner,
@@ -51,10 +53,11 @@ pub struct Rewrite {
 }
 
 impl Rewrite {
-    /// How many operation numbers from `first_seq` on it uses.
+    /// The number of operation sequence numbers that a rewrite uses, starting at `first_seq`.
     pub const SEQS: u64 = 6;
 
-    /// Begins. `<name>.tmp` must be a name, so `name` has at most 251 bytes.
+    /// Starts replacing the file `name` in `dir`. `name` must be at most 251 bytes long, so that
+    /// `<name>.tmp` is a valid name.
     pub fn begin(
         owner: Owner,
         first_seq: u64,
@@ -79,18 +82,18 @@ impl Rewrite {
         rewrite
     }
 
-    /// What it was to write where, to be tried again.
+    /// Returns the file name and contents, for a retry.
     pub(crate) fn into_parts(self) -> (Name, Bytes) {
         (self.name, self.bytes)
     }
 
-    /// Whether this operation is one of ours.
+    /// Whether the operation `seq` belongs to this rewrite.
     pub fn owns(&self, seq: u64) -> bool {
         (self.first_seq..self.first_seq + Rewrite::SEQS).contains(&seq)
     }
 
-    /// Gives it up: nobody may call `on_done` again. `<name>.tmp` stays. The operation that opens it, if that is still under way: the
-    /// file is to be closed when it ends well.
+    /// Cancels the rewrite and leaves `<name>.tmp` in place. If that file is still being opened,
+    /// returns the operation and the file, which the caller must close if the open succeeds.
     #[must_use]
     pub fn abandon(self, fx: &mut impl Emit) -> Option<(u64, File)> {
         sometimes!(fx, "a file was being replaced when its directory went");
@@ -103,7 +106,7 @@ impl Rewrite {
         matches!(self.stage, Stage::Opening).then_some((self.first_seq, self.file))
     }
 
-    /// Takes the end of an operation in.
+    /// Handles the completion of the outstanding operation.
     pub fn on_done(
         &mut self,
         seq: u64,
@@ -143,7 +146,7 @@ impl Rewrite {
         Progress::Going
     }
 
-    /// It never is; a simulator plants it.
+    /// Whether to skip the sync. True only when the simulator enables a planted bug.
     fn is_believed_unsynced(&self, fx: &impl Emit) -> bool {
         match self.name.as_str() {
             "leader-epoch-checkpoint" => planted!(fx, "leader-epoch-checkpoint-not-synced"),

@@ -1,4 +1,4 @@
-//! The sparse indexes over a segment's batches: by offset, by time, and of the transactions that were aborted in it.
+//! The indexes of a segment: sparse offset and time indexes, and the index of aborted transactions.
 
 mod offset;
 mod time;

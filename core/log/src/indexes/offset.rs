@@ -1,18 +1,20 @@
-//! A segment's sparse map from offsets to positions, and its file: 8-byte entries of (last offset of a batch less the
-//! segment's base, start position of that batch), big-endian.
+//! The offset index: a sparse map from offsets to byte positions in a segment.
 //!
-//! Invariants
-//! - X1: offsets and positions rise strictly.
+//! The file consists of 8-byte big-endian entries. Each has the last offset of a batch, relative to
+//! the segment's base offset, and the position at which that batch starts.
+//!
+//! Invariants:
+//! - X1: offsets and positions are strictly increasing.
 
 /// The size of an entry on disk.
 const ENTRY: usize = 8;
 
-/// An index in memory.
+/// An in-memory offset index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OffsetIndex(Vec<(u32, u32)>);
 
 impl OffsetIndex {
-    /// Adds the batch that starts at `position` and ends with `relative`.
+    /// Adds the batch that starts at `position` and whose last relative offset is `relative`.
     pub(crate) fn push(&mut self, relative: u32, position: u32) {
         if let Some((last, before)) = self.0.last() {
             assert!(
@@ -31,25 +33,25 @@ impl OffsetIndex {
         self.0.last().copied()
     }
 
-    /// The last offset of the batch at `position`, if that has an entry.
+    /// The last relative offset of the batch at `position`, if that batch has an entry.
     pub(crate) fn at(&self, position: u32) -> Option<u32> {
         let at = self.0.binary_search_by_key(&position, |(_, at)| *at);
         at.ok().map(|at| self.0[at].0)
     }
 
-    /// The furthest batch with an entry that begins at or before `position`.
+    /// The position of the last indexed batch that starts at or before `position`.
     pub(crate) fn last_until(&self, position: u64) -> Option<u64> {
         let after = self.0.partition_point(|(_, at)| u64::from(*at) <= position);
         after.checked_sub(1).map(|at| u64::from(self.0[at].1))
     }
 
-    /// Where to start looking for the batch that holds `relative`: at a batch that begins at or before it.
+    /// The position from which to scan for the batch that contains `relative`.
     pub(crate) fn floor(&self, relative: u32) -> u32 {
         self.floor_entry(relative)
             .map_or(0, |(_, position)| position)
     }
 
-    /// The entry that says so: the last offset of the batch, and its position.
+    /// The last entry whose offset is at most `relative`.
     pub(crate) fn floor_entry(&self, relative: u32) -> Option<(u32, u32)> {
         let after = self.0.partition_point(|(last, _)| *last <= relative);
         after.checked_sub(1).map(|at| self.0[at])
@@ -61,7 +63,7 @@ impl OffsetIndex {
         &self.0[before..]
     }
 
-    /// Forgets entries of batches at or beyond `position`.
+    /// Removes the entries of batches at or beyond `position`.
     pub(crate) fn truncate(&mut self, position: u64) {
         self.0.retain(|(_, at)| u64::from(*at) < position);
     }
@@ -75,7 +77,8 @@ impl OffsetIndex {
         out
     }
 
-    /// Reads the file of a segment of `size` bytes. Zeros at the end are room never used. `None`: not such a file.
+    /// Parses the index file of a segment of `size` bytes, ignoring trailing zeros (unused
+    /// preallocated space). Returns `None` if the file is invalid.
     pub(crate) fn parse(bytes: &[u8], size: u64) -> Option<OffsetIndex> {
         let (entries, rest) = bytes.as_chunks::<ENTRY>();
         let used = entries.iter().rposition(|entry| entry != &[0; ENTRY]);

@@ -1,18 +1,20 @@
-//! A segment's sparse map from timestamps to offsets, and its file: 12-byte entries of (the newest timestamp so far,
-//! last offset of the first batch that has it less the segment's base), big-endian.
+//! The time index: a sparse map from timestamps to offsets in a segment.
 //!
-//! Invariants
-//! - Y1: timestamps and offsets rise strictly.
+//! The file consists of 12-byte big-endian entries. Each has the largest timestamp so far, and the
+//! last offset of the first batch with that timestamp, relative to the segment's base offset.
+//!
+//! Invariants:
+//! - Y1: timestamps and offsets are strictly increasing.
 
 /// The size of an entry on disk.
 pub(crate) const TIME_ENTRY: usize = 12;
 
-/// An index in memory.
+/// An in-memory time index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TimeIndex(Vec<(i64, u32)>);
 
 impl TimeIndex {
-    /// Adds the newest timestamp so far, unless it is there already.
+    /// Adds an entry if `timestamp` is larger than that of the last entry.
     pub(crate) fn push(&mut self, timestamp: i64, relative: u32) {
         let (newest, last) = self.0.last().copied().unwrap_or((-1, 0));
         if timestamp > newest {
@@ -36,7 +38,8 @@ impl TimeIndex {
         self.0.last().copied()
     }
 
-    /// All batches before the one that ends with this offset are older than `timestamp`.
+    /// The relative offset from which to search for `timestamp`. All batches before the one that
+    /// ends at this offset are older than `timestamp`.
     pub(crate) fn floor(&self, timestamp: i64) -> u32 {
         // The entry whose timestamp *is* the one wanted names the first batch that has it.
         let after = self.0.partition_point(|(newest, _)| *newest <= timestamp);
@@ -52,7 +55,8 @@ impl TimeIndex {
         out
     }
 
-    /// Reads the file. Zeros at the end are room never used. `None`: not such a file.
+    /// Parses an index file, ignoring trailing zeros (unused preallocated space). Returns `None` if
+    /// the file is invalid.
     pub(crate) fn parse(bytes: &[u8]) -> Option<TimeIndex> {
         let (entries, rest) = bytes.as_chunks::<TIME_ENTRY>();
         if !rest.is_empty() {

@@ -1,6 +1,9 @@
-//! Which transactions of this log were aborted, so that a reader of committed records can leave them out; and the file
-//! of a segment's: 34-byte entries of version i16 = 0, producer id, first offset, the marker's offset, the last stable
-//! offset then, big-endian.
+//! The index of a log's aborted transactions, which `read_committed` consumers use to skip aborted
+//! records.
+//!
+//! A segment's `.txnindex` file consists of 34-byte big-endian entries: the version (an `i16`,
+//! always 0), the producer ID, the first offset, the offset of the abort marker, and the last
+//! stable offset at the time of the abort.
 
 use ottla_machine::Offset;
 
@@ -12,17 +15,17 @@ const VERSION: i16 = 0;
 pub(crate) struct Aborted {
     pub(crate) producer_id: i64,
     pub(crate) first: i64,
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub(crate) last: i64,
     pub(crate) last_stable: i64,
 }
 
-/// The aborted transactions of a log, by their markers.
+/// The aborted transactions of a log, ordered by marker offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AbortedTransactions(Vec<Aborted>);
 
 impl AbortedTransactions {
-    /// Adds one, unless its marker is known.
+    /// Adds a transaction, unless one with the same marker offset is already present.
     pub(crate) fn add(&mut self, aborted: Aborted) {
         let at = self.0.partition_point(|known| known.last < aborted.last);
         if self
@@ -34,30 +37,30 @@ impl AbortedTransactions {
         }
     }
 
-    /// Producer ids and first offsets of those that reach into `from..upto`.
+    /// The producer IDs and first offsets of the transactions that overlap `from..upto`.
     pub(crate) fn within(&self, from: Offset, upto: Offset) -> Vec<(i64, i64)> {
         let first = self.0.partition_point(|known| known.last < from.0);
         let reach = self.0[first..].iter().filter(|a| a.first < upto.0);
         reach.map(|a| (a.producer_id, a.first)).collect()
     }
 
-    /// The first marker at `from` or behind it.
+    /// The offset of the first abort marker at or after `from`.
     pub(crate) fn first_from(&self, from: Offset) -> Option<Offset> {
         let first = self.0.partition_point(|known| known.last < from.0);
         self.0.get(first).map(|aborted| Offset(aborted.last))
     }
 
-    /// All of them, by their markers.
+    /// Iterates over all transactions in marker order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Aborted> {
         self.0.iter().copied()
     }
 
-    /// Forgets those whose markers lie in `from..upto`.
+    /// Removes the transactions whose markers are in `from..upto`.
     pub(crate) fn forget(&mut self, from: Offset, upto: Offset) {
         self.0.retain(|a| a.last < from.0 || a.last >= upto.0);
     }
 
-    /// The file of the segment with the offsets `from..upto`.
+    /// Serializes the index file for the segment that covers `from..upto`.
     pub(crate) fn to_bytes(&self, from: Offset, upto: Offset) -> Vec<u8> {
         let mut out = Vec::new();
         for a in &self.0 {
@@ -71,7 +74,8 @@ impl AbortedTransactions {
         out
     }
 
-    /// Takes the file of the segment with the offsets `from..upto` in. `false`: it is not such a file, or torn; what is whole was taken.
+    /// Loads the index file of the segment that covers `from..upto`. Returns `false` if the file is
+    /// invalid or torn; the entries before the error are still loaded.
     pub(crate) fn take_file(&mut self, bytes: &[u8], from: Offset, upto: Offset) -> bool {
         let (entries, rest) = bytes.as_chunks::<ENTRY>();
         for entry in entries {

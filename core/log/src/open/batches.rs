@@ -1,7 +1,9 @@
-//! What recovery makes of the batches that it reads: whether they belong there, and what they say of epochs, producers and transactions.
+//! Validates the batches that recovery reads, and rebuilds leader epochs, producer state and
+//! transactions from them.
 //!
-//! - Z2: what is believed beyond the recovery point is written once more before it is synced. A sync that failed may have left it
-//!   readable and clean in the page cache but not on the disk; no later sync would write it, and only a power cut would tell.
+//! Z2: batches accepted beyond the recovery point are rewritten before they are synced. A failed
+//! sync may have left their pages readable and marked clean in the page cache, but missing from the
+//! disk. A later sync would skip those pages, and the loss would show only after a power failure.
 
 use bytes::Bytes;
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Offset, planted};
@@ -94,7 +96,7 @@ impl Opening {
         }
     }
 
-    /// Z2.
+    /// Rewrites the batches collected in this slice (Z2).
     pub(super) fn write_again(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let bytes = std::mem::take(&mut scanning.again);
         if bytes.is_empty() || planted!(fx, "recovered-tail-not-written-again") {
@@ -109,7 +111,8 @@ impl Opening {
         self.log.ops.issue(Waiting::WrittenAgain, write, fx);
     }
 
-    /// Opening waits for it: a Sync that is done makes nothing durable that was not written.
+    /// Handles the completion of a rewrite (Z2). Opening depends on its success, because a sync
+    /// cannot make unwritten data durable.
     pub(super) fn on_written_again(
         &mut self,
         result: Result<DiskOutput, Fault>,
@@ -123,7 +126,7 @@ impl Opening {
     }
 }
 
-/// Z2: a batch beyond the recovery point is to be written again.
+/// Queues a batch for rewriting if it is beyond the recovery point (Z2).
 pub(super) fn keep(
     opening: &Opening,
     scanning: &mut SegmentScan,
@@ -142,14 +145,15 @@ pub(super) fn keep(
     }
 }
 
-/// What is wrong with a whole batch.
+/// The reason a complete batch failed validation.
 pub(super) enum Wrong {
     Batch(&'static str),
-    /// Its offsets.
+    /// Its offsets are invalid for its position in the log.
     Place,
 }
 
-/// A batch whose offsets do not follow: perhaps it is an earlier one that went astray.
+/// Classifies a batch with out-of-order offsets. The cause may be a corrupt base offset in an
+/// earlier batch.
 pub(super) fn misplaced(
     scanning: &SegmentScan,
     position: u64,
@@ -170,7 +174,8 @@ pub(super) fn misplaced(
     }
 }
 
-/// A batch that does not fit: the log's end, or the sign of an index that led astray.
+/// Classifies an invalid batch. If the scan started from an index entry, the index may be wrong and
+/// the scan restarts; otherwise, the batch may mark the end of the log.
 pub(super) fn bad(scanning: &SegmentScan, position: u64, why: &str) -> Over {
     if scanning.resumed {
         Over::Restart

@@ -1,5 +1,5 @@
-//! After a clean stop only the end of the active segment is read: from the last entry of its index on. Where its indexes do not fit it, it is
-//! read from its beginning.
+//! Opens a log after a clean shutdown. Only the tail of the active segment is read, starting at its
+//! last index entry. If the indexes do not match the segment, it is read from the start.
 
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Mode, Offset};
 use ottla_record::{HEADER_LEN, Header};
@@ -15,7 +15,8 @@ use crate::open::{Opening, Stage};
 use crate::segments::{Certainty, Newest, newest_timestamp};
 
 impl Opening {
-    /// After a clean stop the active segment's indexes say where to go on reading.
+    /// After a clean shutdown, loads the active segment's indexes to find where to start scanning.
+    /// Starts a full scan if they cannot be used.
     pub(crate) fn read_tail(&mut self, fx: &mut impl Emit) {
         let last = self.bases().next_back();
         let index = last.and_then(|base| self.found.get(&FileName::OffsetIndex(base)));
@@ -100,7 +101,7 @@ impl Opening {
         Ok(())
     }
 
-    /// Scanning goes on at the last index entry, or where the producers' state ends.
+    /// Starts the scan at the last index entry, or earlier if the producer snapshot ends before it.
     fn resume_tail(&mut self, file: File, first: Option<Header>, fx: &mut impl Emit) {
         let base = self.first;
         let mut index = std::mem::take(&mut self.tail_index);

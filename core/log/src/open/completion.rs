@@ -1,7 +1,8 @@
-//! The last stages of opening: what does not belong to the log is cut off and removed, compacted segments get their names, and the log is open.
+//! The final stages of opening a log: truncating and removing invalid data, renaming compacted
+//! segments into place, and marking the log as open.
 //!
-//! Invariants
-//! - U2: the log is open only when everything that was removed is durably gone, and everything that is left is durable.
+//! Invariants:
+//! - U2: the log opens only after all removals and all remaining data are durable.
 
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, planted, sometimes};
 
@@ -18,7 +19,7 @@ use crate::{Phase, Start};
 const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 
 impl Opening {
-    /// Everything is read: what does not belong is cut off and removed.
+    /// Called when the scan is complete. Truncates and removes data that is not part of the log.
     pub(crate) fn complete(&mut self, scanning: &SegmentScan, fx: &mut impl Emit) {
         let mut ops = Vec::new();
         let end = self.log.active().map_or(Offset(0), |active| active.end);
@@ -65,14 +66,19 @@ impl Opening {
         }
     }
 
-    /// Whether nothing that lies here leads up to the log's start: a follower was further behind than its leader keeps records, or is cut to nothing.
-    /// What its producers did in between is not known, and a transaction that was open then would never end here.
+    /// Whether the log must restart empty because its data does not reach the log start offset.
+    /// This happens when a follower falls behind its leader's retention, or is truncated
+    /// completely.
+    ///
+    /// The producer state cannot be retained: the producers' activity in the gap is unknown, and a
+    /// transaction that was open before the gap would never end.
     fn begins_anew(&self, end: Offset) -> bool {
         let gap = end.max(self.state_from) < self.log_start();
         (gap || self.end == Offset(0)) && !self.log.config.end_is_judged
     }
 
-    /// Segments and snapshots go, so that no later recovery finds these producers again.
+    /// Removes all segments and producer snapshots, so that no later recovery restores the
+    /// producers.
     fn discard_all(&mut self, ops: &mut Vec<DiskOp>) {
         ops.extend(self.log.take_files().into_iter().map(DiskOp::Close));
         for base in std::mem::take(&mut self.log.segments).into_keys() {
@@ -103,7 +109,8 @@ impl Opening {
         }
     }
 
-    /// Indexes of aborted transactions beside validated segments that have none: what they say is of records that are gone.
+    /// Removes the transaction index of each validated segment that has no aborted transactions.
+    /// Such an index refers to records that no longer exist.
     fn wrong_aborted(&self) -> impl Iterator<Item = DiskOp> {
         let validated = self.log.segments.range(self.first..);
         let wrong = validated.filter(move |(base, segment)| {
@@ -119,7 +126,8 @@ impl Opening {
         wrong.map(|(base, _)| self.removal(*base, "txnindex"))
     }
 
-    /// What says that the log reached further than it does now.
+    /// Returns an error message if a checkpoint or snapshot shows that the log once extended beyond
+    /// `end`.
     fn missing_end(&self, end: Offset, fx: &mut impl Emit) -> Option<String> {
         let (reached, log_start) = match self.start {
             // Of the metadata log its snapshots know as well: that is for the quorum to decide.
@@ -146,8 +154,10 @@ impl Opening {
         ))
     }
 
-    /// Files whose records were validated and believed beyond what had been durable. They are made durable before anybody is shown them: a
-    /// reader was perhaps shown them before the crash, and what was cut off would come back behind them and look like damage.
+    /// The files with records that were accepted beyond the recovery point. They are synced before
+    /// the log serves reads, for two reasons. A consumer may have read the records before the
+    /// crash. Also, another crash could restore truncated data after them, which would look like
+    /// corruption.
     fn validated_files(&self, fx: &impl Emit) -> impl Iterator<Item = ottla_machine::File> {
         let durable = match self.start {
             Start::Recover { from, .. } if !planted!(fx, "recovery-point-advanced-in-recovery") => {
@@ -192,7 +202,8 @@ impl Opening {
         Ok(())
     }
 
-    /// Names that a crash left in memory only, and removals, become durable.
+    /// Syncs the directories, which makes removals durable, along with any entries that a process
+    /// crash left unsynced.
     fn sync_directories(&mut self, fx: &mut impl Emit) {
         if !self.recovers() && self.swapped.is_empty() {
             return self.open_as(fx);
@@ -205,8 +216,8 @@ impl Opening {
         }
     }
 
-    /// What the compacted segments reach over is durably gone: now they get their names. Before, a crash would have
-    /// left both, and nothing to tell them apart.
+    /// Renames the compacted segments into place, now that the segments they replace are durably
+    /// removed. With an earlier rename, a crash could leave both, with no way to tell them apart.
     fn name_swapped(&mut self, fx: &mut impl Emit) {
         let mut ops = Vec::new();
         let kept = |base: &&i64| self.log.segments.contains_key(base);
@@ -234,7 +245,7 @@ impl Opening {
         }
     }
 
-    /// All is known: the log is open.
+    /// Initializes the log's offsets and marks it as open.
     fn open_as(&mut self, fx: &mut impl Emit) {
         let forgotten = self.recovers() && planted!(fx, "deletion-forgotten-in-recovery");
         let log_start = if forgotten {
@@ -269,8 +280,8 @@ impl Opening {
         self.log.cool(fx);
     }
 
-    /// Sealed segments that were validated get their indexes, and those of the active one go once it is
-    /// written to.
+    /// Queues the index files of validated sealed segments for writing, and marks those of the
+    /// active segment for removal at its next write.
     fn adopt_segments(&mut self) {
         let last = self.log.active().map(|active| active.base);
         let validated: Vec<i64> = self

@@ -1,4 +1,5 @@
-//! What was durable when a log is opened, and which damaged batches stay.
+//! Determines which part of a log was durable before it was opened, and which corrupt batches stay
+//! in the log.
 
 use ottla_machine::Offset;
 use ottla_record::Header;
@@ -8,7 +9,8 @@ use crate::open::Opening;
 use crate::open::segment_scan::SegmentScan;
 
 impl Opening {
-    /// What was durable when this life began: damage below is no crash's.
+    /// The offset below which the log was durable at startup. A crash cannot explain corruption
+    /// below it.
     pub(crate) fn was_durable_to(&self) -> Offset {
         match self.start {
             Start::Recover { from, .. } if !self.log.config.was_durable => from,
@@ -16,7 +18,9 @@ impl Opening {
         }
     }
 
-    /// Whether a batch with a wrong checksum stays ([`crate::LogConfig::keeps_damage`]): it was durable, and lies where it says.
+    /// Whether a batch with a checksum mismatch stays in the log; see
+    /// [`crate::LogConfig::keeps_damage`]. The batch must have been durable and have valid offsets
+    /// for its position.
     pub(crate) fn keeps_damage(&self, scanning: &SegmentScan, header: &Header) -> bool {
         self.log.config.keeps_damage
             && !scanning.resumed
@@ -24,7 +28,8 @@ impl Opening {
             && scanning.fits(header, false)
     }
 
-    /// Such a batch: it takes its place, and nothing that it says is believed.
+    /// Skips a corrupt batch that stays in the log. It occupies its offsets, but does not affect
+    /// leader epochs or producer state.
     pub(crate) fn pass_over(&mut self, scanning: &mut SegmentScan, header: &Header) {
         if !scanning.validated {
             return;

@@ -1,31 +1,37 @@
-//! Tells damage from a crash in a log that begins one epoch per life ([`crate::LogConfig::one_epoch_a_life`]: the metadata log).
+//! Distinguishes corruption from a torn write in a log where each run of the process starts one
+//! epoch ([`crate::LogConfig::one_epoch_a_life`]): the metadata log of a single-node quorum.
 //!
-//! Each life makes durable what it finds before it begins its epoch. So when whole batches of two epochs lie behind a bad one, the second epoch's
-//! life had found the bad batch whole, and it was damaged since. Batches of one epoch prove nothing: a power cut may take any part of what
-//! was not synced. The search goes byte by byte, because the length of a bad batch cannot be trusted.
+//! Each run makes the existing log durable before it starts its epoch. If valid batches of two
+//! epochs follow an invalid batch, the run that wrote the second epoch must have found that batch
+//! intact, so it was corrupted later. Batches of a single epoch prove nothing, because a power
+//! failure can lose any part of the unsynced data.
+//!
+//! The search advances one byte at a time, because the length of an invalid batch cannot be
+//! trusted.
 
 use bytes::Bytes;
 use ottla_machine::Offset;
 use ottla_record::{Batch, HEADER_LEN, Header};
 
-/// A leader begins its epoch with a batch that is much shorter.
+/// The largest batch to search for. The batch that starts a leader's epoch is much smaller.
 const BATCH: usize = 16 << 10;
 
-/// The search through one file.
+/// A search for a later epoch in one file.
 #[derive(Clone, Debug)]
 pub(crate) struct LaterEpochs {
-    /// Where what is held begins.
+    /// The file position of the first byte in `held`.
     at: u64,
     held: Vec<u8>,
     end: u64,
     offset: Offset,
-    /// The epoch of the first batch that is whole: perhaps that of the bad one.
+    /// The epoch of the first valid batch found, which may also be the epoch of the invalid batch.
     first: Option<i32>,
     found: Option<u64>,
 }
 
 impl LaterEpochs {
-    /// From behind `position` to `end`: batches of later offsets than `offset`.
+    /// Starts a search between `position` (exclusive) and `end` for batches with offsets after
+    /// `offset`.
     pub(crate) fn new(position: u64, end: u64, offset: Offset) -> LaterEpochs {
         LaterEpochs {
             at: (position + 1).min(end),
@@ -37,14 +43,15 @@ impl LaterEpochs {
         }
     }
 
-    /// What to read next: position and length, at most `most`. `None`: it is over.
+    /// The position and length of the next read, at most `most` bytes, or `None` if the search is
+    /// over.
     pub(crate) fn ask(&self, most: usize) -> Option<(u64, u32)> {
         let at = self.at + self.held.len() as u64;
         let left = self.end.saturating_sub(at).min(most as u64);
         (left > 0 && self.found.is_none()).then_some((at, left as u32))
     }
 
-    /// Takes what was read. Nothing: the file ends there.
+    /// Processes the result of a read. Empty input means the end of the file.
     pub(crate) fn feed(&mut self, bytes: &Bytes) {
         if bytes.is_empty() {
             self.end = self.at + self.held.len() as u64;
@@ -66,12 +73,12 @@ impl LaterEpochs {
         self.at += whole as u64;
     }
 
-    /// Where a batch of a later epoch than the first one's begins.
+    /// The position of a batch with a later epoch than the first valid batch, if one was found.
     pub(crate) fn found(&self) -> Option<u64> {
         self.found
     }
 
-    /// The epoch of the whole batch that begins there.
+    /// The epoch of the valid batch at position `place` in the buffer, if there is one.
     fn epoch_at(&self, place: usize) -> Option<i32> {
         let header = Header::parse(&self.held[place..]).ok()?;
         let plausible =

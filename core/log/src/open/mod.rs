@@ -1,15 +1,17 @@
-//! Opening a log: from a directory to a [`Log`], or to the reason why there is none.
+//! Opens a partition directory as a [`Log`], or reports why it cannot be opened.
 //!
 //! ```text
 //! Directory -> Listing -> Clearing (orphans) -> Epochs, Aborted, Times, Snapshot (small_files)
-//!   -> Tail (clean_start) -> Scanning (recovery, batches, repair) -> Cutting -> Swapping (completion) -> an open log
+//!   -> Tail (clean_start) -> Scanning (recovery, batches, repair)
+//!   -> Cutting -> Swapping (completion) -> open log
 //! ```
 //!
-//! After a clean stop only the end of the active segment is read. A torn index of aborted transactions turns a clean start into a recovery,
-//! because only the records know what the index said. So does a log that keeps damage ([`crate::LogConfig::keeps_damage`]).
+//! After a clean shutdown, only the tail of the active segment is read. A torn transaction index
+//! forces a recovery even then, because it can be rebuilt only from the records. A log with
+//! [`crate::LogConfig::keeps_damage`] is always recovered.
 //!
-//! Invariants
-//! - U3: the operations of one stage only are outstanding at a time.
+//! Invariants:
+//! - U3: all outstanding operations belong to the same stage.
 
 mod batches;
 mod clean_start;
@@ -37,68 +39,71 @@ use crate::limits::LIST_ENTRIES;
 use crate::open::segment_scan::SegmentScan;
 use crate::{Log, LogEvent, Start};
 
-/// What a fault is said to have come of.
+/// The activity named in error messages for faults during opening.
 const OPENING: &str = "opening the partition's files";
 
-/// What is being done.
+/// The current stage of opening.
 #[derive(Clone, Debug)]
 pub(crate) enum Stage {
     Directory,
     Listing,
-    /// This many removals and renames are outstanding; then the directory is synced.
+    /// Waiting for this many removals and renames, after which the directory is synced.
     Clearing(usize),
     ClearingSynced,
     Epochs(Load),
     Aborted(Load, i64),
-    /// The last entry of a sealed segment's time index.
+    /// Opening a sealed segment's time index to read its last entry.
     TimesOpening(i64, File),
     TimesReading(i64, File),
     Snapshot(Load, i64),
     TailIndex(Load),
     TailTimes(Load),
-    /// The first batch's header of the active segment.
+    /// Opening the active segment to read the header of its first batch.
     TailOpening(File),
     TailFirst(File),
     Scanning(Box<SegmentScan>),
-    /// This many truncations, removals and writes are outstanding; then directories are synced.
+    /// Waiting for this many truncations, removals and writes, after which the directories are
+    /// synced.
     Cutting(usize),
     CuttingSynced(usize),
-    /// This many compacted segments are being given their names; then the directory is synced.
+    /// Waiting for this many renames of compacted segments, after which the directory is synced.
     Swapping(usize),
     SwappingSynced,
 }
 
-/// A log on its way: what is known of it so far, and where its opening stands.
+/// A log that is being opened, and the progress so far.
 #[derive(Clone, Debug)]
 pub(crate) struct Opening {
     pub(crate) log: Log,
     pub(crate) start: Start,
     pub(crate) stage: Stage,
-    /// The files by what they are, with their lengths.
+    /// The files in the directory and their lengths.
     pub(crate) found: BTreeMap<FileName, u64>,
     pub(crate) orphans: Vec<Name>,
     after: Option<Name>,
-    /// Segments that a compaction was putting in place: they reach over their followers.
+    /// The base offsets of compacted segments that were being swapped in. Each may overlap the
+    /// segments that follow it.
     pub(crate) swapped: Vec<i64>,
     aborted: VecDeque<i64>,
     times: VecDeque<i64>,
     snapshots: Vec<i64>,
-    /// The first segment that is read and validated.
+    /// The base offset of the first segment to validate.
     pub(crate) first: i64,
-    /// The offset up to which the producers' state is known.
+    /// The offset up to which the producer state is known.
     pub(crate) state_from: Offset,
     pub(crate) tail_index: OffsetIndex,
     pub(crate) tail_times: TimeIndex,
-    /// Where the log ends at the latest ([`Log::open_cut`]).
+    /// The offset to truncate to; see [`Log::open_cut`].
     pub(crate) end: Offset,
-    /// The system was short of something: when all that is under way has ended, the log can be opened anew.
+    /// Set if the system ran out of a resource. Opening can be retried once all outstanding
+    /// operations have completed.
     pub(crate) failed: Option<Fault>,
-    /// What had been durable is not there: the log is to be refused.
+    /// Set if durable data is missing, in which case the log is marked as damaged.
     pub(crate) damage: Option<String>,
 }
 
 impl Opening {
-    /// Begins to open `log`, of which only its place is known.
+    /// Starts opening `log`, of which only the location is known so far.
     pub(crate) fn begin(log: Log, start: Start, fx: &mut impl Emit) -> Opening {
         let mut opening = Opening {
             log,
@@ -129,7 +134,8 @@ impl Opening {
         opening
     }
 
-    /// Takes the end of an operation in. When the log is not [`Phase::Opening`] any more, it is what there will be.
+    /// Handles the completion of an operation. Opening is finished once the log leaves
+    /// [`Phase::Opening`].
     pub(crate) fn on_done(
         &mut self,
         seq: u64,
@@ -158,7 +164,8 @@ impl Opening {
         }
     }
 
-    /// The end of an operation of an opening that has failed: nothing may come behind its back when the log is opened anew.
+    /// Handles a completion after opening has failed. All operations must drain, so that none of
+    /// them interferes with a retry.
     fn on_done_after_failure(
         &mut self,
         seq: u64,
@@ -175,7 +182,7 @@ impl Opening {
         }
     }
 
-    /// One slice of segments, or the end of an attempt that failed.
+    /// Scans one slice of a segment, or finishes a failed attempt.
     pub(crate) fn settle(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         if let Some(fault) = self.failed_to_open() {
             return self.give_up(fault, fx, out);
@@ -188,12 +195,12 @@ impl Opening {
         }
     }
 
-    /// Why the log cannot be opened now, once nothing of the attempt is under way.
+    /// The fault that ended this attempt, once all of its operations have completed.
     fn failed_to_open(&self) -> Option<Fault> {
         self.failed.filter(|_| self.log.ops.is_empty())
     }
 
-    /// Nothing is under way any more: whoever owns the log may try again.
+    /// Ends a failed attempt that has no outstanding operations. The owner may then retry.
     fn give_up(&mut self, fault: Fault, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         sometimes!(fx, "an opening that failed had files open", if self.log.segments.values().any(|s| s.opened.is_some()));
         // What is there can be removed.
@@ -204,7 +211,7 @@ impl Opening {
         self.log.offline(fault, OPENING, out);
     }
 
-    /// The end of an operation that the stage waits for.
+    /// Handles the completion of an operation of the current stage.
     fn on_step(
         &mut self,
         result: Result<DiskOutput, Fault>,
@@ -250,7 +257,8 @@ impl Opening {
         }
     }
 
-    /// The directory goes. The log as far as it is known, and the file that is open, apart from those of segments.
+    /// Cancels opening because the directory is being removed. Returns the partially opened log,
+    /// and any open file that its segments do not track.
     pub(crate) fn abandon(self, fx: &mut impl Emit) -> (Log, Option<File>) {
         let mut log = self.log;
         log.ops.abandon();
@@ -270,7 +278,7 @@ impl Opening {
         (log, open)
     }
 
-    /// Whether `settle` has a slice to look at.
+    /// Whether `settle` has work to do.
     pub(crate) fn is_ready(&self) -> bool {
         matches!(&self.stage, Stage::Scanning(scanning) if scanning.is_ready())
             || self.damage.is_some()

@@ -1,11 +1,14 @@
-//! Files that a crash left behind: unfinished ones are removed, and a compaction that had begun to replace segments is finished.
+//! Cleans up after a crash: removes unfinished files, and completes a compaction that had started
+//! to replace segments.
 //!
-//! The rules are Apache Kafka's. A compacted segment counts once the oldest of the segments that it replaces is gone. The parts of a segment that was
-//! split (because its offsets reached too far) count once all of them are there.
+//! The rules match Apache Kafka's. A compacted segment takes effect once the oldest segment that it
+//! replaces has been removed. When a segment was split because its offsets overflowed, the parts
+//! take effect once all of them exist.
 //!
-//! Invariants
-//! - U1: nothing is removed that holds records which are nowhere else.
-//! - U4: a `.swap` that does not count because a `.cleaned` is there goes durably before the `.cleaned` does: alone it would count.
+//! Invariants:
+//! - U1: no file is removed if it holds the only copy of any record.
+//! - U4: a `.swap` file that is invalid because a `.cleaned` file exists is durably removed before
+//!   the `.cleaned` file. On its own, the `.swap` file would look valid.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +19,7 @@ use crate::disk::ops::Waiting;
 use crate::open::{Opening, Stage};
 
 impl Opening {
-    /// Removes what was given up or can be rebuilt, and finishes what a compaction had begun to put in place.
+    /// Removes abandoned files and orphaned indexes, and completes interrupted segment swaps.
     pub(crate) fn clear_orphans(&mut self, fx: &mut impl Emit) {
         let mut ops = self.finish_swaps();
         let remove = |name: Name| DiskOp::Remove {
@@ -59,7 +62,7 @@ impl Opening {
         }
     }
 
-    /// What was taken away is durably gone: what is of no use to anybody follows (U4).
+    /// Removes the remaining orphans, once the first round of removals is durable (U4).
     pub(crate) fn clear_rest(&mut self, fx: &mut impl Emit) {
         let remove = |name: Name| DiskOp::Remove {
             dir: self.log.directory.dir,
@@ -72,7 +75,8 @@ impl Opening {
         self.clear(ops, fx);
     }
 
-    /// Compacted segments that were being put in place: they are given up, or will be when what they reach over is gone.
+    /// Resolves interrupted swaps. Each compacted segment is either discarded, or adopted and
+    /// renamed later, once the segments that it replaces have been removed.
     fn finish_swaps(&mut self) -> Vec<DiskOp> {
         let mut ops = Vec::new();
         let dir = self.log.directory.dir;
@@ -135,7 +139,7 @@ impl Opening {
     }
 }
 
-/// The smallest offset of what a compaction or a split was making.
+/// The smallest base offset of any unfinished output of a compaction or a split.
 fn smallest_cleaned(opening: &Opening) -> Option<i64> {
     let segments = opening.found.keys().filter_map(|file| match file {
         FileName::CleanedSegment(base) => Some(*base),
@@ -149,7 +153,8 @@ fn smallest_cleaned(opening: &Opening) -> Option<i64> {
     segments.chain(orphans).min()
 }
 
-/// The segment that Kafka was splitting: all its parts are there, as long together as it is.
+/// The base offset of a segment that Kafka finished splitting: all of its parts exist, and their
+/// sizes add up to its size.
 fn was_split(opening: &Opening, whole: &impl Fn(i64) -> bool) -> Option<i64> {
     let parts = opening.found.iter().filter_map(|(file, len)| match file {
         FileName::SwappedSegment(base) if whole(*base) => Some((*base, *len)),

@@ -1,12 +1,15 @@
-//! Reads segments and validates them batch by batch, a slice per settle: from the recovery point on after a crash, only the end of the active segment after a
-//! clean stop. Epochs, producers and indexes are rebuilt on the way.
+//! Scans segments and validates their batches, one slice per `settle`, while rebuilding leader
+//! epochs, producer state and indexes. After a crash, the scan starts at the recovery point. After
+//! a clean shutdown, it covers only the tail of the active segment.
 //!
-//! At a bad batch the log ends, unless that batch was durable. Then it is damage, and the log is refused: cutting it off would lose acknowledged
-//! records in silence.
+//! The log is truncated at the first invalid batch, unless that batch was durable. In that case the
+//! log is marked as damaged and does not open, because truncating it would silently lose
+//! acknowledged records.
 //!
-//! Invariants
-//! - Z1: after opening, every batch from the first validated segment on has a right checksum and offsets that rise.
-//! - Z2: what is believed beyond the recovery point is written once more: see [`super::batches`].
+//! Invariants:
+//! - Z1: after opening, every batch from the first validated segment on has a correct checksum and
+//!   increasing offsets.
+//! - Z2: batches accepted beyond the recovery point are rewritten; see [`super::batches`].
 
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Offset, Spend, planted, sometimes,
@@ -23,8 +26,11 @@ use crate::segments::scan::{Scan, Scanned};
 use crate::{LogEvent, Start};
 
 impl Opening {
-    /// Begins to read segments: from where the producers' state is known, or from the first that is to be validated.
-    /// `resume`: the active one's file, a position in it, and the last offset of the batch there.
+    /// Starts the scan where the known producer state ends, or at the first segment to validate if
+    /// that is earlier.
+    ///
+    /// `resume` starts the scan within the active segment instead. It holds the segment's file, a
+    /// position in it, and the expected last offset of the batch at that position.
     pub(crate) fn begin_scanning(
         &mut self,
         resume: Option<(File, u64, Option<i64>)>,
@@ -125,9 +131,11 @@ impl Opening {
         self.complete(&scanning, fx);
     }
 
-    /// A segment that begins beyond the end of the one before: what lay between was written, but was not durable yet
-    /// when the power went, so nothing after it was acknowledged. A compacted log may have such holes of old, and makes
-    /// no new ones, because it rolls only what is durable.
+    /// Truncates the log at a gap between two segments. The missing records were not yet durable
+    /// when power failed, so nothing after them was acknowledged.
+    ///
+    /// A compacted log is exempt. It may have gaps from earlier compactions, and a crash cannot add
+    /// one because it syncs before it rolls.
     fn cut_at_hole(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let Start::Recover {
             from, log_start, ..
@@ -165,7 +173,7 @@ impl Opening {
         }
     }
 
-    /// The end of an operation of the scan.
+    /// Handles the completion of an operation of the scan.
     pub(crate) fn on_scanned(
         &mut self,
         mut scanning: Box<SegmentScan>,
@@ -197,7 +205,7 @@ impl Opening {
         Ok(())
     }
 
-    /// One slice.
+    /// Scans one slice.
     pub(crate) fn settle_scanning(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         match std::mem::replace(&mut self.stage, Stage::Directory) {
             Stage::Scanning(mut scanning) => {
@@ -329,7 +337,8 @@ impl Opening {
         }
     }
 
-    /// What lies there is no batch: the log ends, or it is damage.
+    /// Handles an invalid batch by attempting a repair, truncating the log or marking it as
+    /// damaged.
     fn on_bad(
         &mut self,
         mut scanning: SegmentScan,
@@ -382,7 +391,7 @@ impl Opening {
         self.end_here(scanning, fx);
     }
 
-    /// Nothing behind what was read belongs to the log.
+    /// Ends the log after the last accepted batch and discards all later segments.
     fn end_here(&mut self, mut scanning: SegmentScan, fx: &mut impl Emit) {
         let later = scanning.rest.drain(..);
         for base in later {
@@ -392,7 +401,7 @@ impl Opening {
         self.complete(&scanning, fx);
     }
 
-    /// Reads on behind a bad batch.
+    /// Issues the next read of the search for later epochs after an invalid batch.
     pub(crate) fn search_later_epochs(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let most = SLICE_BYTES.of(self.log.switch);
         if let Some((at, len)) = scanning
@@ -408,7 +417,7 @@ impl Opening {
         }
     }
 
-    /// The indexes were wrong: the segment is read from its beginning.
+    /// Rescans the segment from its start because its indexes were wrong.
     fn restart(&mut self, mut scanning: SegmentScan, fx: &mut impl Emit) {
         sometimes!(fx, "the active segment's indexes did not fit it");
         self.log.note(
@@ -424,7 +433,7 @@ impl Opening {
         self.stage = Stage::Scanning(Box::new(scanning));
     }
 
-    /// The segment in hand, from its beginning.
+    /// Resets the scan to the start of the current segment.
     pub(crate) fn read_anew(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         if let Some(segment) = self.log.segments.get_mut(&scanning.base) {
             segment.begin(scanning.file);

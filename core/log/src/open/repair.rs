@@ -1,18 +1,22 @@
-//! Repairs a batch whose header is damaged where no checksum covers it: its length, its magic or its offset.
+//! Repairs corruption in the batch header fields that the checksum does not cover: the length, the
+//! magic and the base offset.
 //!
-//! - *Length and magic*: a wrong length hides all batches behind this one. The checksum tells where the batch ends, so the right length is the one at
-//!   which it fits. Every log is repaired so.
-//! - *Anything else*, in a log that keeps damage ([`crate::LogConfig::keeps_damage`]) and below what was durable: all bytes up to the next whole batch
-//!   become one batch with a wrong checksum. An offset that is too high is put right when one flipped bit explains it.
+//! - *Length and magic* are repaired in every log. A wrong length hides all later batches. The
+//!   correct length is the one at which the checksum matches.
+//! - *Other corruption* is handled only in the durable part of a log with
+//!   [`crate::LogConfig::keeps_damage`]. All bytes up to the next valid batch become one batch with
+//!   an invalid checksum. A base offset that is too high is corrected if a single flipped bit
+//!   explains it.
 //!
 //! ```text
-//! a bad batch -> Closer (its bytes are read) -> Repaired (a header is written over the bad one) -> the scan goes on from there
-//!                                            -> nothing fits: the scan goes on from there, and takes the batch as it is
+//! invalid batch -> Closer (read its bytes) -> Repaired (overwrite the header) -> rescan from it
+//!                                          -> no repair found -> rescan from it, unchanged
 //! ```
 //!
-//! - M1: no whole batch is written over or hidden, except one that claims an earlier offset: it may be an old copy that went astray, and a reader would
-//!   take an old commit for a new one.
-//! - M2: a place is looked at once.
+//! Invariants:
+//! - M1: no valid batch is overwritten or hidden, unless it has an earlier offset than expected.
+//!   Such a batch may be a misplaced old copy, and a reader would mistake its commits for new ones.
+//! - M2: repair is attempted at most once per position.
 
 use bytes::Bytes;
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, sometimes};
@@ -27,18 +31,19 @@ use crate::open::segment_scan::{Looking, SegmentScan, unflipped};
 use crate::open::{Opening, Stage};
 use crate::segments::scan::Scan;
 
-/// Where a batch's length and its checksum end.
+/// The positions at which a batch's length field and checksum field end.
 const LENGTH_END: usize = 12;
 const CRC_END: usize = 21;
 
-/// So many whole batches behind a bad one are tried as its end: records may have some in them.
+/// The number of later valid batches to try as the end of a corrupt batch. One is not enough,
+/// because records may contain embedded batches.
 const ENDS: usize = 16;
 
-/// And so many bytes of what may be one.
+/// The maximum total size of the candidate batches whose checksums are verified.
 const VALIDATED_BYTES: usize = 16 * REPAIR_BYTES as usize;
 
 impl Opening {
-    /// Reads what lies at a bad place, before it is validated.
+    /// Reads the bytes at the position of an invalid batch, to attempt a repair.
     pub(crate) fn look_closer(
         &mut self,
         mut scanning: SegmentScan,
@@ -56,7 +61,7 @@ impl Opening {
         self.stage = Stage::Scanning(Box::new(scanning));
     }
 
-    /// The end of a look at a bad place, or behind it.
+    /// Handles the completion of a read or write at or after an invalid batch.
     pub(crate) fn on_looked(
         &mut self,
         scanning: &mut SegmentScan,
@@ -96,7 +101,7 @@ impl Opening {
         Ok(())
     }
 
-    /// A batch claimed a later offset than that of its place, as those behind it tell: `offset` is the right one.
+    /// Overwrites a base offset that the following batches show to be too high with `offset`.
     pub(crate) fn put_back(
         &mut self,
         mut scanning: SegmentScan,
@@ -114,7 +119,7 @@ impl Opening {
         self.stage = Stage::Scanning(Box::new(scanning));
     }
 
-    /// M2.
+    /// Resumes the scan at `position` and records that repair was attempted there (M2).
     fn read_on(&mut self, scanning: &mut SegmentScan, position: u64, fx: &mut impl Emit) {
         scanning.looked_at = Some(position);
         scanning.over = None;
@@ -127,7 +132,7 @@ impl Opening {
         self.ask_scanning(scanning, fx);
     }
 
-    /// The header that belongs there, if that can be told.
+    /// The repaired header for `position`, if one can be determined.
     fn repaired(
         &mut self,
         scanning: &SegmentScan,
@@ -170,8 +175,11 @@ impl Opening {
     }
 }
 
-/// The right header of the batch with which `bytes` begin, if only its length or its magic is wrong: the checksum says where it ends.
-/// `whole`: the file ends with them. `expected`: the smallest offset that it may have.
+/// Returns the repaired header of the batch at the start of `bytes`, if only its length or magic is
+/// corrupt. The checksum determines where the batch ends.
+///
+/// `whole` is true if `bytes` extends to the end of the file. `expected` is the smallest valid base
+/// offset.
 pub fn by_checksum(bytes: &[u8], whole: bool, expected: Offset) -> Option<Header> {
     let place = Place {
         bytes,
@@ -181,17 +189,18 @@ pub fn by_checksum(bytes: &[u8], whole: bool, expected: Offset) -> Option<Header
     place.by_checksum()
 }
 
-/// What lies at a bad place.
+/// The bytes that start at an invalid batch.
 struct Place<'a> {
     bytes: &'a [u8],
-    /// Whether they reach to the segment's end.
+    /// Whether `bytes` extends to the end of the segment.
     whole: bool,
-    /// The smallest offset that may be there.
+    /// The smallest valid base offset at this position.
     expected: Offset,
 }
 
 impl Place<'_> {
-    /// Where whole batches of later offsets begin. Records may be full of what looks like one: so much is validated, and no more.
+    /// The positions and base offsets of later valid batches. Record data may contain many false
+    /// candidates, so the total number of bytes verified is bounded.
     fn next(&self) -> impl Iterator<Item = (usize, Offset)> {
         let mut places = HEADER_LEN..self.bytes.len();
         let mut left = VALIDATED_BYTES;
@@ -208,7 +217,8 @@ impl Place<'_> {
         })
     }
 
-    /// The header with the length at which the checksum fits. `None`: there is none, or it is as it should be.
+    /// The header with the length at which the checksum matches. Returns `None` if no length
+    /// matches or the header is already correct.
     fn by_checksum(&self) -> Option<Header> {
         let mut bytes = *self.bytes.first_chunk::<HEADER_LEN>()?;
         let found = Header::parse(&bytes).ok();
@@ -223,8 +233,9 @@ impl Place<'_> {
         (found != Some(header) && header.base_offset >= self.expected.0).then_some(header)
     }
 
-    /// The header of one damaged batch up to the next whole one, or to the segment's end, behind which `follows` is expected. `None`: that is
-    /// how it is.
+    /// A header that turns the bytes up to the next valid batch into one corrupt batch. If no valid
+    /// batch follows, it extends to the end of the segment, and `follows` is the next offset.
+    /// Returns `None` if no such header is possible or the existing one already spans those bytes.
     fn joined(&self, follows: Option<Offset>) -> Option<Header> {
         let last = follows.filter(|_| self.whole);
         let last = last.map(|offset| (self.bytes.len(), offset));
@@ -267,7 +278,7 @@ impl Place<'_> {
     }
 }
 
-/// What a batch of this size says of its length. `None`: no batch has it.
+/// The length field for a batch of `size` bytes, or `None` if that size is impossible.
 fn length(size: usize) -> Option<i32> {
     let length = size.checked_sub(LENGTH_END).filter(|_| size >= HEADER_LEN);
     i32::try_from(length?).ok()

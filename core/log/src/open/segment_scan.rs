@@ -1,4 +1,4 @@
-//! How far the reading of segments is, when a log is opened.
+//! The state of the segment scan that runs while a log is opened.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use crate::open::later_epochs::LaterEpochs;
 use crate::segments::Segment;
 use crate::segments::scan::Scan;
 
-/// The reading of segments, one after the other.
+/// A sequential scan over a log's segments.
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentScan {
     pub(crate) rest: VecDeque<i64>,
@@ -18,39 +18,40 @@ pub(crate) struct SegmentScan {
     pub(crate) file: File,
     /// `None` while the file is being opened.
     pub(crate) scan: Option<Scan>,
-    /// Whether its batches are validated, or only read for the producers' state.
+    /// Whether this segment's batches are validated, or only read to rebuild the producer state.
     pub(crate) validated: bool,
     /// The smallest offset the next batch may have.
     pub(crate) expected: Offset,
-    /// The last batch that left offsets out.
+    /// The last batch that followed an offset gap.
     pub(crate) jump: Option<Jump>,
-    /// The last offset of the first batch, by the index entry that led to it.
+    /// The expected last offset of the first batch, from the index entry at which the scan started.
     pub(crate) promised: Option<i64>,
-    /// It began in the middle, by an index that may be wrong.
+    /// Whether the scan started mid-segment, from an index entry that may be wrong.
     pub(crate) resumed: bool,
-    /// Whether a validated segment has been read to its end, so that `expected` is where the next must begin.
+    /// Whether a validated segment has been read to its end. If so, the next segment must start at
+    /// `expected`.
     pub(crate) over_once: bool,
-    /// Up to where the producers' state has taken batches in.
+    /// The offset up to which batches have been applied to the producer state.
     pub(crate) applied: Offset,
     pub(crate) over: Option<Over>,
-    /// Batches of this slice that are to be written once more, and where they lie: Z2 of `recovery`.
+    /// The batches of this slice to rewrite at position `again_at`; see Z2 in `recovery`.
     pub(crate) again: Vec<Bytes>,
     pub(crate) again_at: u64,
-    /// Such writes are outstanding.
+    /// The number of outstanding rewrites.
     pub(crate) writing_again: usize,
     pub(crate) removed: Vec<i64>,
-    /// What lies behind a bad batch is being looked at.
+    /// The search for later epochs after an invalid batch.
     pub(crate) later_epochs: Option<LaterEpochs>,
-    /// What was asked for to look at a bad place.
+    /// The outstanding operation on an invalid batch.
     pub(crate) looking: Option<Looking>,
-    /// The last bad place that was looked at.
+    /// The last position at which repair was attempted.
     pub(crate) looked_at: Option<u64>,
-    /// Zeros lay there: room that was set aside and never used.
+    /// Whether that position held only zeros, which indicates unused preallocated space.
     pub(crate) zeros: bool,
 }
 
-/// A batch whose offsets do not begin where those before it end: a compaction may have taken out what lay between, or it is the one field
-/// that no checksum covers.
+/// A batch that follows an offset gap. Either compaction removed the records in the gap, or the
+/// base offset, which no checksum covers, is corrupt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Jump {
     position: u64,
@@ -58,32 +59,33 @@ pub(crate) struct Jump {
     header: Header,
 }
 
-/// A look at a bad place.
+/// An outstanding operation that investigates or repairs an invalid batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Looking {
-    /// What lies behind it.
+    /// Reading the data after the batch to search for later epochs.
     LaterEpochs,
-    /// What lies there.
+    /// Reading the bytes at this position.
     Closer(u64),
-    /// A header is being written there.
+    /// Writing a repaired header at this position.
     Repaired(u64),
-    /// An offset is being written into a batch before it.
+    /// Writing a corrected base offset to an earlier batch.
     Moved,
 }
 
-/// Why nothing more is wanted of a segment.
+/// The reason the scan of a segment ended.
 #[derive(Clone, Debug)]
 pub(crate) enum Over {
     End,
-    /// The log is to end here.
+    /// The scan reached the offset to truncate to.
     Cut,
     Restart,
     Bad(u64, String),
-    /// What lies there was written whole and says something else now, as the batch at this offset tells.
+    /// A fully written batch has since been corrupted, as shown by the later batch at this offset.
     Damaged(String, Offset),
 }
 
-/// The offset from which one flipped bit leads to what a batch says, if the batch fits there, between `from` and `next`.
+/// Returns a base offset that differs from the header's by one bit and places the batch between
+/// `from` and `next`, if there is one.
 pub(crate) fn unflipped(header: &Header, from: Offset, next: Offset) -> Option<i64> {
     let last = next.0 - i64::from(header.last_offset_delta) - 1;
     let mut offsets = (0..63).map(|bit| header.base_offset ^ (1 << bit));
@@ -91,8 +93,8 @@ pub(crate) fn unflipped(header: &Header, from: Offset, next: Offset) -> Option<i
 }
 
 impl SegmentScan {
-    /// Whether a batch's offsets may be where it lies. A compacted segment that is being put in place (`replaces`) reaches over those that it
-    /// replaces.
+    /// Whether a batch's offsets are valid at this point of the scan. If `replaces` is set, the
+    /// segment is a compacted one that is being swapped in, and may overlap later segments.
     pub(crate) fn fits(&self, header: &Header, replaces: bool) -> bool {
         let last = header.last_offset();
         let room = self.rest.front().filter(|_| !replaces);
@@ -102,7 +104,7 @@ impl SegmentScan {
             && room.is_none_or(|next| last < *next)
     }
 
-    /// A whole batch that fits.
+    /// Notes a valid batch, and records it as a jump if it follows an offset gap.
     pub(crate) fn follow(&mut self, position: u64, header: &Header) {
         if self.validated && header.base_offset > self.expected.0 {
             self.jump = Some(Jump {
@@ -113,8 +115,11 @@ impl SegmentScan {
         }
     }
 
-    /// Whether a batch follows what lay before the last jump: then the jump is damage, in whatever was durable and in what was not. A batch
-    /// that was durable tells as much by an offset which the other one claims, unless it is a copy of that.
+    /// Returns an error message if `header` shows that the last jump was corruption.
+    ///
+    /// A batch whose base offset falls inside the gap shows this, whether or not it was durable. A
+    /// durable batch also shows it if its base offset is within the range of the jumping batch,
+    /// unless it is a copy of that batch.
     pub(crate) fn damage(&self, header: &Header, was_durable: bool) -> Option<String> {
         let between = |jump: &Jump| {
             let another = was_durable && header.crc != jump.header.crc;
@@ -136,13 +141,14 @@ impl SegmentScan {
         ))
     }
 
-    /// Where the batch of the last jump lies, and its right offset, if one flipped bit explains what it says. `next`: what follows it.
+    /// The position and corrected base offset of the last jump's batch, if a single flipped bit
+    /// explains the jump. `next` is the base offset of the following batch.
     pub(crate) fn unflipped(&self, next: Offset) -> Option<(u64, i64)> {
         let jump = self.jump?;
         Some((jump.position, unflipped(&jump.header, jump.from, next)?))
     }
 
-    /// Where the segment ends.
+    /// The position at which the segment ends.
     pub(crate) fn end(&self) -> u64 {
         self.scan.as_ref().map_or(0, Scan::end)
     }

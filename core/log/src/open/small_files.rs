@@ -1,4 +1,5 @@
-//! What the small files of a directory say: leader epochs, aborted transactions, how old sealed segments are, and the producers.
+//! Loads the small files of a partition directory: leader epochs, transaction indexes, the newest
+//! timestamps of sealed segments, and producer snapshots.
 
 use bytes::Bytes;
 use ottla_machine::{
@@ -18,7 +19,8 @@ use crate::producer_state::Producers;
 use crate::segments::{Certainty, Newest, Segment};
 
 impl Opening {
-    /// Now it is known which segments there are: what must be read of them, and the small files.
+    /// Decides which segments to validate, now that all are known, and starts loading the small
+    /// files.
     pub(super) fn read_texts(&mut self, fx: &mut impl Emit) {
         let metadata = self.found.contains_key(&FileName::PartitionMetadata);
         self.log.directory.state = if metadata {
@@ -148,8 +150,8 @@ impl Opening {
         Ok(())
     }
 
-    /// A clean stop is not enough to go by: records are validated from this segment on, as after a crash, and what is damaged among them had
-    /// been durable.
+    /// Forces validation from the segment at `base` on, even after a clean shutdown. In that case
+    /// the entire log was durable, so any invalid batch counts as corruption.
     pub(super) fn validate_from(&mut self, base: i64) {
         if let Start::Clean { log_start, end } = self.start {
             // A clean stop leaves a snapshot of the end.
@@ -170,7 +172,7 @@ impl Opening {
         }
     }
 
-    /// The next small file, or what comes after them.
+    /// Loads the next small file, or moves on to the producer snapshots.
     pub(super) fn next_text(&mut self, fx: &mut impl Emit) {
         if let Some(base) = self.aborted.pop_front() {
             let load = self.load(name(base, "txnindex"), SNAPSHOT_BYTES, fx);
@@ -230,8 +232,11 @@ impl Opening {
         Ok(())
     }
 
-    /// What recovery may use, the best last: the newest at or below the batches that it validates. Where there is none, what lay below the first
-    /// segment is known to those that came later, and half of it to one from before.
+    /// The offsets of the producer snapshots that recovery may use, with the preferred one last.
+    ///
+    /// The best is the newest snapshot between the first segment and the first validated segment.
+    /// Next come later snapshots, which still cover the producers of deleted segments. A snapshot
+    /// from before the first segment covers only some of those, so it is the last resort.
     pub(super) fn snapshots_for(&self) -> Vec<i64> {
         let validated = self.first;
         let base = self.bases().next().unwrap_or(0).min(validated);
@@ -242,7 +247,8 @@ impl Opening {
         older.chain(newer).chain(fit).copied().collect()
     }
 
-    /// The producers as they were at `offset`, or, where that is behind what is validated, those of whom no batch is left.
+    /// Installs the producer state from the snapshot at `offset`. If that is past the first
+    /// validated segment's base, retains only the producers that have no batches left in the log.
     pub(super) fn adopt_producers(
         &mut self,
         mut producers: Producers,
@@ -259,7 +265,8 @@ impl Opening {
         self.read_tail(fx);
     }
 
-    /// The newest snapshot that may be used; after it, or without one, batches are read.
+    /// Loads the best remaining producer snapshot. The scan then reads the batches after it, or all
+    /// batches if there is no usable snapshot.
     pub(super) fn next_snapshot(&mut self, fx: &mut impl Emit) {
         match self.snapshots.pop() {
             Some(offset) => {
@@ -311,7 +318,8 @@ impl Opening {
     }
 }
 
-/// What a load brought: `None` while it goes on. What is missing or too long is as good as empty.
+/// Returns the loaded bytes, or `None` while the load is in progress. A missing or oversized file
+/// is treated as empty.
 pub(super) fn loaded(loading: Loading) -> Result<Option<Bytes>, Fault> {
     match loading {
         Loading::Going => Ok(None),

@@ -1,47 +1,51 @@
-//! The bounded cache of what questions about old data fault in: ranges of segments, and the times of packed records.
+//! A bounded cache for lookups in old data. It holds ranges of segment files and the record
+//! timestamps of compressed batches.
 //!
-//! A question is `&self`; when what it needs is not here it fails with [`Absent`], its asker fetches that with one
-//! `Read` (and for `Times` a [`crate::LogJob::Times`]), puts it here and asks again from the start.
+//! Lookups take `&self` and do no I/O. On a cache miss, a lookup fails with [`Absent`]. The caller
+//! then issues one `Read` (followed by a [`crate::LogJob::Times`] for timestamps), inserts the
+//! result here, and retries the lookup from the start.
 //!
-//! Invariants
-//! - K1: the bytes held never exceed the limit by more than the newest entry.
+//! Invariants:
+//! - K1: the cache never exceeds its limit by more than the size of the newest entry.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{File, Offset};
 
-/// A range of a segment, or the times of the records in the packed batch there.
+/// Identifies a range of a segment, or the record timestamps of the compressed batch in that range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BlockKey {
     /// The segment's file.
     pub file: File,
-    /// Where the range starts.
+    /// The byte position at which the range starts.
     pub at: u64,
-    /// Its length; the file may end earlier.
+    /// The length of the range. The file may end earlier.
     pub len: u32,
-    /// Whether those times are meant.
+    /// Whether the key refers to the timestamps instead of the raw bytes.
     pub times: bool,
 }
 
-/// Why a question has no answer yet, or none at all.
+/// The reason a lookup has no result, either yet or at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absent {
-    /// Read [`Blocks::want`] of this key, [`Blocks::put`] it, ask again.
+    /// Read the range from [`Blocks::want`], insert it with [`Blocks::put`], and retry.
     Block(BlockKey),
-    /// Read the range, run [`crate::LogJob::Times`] on it, put the product under this key, ask again.
+    /// Read the range, run [`crate::LogJob::Times`] on it, insert the result under this key, and
+    /// retry.
     Times(BlockKey),
-    /// The segment is not open, or its index is wrong. Call [`crate::Log::warm`] with this; ask again when [`crate::LogEvent::Warm`] comes.
+    /// The segment is not open, or its index is wrong. Call [`crate::Log::warm`] with this base
+    /// offset, and retry after [`crate::LogEvent::Warm`].
     Cold(Offset),
-    /// Below the log's start or beyond its end.
+    /// The offset is below the log start offset or beyond the log end offset.
     OutOfRange,
     /// The log is not open.
     Closed,
-    /// What lies on the disk there is no batch, and why, for people.
+    /// The data on disk is corrupt; holds a human-readable description.
     Damaged(String),
 }
 
-/// Blocks by key, the oldest dropped first.
+/// A cache of blocks with first-in, first-out eviction.
 #[derive(Clone, Debug)]
 pub struct Blocks {
     held: BTreeMap<BlockKey, Bytes>,
@@ -51,7 +55,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Holds about `limit` bytes.
+    /// Creates a cache that holds about `limit` bytes.
     pub fn new(limit: usize) -> Blocks {
         Blocks {
             held: BTreeMap::new(),
@@ -61,12 +65,12 @@ impl Blocks {
         }
     }
 
-    /// What to read for a key.
+    /// The file, position and length to read for `key`.
     pub fn want(key: BlockKey) -> (File, u64, u32) {
         (key.file, key.at, key.len)
     }
 
-    /// Keeps what was read.
+    /// Inserts a block, and evicts the oldest blocks if the cache is over its limit.
     pub fn put(&mut self, key: BlockKey, bytes: Bytes) {
         // A block may be a slice of a larger read; it is charged what it is, its readers make it their own size.
         self.bytes += bytes.len();
@@ -90,12 +94,12 @@ impl Blocks {
         );
     }
 
-    /// What is held of a key.
+    /// Returns the cached block for `key`.
     pub fn get(&self, key: BlockKey) -> Option<&Bytes> {
         self.held.get(&key)
     }
 
-    /// Drops all blocks of a file that is no more.
+    /// Evicts all blocks of a file that is no longer in use.
     pub fn forget(&mut self, file: File) {
         let bytes = &mut self.bytes;
         self.held.retain(|key, block| {
@@ -108,7 +112,7 @@ impl Blocks {
         self.order.retain(|key| key.file != file);
     }
 
-    /// The bytes held.
+    /// The size of the cache in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,14 +1,16 @@
-//! Reading: the newest batches from memory, older ones as a range of their file, found by the sparse index and the
-//! batch headers after it.
+//! Reads by offset. Recent batches come from memory. Older batches are returned as a file range,
+//! located through the offset index and the batch headers that follow the index entry.
 //!
-//! Everything here is a question: `&self`, asked again from the start when what it missed is there.
+//! Reads take `&self` and do no I/O. If a read needs data that is not in memory, the caller loads
+//! it and retries the read from the start.
 //!
-//! Invariants
-//! - Q1: nothing at or beyond `upto` is handed out, nor anything not written.
-//! - Q3: an index entry is believed when the batch it names is there; otherwise the segment counts as cold, and warming
-//!   it again rebuilds its index.
-//! - Q4: a batch whose offsets do not rise, or are not the segment's, is damage: it is neither passed over nor waited for.
-//! - Q2: a file range begins at a batch, and the first batch in it is whole.
+//! Invariants:
+//! - Q1: a read returns only written data, and nothing at or beyond `upto`.
+//! - Q2: a file range starts at a batch boundary, and its first batch is complete.
+//! - Q3: an index entry is trusted only if it points to the expected batch. Otherwise the segment
+//!   is reported as cold, and warming it rebuilds the index.
+//! - Q4: a batch whose offsets are out of order or outside its segment is reported as corruption. A
+//!   read neither skips it nor waits for it.
 
 pub(crate) mod blocks;
 pub(crate) mod tail_cache;
@@ -31,8 +33,10 @@ pub(crate) struct Located {
 }
 
 impl Log {
-    /// Batches from the one that holds `from`, all of it below `upto`: at most `max_bytes`, but the first batch in
-    /// any case when `at_least_one`. Nothing below `upto`: an empty slice.
+    /// Reads batches below `upto`, starting with the batch that contains `from`.
+    ///
+    /// Returns at most `max_bytes`, except that `at_least_one` allows the first batch to exceed
+    /// that. The slice is empty if there is nothing to read below `upto`.
     pub fn read(
         &self,
         blocks: &Blocks,
@@ -103,7 +107,7 @@ impl Log {
         }
     }
 
-    /// The first batch that ends beyond `offset`, and its segment. `None`: there is none.
+    /// The first batch that ends after `offset`, and its segment, if there is such a batch.
     fn locate(
         &self,
         blocks: &Blocks,
@@ -120,7 +124,8 @@ impl Log {
         Ok(None)
     }
 
-    /// A position in the segment before which everything is below `upto`: exact where that is cheap.
+    /// A position in the segment before which all records are below `upto`. It is exact when that
+    /// is cheap to determine, and conservative otherwise.
     fn end_position(
         &self,
         blocks: &Blocks,
@@ -141,13 +146,13 @@ impl Log {
     }
 }
 
-/// What is in memory of an open segment.
+/// The file and indexes of a segment, or `Absent::Cold` if it is not open.
 pub(crate) fn opened(segment: &Segment) -> Result<&Opened, Absent> {
     let cold = || Absent::Cold(Offset(segment.base));
     segment.opened.as_ref().ok_or_else(cold)
 }
 
-/// The first batch of a segment that ends beyond `offset`.
+/// The first batch in `segment` that ends after `offset`.
 pub(crate) fn locate_in(
     blocks: &Blocks,
     segment: &Segment,
@@ -164,7 +169,8 @@ pub(crate) fn locate_in(
     })
 }
 
-/// The position of a batch that begins at or before `relative`, by an index entry that was looked up in the segment: Q3.
+/// The position of a batch that starts at or before `relative`, from an index entry that has been
+/// verified against the segment (Q3).
 pub(crate) fn floor(
     blocks: &Blocks,
     segment: &Segment,
@@ -182,7 +188,7 @@ pub(crate) fn floor(
     }
 }
 
-/// The first batch from `position` on of which `wanted` is true.
+/// The first batch at or after `position` that satisfies `wanted`.
 pub(crate) fn walk(
     blocks: &Blocks,
     file: File,
@@ -259,7 +265,8 @@ fn header_at(
     Header::parse(&bytes).map_err(|why| damaged(segment, position, &why.to_string()))
 }
 
-/// The block that holds the byte at `at`, and how far into it. What grows at a file's end gets another key.
+/// The key of the block that contains position `at`, and the position within that block. The key
+/// includes the length, so a file's last block gets a new key when the file grows.
 fn block_of(file: File, size: u64, at: u64) -> (BlockKey, usize) {
     let start = at - at % u64::from(BLOCK_BYTES);
     let len = u64::from(BLOCK_BYTES).min(size - start) as u32;
@@ -272,7 +279,7 @@ fn block_of(file: File, size: u64, at: u64) -> (BlockKey, usize) {
     (key, (at - start) as usize)
 }
 
-/// The whole batch at a place, or the times of its records.
+/// Returns the cached bytes of a located batch, or its record timestamps if `times` is set.
 pub(crate) fn batch_at(
     blocks: &Blocks,
     file: File,

@@ -1,10 +1,13 @@
-//! The newest written batches: where each lies, and the bytes of the smaller ones. A reader at the tail is served from
-//! here without looking for anything on the disk. Large batches are remembered by their place alone: the kernel still
-//! has what was just written, and moves it from there for less than it takes to copy it out of memory of ours.
+//! A cache of the most recently written batches, which serves readers at the end of the log without
+//! any disk lookup.
 //!
-//! Invariants
-//! - H1: the batches are consecutive: each begins where the one before ended, in offsets and, within a file, in bytes.
-//! - H2: `bytes` is what the held batches are charged.
+//! It holds the position of every batch, but the bytes of only the smaller ones. A large batch is
+//! still in the page cache, and the kernel sends it from there more cheaply than it can copy it
+//! from user space.
+//!
+//! Invariants:
+//! - H1: the batches are contiguous in offsets, and also in position within a file.
+//! - H2: `bytes` is the sum of the memory charged for the cached batches.
 
 use std::collections::VecDeque;
 
@@ -13,23 +16,22 @@ use ottla_machine::{File, Offset, Part, Parts, Switch};
 
 use crate::limits::{CACHE_BATCHES, CACHE_BYTES, PLACE_BYTES};
 
-/// What is kept of one batch: a slice of a buffer that many batches share, its stamped head and the producer's bytes,
-/// or only where it lies.
+/// The cached form of a batch's bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum Held {
-    /// `len` bytes at `at` of a buffer.
+    /// The `len` bytes at position `at` of a buffer that multiple batches share.
     Shared {
         buffer: Bytes,
         at: usize,
         len: usize,
     },
-    /// The 16 stamped bytes, and the rest as it came.
+    /// The rewritten 16-byte prefix, and the rest of the batch as received.
     Pair {
         head: Bytes,
         rest: Bytes,
         pins: usize,
     },
-    /// Nothing: it is read from its file.
+    /// No bytes are cached; the batch is sent from its file.
     Place,
 }
 
@@ -43,7 +45,7 @@ impl Held {
     }
 }
 
-/// One batch.
+/// A cached batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Cached {
     pub(crate) base: Offset,
@@ -55,13 +57,13 @@ pub(crate) struct Cached {
 }
 
 impl Cached {
-    /// The position after it.
+    /// The file position after the batch.
     fn end(&self) -> u64 {
         self.position + u64::from(self.len)
     }
 }
 
-/// The newest batches, oldest first.
+/// The most recent batches, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TailCache {
     batches: VecDeque<Cached>,
@@ -89,7 +91,7 @@ impl TailCache {
         self.trim(CACHE_BYTES.of(switch), switch);
     }
 
-    /// Drops the oldest until at most `to_bytes` are held.
+    /// Evicts the oldest batches until the cache is within `to_bytes` and the batch count limit.
     pub(crate) fn trim(&mut self, to_bytes: usize, switch: Switch) {
         while self.bytes > to_bytes || self.batches.len() > CACHE_BATCHES.of(switch) {
             let Some(oldest) = self.batches.pop_front() else {
@@ -99,7 +101,7 @@ impl TailCache {
         }
     }
 
-    /// Drops what ends at or below `upto`: the log holds something else there.
+    /// Evicts the batches that end at or below `upto`, because the log has changed there.
     pub(crate) fn forget(&mut self, upto: Offset) {
         while let Some(oldest) = self.batches.pop_front_if(|batch| batch.next <= upto) {
             self.bytes -= oldest.held.charge();
@@ -115,7 +117,7 @@ impl TailCache {
         self.bytes = 0;
     }
 
-    /// The index of the batch that holds `offset`.
+    /// The index of the batch that contains `offset`.
     fn find(&self, offset: Offset) -> Option<usize> {
         if self.batches.front()?.base > offset {
             return None;
@@ -124,13 +126,13 @@ impl TailCache {
         (at < self.batches.len()).then_some(at)
     }
 
-    /// The batch that holds `offset`.
+    /// The batch that contains `offset`.
     pub(crate) fn at(&self, offset: Offset) -> Option<&Cached> {
         self.find(offset).map(|at| &self.batches[at])
     }
 
-    /// Whole batches from the one that holds `from`, all below `upto`, and where they end. `None`: not here, or in a file
-    /// that is not open any more.
+    /// Returns complete batches below `upto`, starting with the one that contains `from`, and the
+    /// offset after them. Returns `None` if that batch is not cached or its file is no longer open.
     pub(crate) fn read(
         &self,
         from: Offset,
@@ -182,17 +184,17 @@ impl TailCache {
     }
 }
 
-/// The piece that is being put together.
+/// A run of adjacent batches that is being merged into one response part.
 enum Run<'a> {
     None,
-    /// Of a shared buffer, from and to.
+    /// The start and end of a range of a shared buffer.
     Shared(&'a Bytes, usize, usize),
-    /// Of a file, from and to.
+    /// The start and end of a range of a file.
     Place(File, u64, u64),
 }
 
 impl<'a> Run<'a> {
-    /// Begins with this batch, unless that is pieces by itself.
+    /// Starts a run with `batch`. A `Held::Pair` cannot be merged and goes directly to `parts`.
     fn of(batch: &'a Cached, parts: &mut Parts) -> Run<'a> {
         match &batch.held {
             Held::Shared { buffer, at, len } => Run::Shared(buffer, *at, at + len),
@@ -205,7 +207,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Takes the batch in if it follows.
+    /// Extends the run with `batch` if it is adjacent, and returns whether it was.
     fn goes_on(&mut self, batch: &Cached) -> bool {
         match (self, &batch.held) {
             (Run::Shared(run, _, end), Held::Shared { buffer, at, len })

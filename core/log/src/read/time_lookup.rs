@@ -1,5 +1,5 @@
-//! Finding records by time: segments by their newest timestamp, then the time index, then batch headers, then, in the
-//! one batch that matters, its records.
+//! Looks up records by timestamp. The search narrows from the segments' newest timestamps, through
+//! the time index and the batch headers, to the records of a single batch.
 
 use std::cmp::Reverse;
 use std::ops::ControlFlow;
@@ -14,7 +14,7 @@ use crate::segments::{Certainty, Segment, newest_timestamp};
 use crate::{Absent, Blocks, Found, Log};
 
 impl Log {
-    /// The first record at or after `ts`, below `upto`.
+    /// Finds the first record below `upto` with a timestamp of at least `ts`.
     pub fn offset_for_timestamp(
         &self,
         blocks: &Blocks,
@@ -37,8 +37,10 @@ impl Log {
         Ok(None)
     }
 
-    /// The first record with the newest timestamp, below `upto`. Where the newest of a segment was deleted or compacted away, that segment is
-    /// left out: which is next newest in it only a look at all of it could say.
+    /// Finds the first record with the largest timestamp, if it is below `upto`.
+    ///
+    /// A segment is skipped if its newest record has been deleted or removed by compaction, because
+    /// finding the next newest would require scanning the entire segment.
     pub fn max_timestamp(&self, blocks: &Blocks, upto: Offset) -> Result<Option<Found>, Absent> {
         self.readable()?;
         let mut newest = Vec::new();
@@ -76,7 +78,7 @@ impl Log {
         Ok(None)
     }
 
-    /// The first record of a segment at or after `ts`.
+    /// The first record in a segment with a timestamp of at least `ts`.
     fn first_since(
         &self,
         blocks: &Blocks,
@@ -103,7 +105,8 @@ impl Log {
         }
     }
 
-    /// The first record of a batch at or after `ts`, not below the log's start.
+    /// The first record in a batch with a timestamp of at least `ts`, ignoring records below the
+    /// log start offset.
     fn first_in(
         &self,
         blocks: &Blocks,
@@ -117,7 +120,8 @@ impl Log {
         })
     }
 
-    /// The first of the newest records of a batch, not below the log's start. Its header may name a newer time than any of them has.
+    /// The first record with the largest timestamp in a batch, ignoring records below the log start
+    /// offset. The header's maximum timestamp may be larger than that of any record.
     fn newest_in(
         &self,
         blocks: &Blocks,
@@ -134,8 +138,11 @@ impl Log {
         Ok(newest)
     }
 
-    /// Shows `see` when each record of a batch was made, from the log's start on, until it answers `Break`. Records that bear one append time
-    /// are all there when none was compacted away: `see` gets the first of them.
+    /// Calls `see` with the offset and timestamp of each record in a batch, from the log start
+    /// offset on, until it returns `Break`.
+    ///
+    /// If the batch uses `LogAppendTime` and compaction has removed none of its records, they are
+    /// not read: all have the same timestamp, so `see` gets only the first.
     fn each_time<B>(
         &self,
         blocks: &Blocks,
@@ -171,7 +178,7 @@ impl Log {
     }
 }
 
-/// Offset and timestamp of a record.
+/// The encoded size of a record's offset and timestamp.
 const TIME: usize = 16;
 
 fn time(bytes: &[u8; TIME]) -> (i64, i64) {
@@ -179,7 +186,8 @@ fn time(bytes: &[u8; TIME]) -> (i64, i64) {
     (number(0), number(8))
 }
 
-/// Offset and timestamp of every record of a packed batch: what a question about times has to know of it.
+/// Extracts the offset and timestamp of every record in a compressed batch, which is all that a
+/// lookup by time needs.
 pub(crate) fn times(batch: Batch<'_>) -> Result<Bytes, Malformed> {
     let header = batch.header();
     let limit = unpack_limit(header.size());
@@ -193,7 +201,7 @@ pub(crate) fn times(batch: Batch<'_>) -> Result<Bytes, Malformed> {
     Ok(times.into_boxed_slice().into())
 }
 
-/// Whether a segment holds a record at or after `ts`.
+/// Whether a segment contains a record with a timestamp of at least `ts`.
 fn may_hold(segment: &Segment, ts: i64) -> Result<bool, Absent> {
     if segment.size == 0 {
         Ok(false)

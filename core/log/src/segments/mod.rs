@@ -1,9 +1,11 @@
-//! One segment: a run of batches in a file named by its base offset, and the sparse indexes over it.
+//! A log segment: a file of consecutive batches, named after its base offset, and its sparse
+//! indexes.
 //!
-//! Invariants
-//! - G1: `size` is where the next batch goes; all before it are whole batches that were written.
-//! - G2: an index entry is added for a batch when more than the interval was appended since the last entry; the first
-//!   batch gets none.
+//! Invariants:
+//! - G1: `size` is the position of the next batch. Everything before it is complete, written
+//!   batches.
+//! - G2: a batch gets an index entry if more than the index interval has been appended since the
+//!   last entry. The first batch gets no entry.
 
 pub(crate) mod scan;
 pub(crate) mod warming;
@@ -14,7 +16,7 @@ use ottla_record::{Header, TimestampType};
 use crate::indexes::OffsetIndex;
 use crate::indexes::TimeIndex;
 
-/// What is in memory of a segment whose file is open.
+/// The file and in-memory indexes of an open segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Opened {
     pub(crate) file: File,
@@ -29,21 +31,23 @@ pub(crate) struct Newest {
     pub(crate) offset: i64,
 }
 
-/// How sure a segment's newest timestamp is.
+/// How far a segment's newest timestamp can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Certainty {
-    /// It was not read.
+    /// The timestamp has not been read.
     Unknown,
-    /// The last entry of the time index says it; the index may have lost its end.
+    /// It comes from the last entry of the time index, which may be truncated.
     Indexed,
-    /// That index reaches the last batch.
+    /// The time index is known to reach the last indexed batch.
     Matched,
-    /// It was counted, or its batch looked at: only then may age delete the segment.
+    /// It was computed from the batches or verified against its batch. Only this level allows
+    /// deletion by age.
     Proved,
 }
 
-/// The newest timestamp of a stored batch, as far as its header tells. It is not older than the first record's, whatever an earlier version
-/// took over from a client.
+/// The newest timestamp of a stored batch, according to its header. The result is never older than
+/// the first record's timestamp, even if an earlier version of Ottla stored a client's incorrect
+/// maximum.
 pub(crate) fn newest_timestamp(header: &Header) -> i64 {
     if header.timestamp_type() == TimestampType::CreateTime && !header.has_delete_horizon() {
         header.max_timestamp.max(header.base_timestamp)
@@ -52,29 +56,31 @@ pub(crate) fn newest_timestamp(header: &Header) -> i64 {
     }
 }
 
-/// One segment.
+/// The metadata of one segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub(crate) base: i64,
-    /// The offset after its last batch; of a sealed one that was not read: the next segment's base.
+    /// The offset after the last batch. For a sealed segment that has not been read, this is the
+    /// next segment's base offset.
     pub(crate) end: Offset,
     pub(crate) size: u64,
-    /// `None`: there is no timestamp, or it was not read.
+    /// `None` if the segment has no timestamps or they have not been read.
     pub(crate) newest: Option<Newest>,
     pub(crate) certainty: Certainty,
-    /// When retention first met it as long as it is: what has no timestamp is as old as that.
+    /// The time at which retention first saw the segment at its current size. It determines the age
+    /// of a segment without timestamps.
     pub(crate) first_seen_ms: Option<i64>,
-    /// The newest timestamp of the first batch: `segment.ms` counts from it.
+    /// The newest timestamp of the first batch, from which `segment.ms` is measured.
     pub(crate) first_timestamp: Option<i64>,
     /// Bytes since the last index entry.
     pub(crate) since: u64,
-    /// Room set aside on the disk.
+    /// The file position up to which disk space is preallocated.
     pub(crate) granted: u64,
     pub(crate) opened: Option<Opened>,
 }
 
 impl Segment {
-    /// A segment of which nothing is known but its place and size.
+    /// Creates the metadata of a segment of which only the base offset and size are known.
     pub(crate) fn new(base: i64, size: u64) -> Segment {
         Segment {
             base,
@@ -90,14 +96,14 @@ impl Segment {
         }
     }
 
-    /// An empty one over an open file.
+    /// Creates an empty segment backed by an open file.
     pub(crate) fn empty(base: i64, file: File) -> Segment {
         let mut segment = Segment::new(base, 0);
         segment.begin(file);
         segment
     }
 
-    /// Forgets all about its content: it will be counted from its beginning.
+    /// Resets the metadata and indexes, so that they can be rebuilt from the start of `file`.
     pub(crate) fn begin(&mut self, file: File) {
         self.end = Offset(self.base);
         self.size = 0;
@@ -116,7 +122,7 @@ impl Segment {
         self.opened.as_ref().map(|opened| opened.file)
     }
 
-    /// Takes in the batch at `size`.
+    /// Accounts for a batch at the end of the segment, and indexes it if necessary.
     pub(crate) fn add(&mut self, header: &Header, interval: u32) {
         let position = self.size;
         let len = header.size() as u64;
@@ -144,7 +150,8 @@ impl Segment {
         self.end = Offset(header.next_offset());
     }
 
-    /// Enters the newest timestamp into the time index: at an index entry, and when the segment is sealed.
+    /// Adds the newest timestamp to the time index. Called for each offset index entry and when the
+    /// segment is sealed.
     pub(crate) fn push_time(&mut self) {
         if let (Some(newest), Some(opened)) = (self.newest, &mut self.opened) {
             opened
@@ -153,7 +160,7 @@ impl Segment {
         }
     }
 
-    /// Whether `offset` can be written as four bytes relative to the base.
+    /// Whether `offset` can be encoded in four bytes relative to `base`.
     pub(crate) fn reaches(base: i64, offset: i64) -> bool {
         offset >= base && offset - base <= i64::from(i32::MAX)
     }

@@ -1,9 +1,9 @@
-//! The one cursor over a segment's batches: for recovery, loading and compaction. It asks for chunks, at most one
-//! ahead of what is being looked at, and hands out whole batches.
+//! A sequential cursor over a segment's batches, shared by recovery, loading and compaction. It
+//! requests chunks of the file, reading at most one chunk ahead, and yields complete batches.
 //!
-//! Invariants
-//! - S1: `position` is where the next batch begins; all before it were handed out.
-//! - S2: at most two chunks and one batch are held.
+//! Invariants:
+//! - S1: `position` is the start of the next batch. All earlier batches have been yielded.
+//! - S2: the cursor holds at most two chunks and one batch.
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{File, Switch};
@@ -11,32 +11,32 @@ use ottla_record::{Header, Malformed};
 
 use crate::limits::{BATCH_BYTES, SLICE_BYTES};
 
-/// What comes next.
+/// The result of advancing a [`Scan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scanned {
-    /// A batch, header validated, checksum not.
+    /// A batch with a valid header. Its checksum has not been verified.
     Batch {
-        /// Where it lies in the file.
+        /// The position of the batch in the file.
         position: u64,
-        /// Its header.
+        /// The parsed header.
         header: Header,
-        /// All of it.
+        /// The complete batch, including the header.
         bytes: Bytes,
     },
-    /// Nothing until the next chunk is fed.
+    /// The cursor needs the next chunk.
     Wait,
     /// The end of the range, on a batch boundary.
     End,
-    /// What lies at `position` is no batch, or not a whole one.
+    /// The data at `position` is an invalid or truncated batch.
     Torn {
-        /// Where it lies in the file.
+        /// The position of the batch in the file.
         position: u64,
-        /// What is wrong with it.
+        /// The reason the batch is invalid.
         why: Malformed,
     },
 }
 
-/// A cursor over `file` from `at` to `end`.
+/// A cursor over the batches in a range of a file.
 #[derive(Clone, Debug)]
 pub struct Scan {
     file: File,
@@ -52,7 +52,7 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// A cursor; `at` is where a batch begins.
+    /// Creates a cursor over `at..end` of `file`. `at` must be a batch boundary.
     pub fn new(file: File, at: u64, end: u64, switch: Switch) -> Scan {
         Scan {
             file,
@@ -73,17 +73,18 @@ impl Scan {
         self.file
     }
 
-    /// Where the next batch begins.
+    /// The position of the next batch.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Where the range ends.
+    /// The position at which the range ends.
     pub fn end(&self) -> u64 {
         self.end
     }
 
-    /// What to read next: position and length. `None`: all is asked for, or enough is.
+    /// The position and length of the next read to issue. Returns `None` if the entire range, or
+    /// enough read-ahead, has already been requested.
     pub fn ask(&mut self) -> Option<(u64, u32)> {
         if self.reading || self.failed || self.ahead.is_some() || self.asked >= self.end {
             return None;
@@ -95,7 +96,7 @@ impl Scan {
         Some((at, len as u32))
     }
 
-    /// Takes what was read. Shorter than asked: the file ends there.
+    /// Supplies the result of a read. A short read means that the file ends there.
     pub fn feed(&mut self, bytes: Bytes) {
         let have = self.position + self.carry.len() as u64 + bytes.len() as u64;
         assert!(self.reading, "S2: a chunk that was asked for");
@@ -113,17 +114,17 @@ impl Scan {
         }
     }
 
-    /// Whether `advance` has something to say without another chunk.
+    /// Whether `advance` can make progress without another chunk.
     pub fn is_ready(&self) -> bool {
         !self.waiting
     }
 
-    /// Whether a chunk that was asked for has not come yet.
+    /// Whether a read is outstanding.
     pub fn is_reading(&self) -> bool {
         self.reading
     }
 
-    /// The next batch.
+    /// Advances to the next batch.
     pub fn advance(&mut self) -> Scanned {
         loop {
             let left = self.end - self.position;

@@ -1,15 +1,17 @@
-//! Opens sealed segments for readers of old data: the file is opened and its indexes are read. Where an index is missing or does not fit, both are
-//! rebuilt from the segment.
+//! Warms sealed segments for readers of old data by opening the file and loading its indexes. If
+//! either index is missing or invalid, both are rebuilt from the segment.
 //!
 //! ```text
-//! Opening -> Index -> Times -> Last ---------------------------------> (open)
-//!               any that is missing or wrong -> Scanning, slice by slice -> (open, index files written)
+//! Opening -> Index -> Times -> Last -> (open)
+//! missing or invalid index -> Scanning, one slice at a time -> (open, index files rewritten)
 //! ```
 //!
-//! Invariants
-//! - W1: an index is believed when it rises, stays within the file, and its last entry names a batch that is there.
-//! - W2: a segment with batches has times, and they reach that of its last indexed batch; otherwise the time index lost its end. (A segment
-//!   whose records have no timestamps is scanned each time.)
+//! Invariants:
+//! - W1: an offset index is trusted if it is strictly increasing, stays within the file, and its
+//!   last entry points to the expected batch.
+//! - W2: the time index of a non-empty segment must reach the timestamp of the last indexed batch;
+//!   otherwise it is considered truncated. A segment without timestamps is therefore scanned every
+//!   time it is warmed.
 
 use std::collections::VecDeque;
 
@@ -35,7 +37,7 @@ enum Stage {
     Scanning(Box<(Scan, Segment)>),
 }
 
-/// One segment on its way.
+/// A segment that is being warmed.
 #[derive(Clone, Debug)]
 pub(crate) struct Warming {
     base: i64,
@@ -55,19 +57,20 @@ impl Warming {
         }
     }
 
-    /// W1 and W2 of the batch at the position that the last entry names.
+    /// Checks W1 and W2 against the header that the last index entry points to.
     fn fits(&self, header: &Header) -> bool {
         let (entry, newest) = (self.opened.index.last(), self.opened.times.last());
         entry.is_some_and(|(last, _)| header.last_offset() == self.base + i64::from(last))
             && newest.is_some_and(|(newest, _)| newest_timestamp(header) <= newest)
     }
 
-    /// Whether `settle` has a slice to look at.
+    /// Whether `settle` has a slice to scan.
     pub(crate) fn is_ready(&self) -> bool {
         matches!(&self.stage, Stage::Scanning(scanning) if scanning.0.is_ready())
     }
 
-    /// The directory goes. The file that is open for it.
+    /// Cancels warming because the files are being removed. Returns the segment's file, if it is
+    /// open.
     pub(crate) fn abandon(self, ops: &mut Ops, fx: &mut impl Emit) -> Option<File> {
         match self.stage {
             Stage::Opening => return None,
@@ -78,19 +81,19 @@ impl Warming {
     }
 }
 
-/// The sealed segments that readers want.
+/// The sealed segments that are open, being warmed or awaited by readers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SealedSegments {
     pub(crate) loading: Vec<Warming>,
-    /// Those whose file is open, the one that was opened first in front.
+    /// The base offsets of the open segments, in the order in which they were opened.
     pub(crate) open: VecDeque<i64>,
-    /// Those that were being replaced when readers wanted them: they ask again.
+    /// Segments that were being replaced when a reader needed them. Those readers must retry.
     pub(crate) ask_again: Vec<i64>,
 }
 
 impl Log {
-    /// Opens a sealed segment for readers and reads its index; of one that is open, the index is rebuilt. `base` is
-    /// what [`crate::Absent::Cold`] said.
+    /// Opens a sealed segment for readers and loads its indexes. If the segment is already open,
+    /// rebuilds its indexes instead. `base` comes from [`crate::Absent::Cold`].
     pub fn warm(&mut self, base: Offset, fx: &mut impl Emit) {
         let base = base.0;
         let under_way = self
@@ -141,7 +144,7 @@ impl Log {
         self.sealed.loading.push(warming);
     }
 
-    /// The end of an operation of the warming at `at`.
+    /// Handles the completion of an operation for the warming segment at index `at`.
     pub(crate) fn on_warming(
         &mut self,
         at: usize,
@@ -189,7 +192,7 @@ impl Log {
         self.sealed.loading.push(warming);
     }
 
-    /// Nobody wants the segment any more: what is open for it is closed.
+    /// Stops warming a segment that has been deleted, and closes its files.
     fn leave_warming(
         &mut self,
         mut warming: Warming,
@@ -208,7 +211,7 @@ impl Log {
         }
     }
 
-    /// A piece of an index file came.
+    /// Handles the completion of a step in loading an index file.
     fn on_index_loaded(
         &mut self,
         mut warming: Warming,
@@ -302,7 +305,7 @@ impl Log {
         }
     }
 
-    /// One slice of one scan.
+    /// Scans one slice of one segment whose indexes are being rebuilt.
     pub(crate) fn settle_warming(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         let Some(at) = self.sealed.loading.iter().position(Warming::is_ready) else {
             return;
@@ -342,7 +345,8 @@ impl Log {
         self.on_rebuilt(warming, segment, scan.end(), fx, out);
     }
 
-    /// The indexes of a segment are rebuilt, up to `end`; what was written behind it meanwhile was entered meanwhile.
+    /// Installs indexes that were rebuilt up to position `end`. Batches appended beyond `end`
+    /// during the scan are already indexed.
     fn on_rebuilt(
         &mut self,
         mut warming: Warming,
@@ -415,8 +419,8 @@ impl Log {
         }
     }
 
-    /// Closes the sealed segments that were open longest, when there are too many. Those whose sync is still to come,
-    /// or whose index is being rebuilt, are not counted.
+    /// Closes the sealed segments that have been open longest, if too many are open. Segments that
+    /// still need a sync, or whose indexes are being checked or rebuilt, do not count.
     pub(crate) fn cool(&mut self, fx: &mut impl Emit) {
         let flushed = self.flushed;
         let segments = &self.segments;
@@ -442,7 +446,8 @@ impl Log {
         }
     }
 
-    /// Closes a file that is not read any more ([`LogEvent::FileToClose`]). For an owner whose log outlives its readers.
+    /// Closes a file reported by [`LogEvent::FileToClose`]. An owner can use this if the log
+    /// outlives its readers.
     pub fn close(&mut self, file: File, fx: &mut impl Emit) {
         let op = DiskOp::Close(file);
         self.ops.issue(Waiting::Aside("a segment's file"), op, fx);
