@@ -1,31 +1,32 @@
-//! The system calls that a driver is asked to make, and what it answers.
+//! The system calls that the driver core requests from a driver, and their results.
 //!
-//! Buffers are owned: they go out with the call and come back with the answer, so that a driver may complete a
-//! call at once, on another thread, or through a ring. Every call is answered once, except that
-//! [`NetCall::CloseConn`] ends the other calls of its connection without an answer.
+//! Buffers are owned: they move into the call and come back with its result. A driver can therefore
+//! complete a call immediately, on another thread, or through a submission ring. Every call
+//! completes exactly once, except that [`NetCall::CloseConn`] cancels the other calls of its
+//! connection without a result.
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{Conn, Dir, DirEntry, Endpoint, Fault, Kind, Mode, Name};
 
-/// Names one call until it is answered.
+/// Identifies a call until it completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
-/// A place in the driver's table of descriptors. The driver core says which place an opened file takes.
+/// An index into the driver's descriptor table. The driver core assigns it when a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fd(pub u32);
 
-/// A place below a log directory; `rest` is empty for the log directory itself.
+/// A path relative to a log directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Path {
     /// The log directory.
     pub root: Dir,
-    /// Names joined by `/`.
+    /// The path components, joined by `/`. Empty for the log directory itself.
     pub rest: Box<str>,
 }
 
 impl Path {
-    /// The place called `name` in this directory.
+    /// The path of the entry `name` in this directory.
     pub fn join(&self, name: &str) -> Path {
         let rest = if self.rest.is_empty() {
             name.into()
@@ -38,7 +39,7 @@ impl Path {
         }
     }
 
-    /// The directory that this place is in; a log directory's is itself.
+    /// The parent directory. The parent of a log directory is the log directory itself.
     pub(crate) fn parent(&self) -> Path {
         let rest = self.rest.rsplit_once('/').map_or("", |(parent, _)| parent);
         Path {
@@ -48,146 +49,149 @@ impl Path {
     }
 }
 
-/// Where a call runs.
+/// The execution context of a file call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Where the machine runs: short, or ordered with what follows.
+    /// The machine's own thread, for calls that are short or must be ordered with later calls.
     Inline,
-    /// The log directory's flush lane, in order: somebody waits for durability.
+    /// The log directory's flush lane, for calls on the path to durability. Calls run in order.
     Flush,
-    /// The log directory's bulk lane, in order: may take long, nobody's flush waits behind it. A `Pread` that need not wait
-    /// may overtake.
+    /// The log directory's bulk lane, for potentially slow calls that must not delay a flush. Calls
+    /// run in order, except that a `Pread` that would not block may run ahead.
     Bulk,
 }
 
-/// One thing for the driver to do.
+/// A system call for the driver to make.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Call {
-    /// With files, in a lane of this log directory.
+    /// A file call, to run in the given lane of the given log directory.
     File(Lane, Dir, FileCall),
-    /// With connections.
+    /// A network call.
     Net(NetCall),
 }
 
-/// A call about files.
+/// A system call on a file or directory.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FileCall {
-    /// Open `path` into place `file`. Answer: [`CallDone::Opened`].
+    /// Opens `path` into the descriptor slot `file`. Returns [`CallDone::Opened`].
     Openat {
-        /// The descriptor's place.
+        /// The descriptor slot.
         file: Fd,
-        /// What to open.
+        /// The file to open.
         path: Path,
-        /// How.
+        /// The open mode.
         mode: Mode,
-        /// It was open before, and whoever opened it may rely on that: a driver without a descriptor waits until it has one.
+        /// Whether this reopens a file that the machine considers open. If so, a driver that is out
+        /// of descriptors must wait for one instead of failing.
         again: bool,
     },
-    /// Write the buffers one after the other. Answer: [`CallDone::Written`], which may be short.
+    /// Writes the buffers consecutively. Returns [`CallDone::Written`]; the write may be short.
     Pwritev {
-        /// Where to.
+        /// The file to write.
         file: Fd,
-        /// From which byte.
+        /// The starting byte position.
         at: u64,
-        /// What.
+        /// The data to write.
         bufs: Vec<Bytes>,
     },
-    /// Append at most `len` bytes to `buf`. Answer: [`CallDone::Read`], which may be short; 0 is the end.
+    /// Reads at most `len` bytes and appends them to `buf`. Returns [`CallDone::Read`]. The read
+    /// may be short, and 0 bytes means the end of the file.
     Pread {
-        /// Where from.
+        /// The file to read.
         file: Fd,
-        /// From which byte.
+        /// The starting byte position.
         at: u64,
-        /// How many at most.
+        /// The maximum number of bytes.
         len: usize,
-        /// Where to.
+        /// The buffer to append to.
         buf: Vec<u8>,
     },
-    /// Make data and length durable.
+    /// Makes the file's data and length durable.
     Fdatasync {
-        /// Whose.
+        /// The file to sync.
         file: Fd,
     },
-    /// Set room aside, keeping the length.
+    /// Preallocates disk space without changing the file's length.
     Fallocate {
-        /// For which file.
+        /// The file to allocate space for.
         file: Fd,
-        /// From which byte.
+        /// The starting byte position.
         at: u64,
-        /// How many bytes.
+        /// The number of bytes.
         len: u64,
     },
-    /// Set the length.
+    /// Sets the file's length.
     Ftruncate {
-        /// Whose.
+        /// The file to resize.
         file: Fd,
         /// The new length.
         len: u64,
     },
-    /// Bring a range into the page cache.
+    /// Loads a range of a file into the page cache.
     Warm {
-        /// Of which file.
+        /// The file to load from.
         file: Fd,
-        /// From which byte.
+        /// The starting byte position.
         at: u64,
-        /// How many bytes.
+        /// The number of bytes.
         len: u64,
     },
-    /// Give the descriptor back.
+    /// Closes a file descriptor.
     CloseFile {
-        /// Its place.
+        /// The descriptor slot.
         file: Fd,
     },
-    /// Rename a file or directory, replacing.
+    /// Renames a file or directory, replacing the target if it exists.
     Renameat {
-        /// The old place.
+        /// The old path.
         from: Path,
-        /// The new place.
+        /// The new path.
         to: Path,
     },
-    /// Take a file's name away.
+    /// Unlinks a file.
     Unlinkat {
-        /// Its place.
+        /// The file to unlink.
         path: Path,
     },
-    /// Take an empty directory away.
+    /// Removes an empty directory.
     Rmdir {
-        /// Its place.
+        /// The directory to remove.
         path: Path,
     },
-    /// Make a directory; one that is there is as good. [`Errno::Exists`]: something else has the name.
+    /// Creates a directory, or succeeds if it already exists. Fails with [`Errno::Exists`] if the
+    /// name exists but is not a directory.
     Mkdirat {
-        /// Its place.
+        /// The directory to create.
         path: Path,
     },
-    /// Make a directory's entries durable.
+    /// Makes a directory's entries durable.
     FsyncDir {
-        /// Its place.
+        /// The directory to sync.
         path: Path,
     },
-    /// List entries in byte order. Answer: [`CallDone::Listed`].
+    /// Lists a directory's entries in byte order. Returns [`CallDone::Listed`].
     ListDir {
-        /// Of which directory.
+        /// The directory to list.
         path: Path,
-        /// Only names after this one.
+        /// If set, lists only names that sort after this one.
         after: Option<Name>,
-        /// How many at most.
+        /// The maximum number of entries.
         most: u32,
     },
-    /// Look at an entry without opening it. Answer: [`CallDone::Looked`].
+    /// Reads an entry's metadata without opening it. Returns [`CallDone::Looked`].
     Lookup {
-        /// Its place.
+        /// The entry to inspect.
         path: Path,
     },
-    /// Ask for free space. Answer: [`CallDone::Space`].
+    /// Queries the free disk space. Returns [`CallDone::Space`].
     StatFs {
-        /// Where.
+        /// A path on the file system to query.
         path: Path,
     },
 }
 
 impl FileCall {
-    /// The open file it is about.
+    /// The open file that the call operates on, if any.
     pub fn file(&self) -> Option<Fd> {
         match self {
             FileCall::Pwritev { file, .. }
@@ -201,7 +205,7 @@ impl FileCall {
         }
     }
 
-    /// The answer of a call that could not be made.
+    /// Builds the result for a call that failed with `errno` or could not be made.
     pub fn failed(self, errno: Errno) -> CallDone {
         match self {
             FileCall::Openat { .. } => CallDone::Opened(Err(errno)),
@@ -220,7 +224,7 @@ impl FileCall {
         }
     }
 
-    /// The place that it names: of a renaming, the new one.
+    /// The path that the call operates on, if any. For a rename, this is the new path.
     pub fn path(&self) -> Option<&Path> {
         match self {
             FileCall::Openat { path, .. }
@@ -237,135 +241,139 @@ impl FileCall {
     }
 }
 
-/// A call about connections.
+/// A system call on a connection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NetCall {
-    /// Append at most `room` received bytes to `buf`, waiting until there is one. A `buf` without spare capacity
-    /// may be exchanged for another with the same beginning. Answer: [`CallDone::Received`].
+    /// Waits for input and appends at most `room` bytes to `buf`. Returns [`CallDone::Received`].
+    ///
+    /// If `buf` has no spare capacity, the driver may replace it with another buffer that starts
+    /// with the same bytes.
     Recv {
-        /// From whom.
+        /// The connection to read from.
         conn: Conn,
-        /// Where to.
+        /// The buffer to append to.
         buf: BytesMut,
-        /// How many at most.
+        /// The maximum number of bytes.
         room: usize,
     },
-    /// Send the buffers one after the other, waiting until one byte can be taken. Answer: [`CallDone::Sent`].
+    /// Sends the buffers consecutively, waiting until the socket accepts at least one byte. Returns
+    /// [`CallDone::Sent`].
     Sendmsg {
-        /// To whom.
+        /// The connection to send on.
         conn: Conn,
-        /// What.
+        /// The data to send.
         bufs: Vec<Bytes>,
-        /// More follows at once.
+        /// Whether more data follows immediately.
         more: bool,
     },
-    /// Send a file's range, waiting until one byte can be taken. Answer: [`CallDone::SentFile`].
+    /// Sends a range of a file, waiting until the socket accepts at least one byte. Returns
+    /// [`CallDone::SentFile`].
     Sendfile {
-        /// To whom.
+        /// The connection to send on.
         conn: Conn,
-        /// Of which file.
+        /// The file to send from.
         file: Fd,
-        /// From which byte.
+        /// The starting byte position.
         at: u64,
-        /// How many at most.
+        /// The maximum number of bytes.
         len: u32,
-        /// The range was warmed: do not look whether it is in memory.
+        /// Whether the range was just warmed. If so, the driver skips the page cache check.
         warm: bool,
     },
-    /// Connect. Answer: [`CallDone::Connected`].
+    /// Opens an outbound connection. Returns [`CallDone::Connected`].
     Connect {
-        /// The connection's name.
+        /// The ID of the new connection.
         conn: Conn,
-        /// Where to.
+        /// The destination.
         to: Endpoint,
     },
-    /// Close at once; the connection's other calls are dropped.
+    /// Closes a connection immediately and cancels its other calls.
     CloseConn {
-        /// Which.
+        /// The connection to close.
         conn: Conn,
     },
 }
 
-/// What an open brought.
+/// The result of opening a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// Bytes in the file.
+    /// The length of the file in bytes.
     pub len: u64,
-    /// What the disk calls the file, whatever its name.
+    /// The inode number, which identifies the file independently of its name.
     pub node: u64,
 }
 
-/// What lies at a place.
+/// The metadata of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Looked {
-    /// What it is.
+    /// The entry's type.
     pub kind: Kind,
-    /// A file's length.
+    /// The length in bytes, for a regular file.
     pub len: u64,
-    /// What the disk calls it, whatever its name.
+    /// The inode number, which identifies the entry independently of its name.
     pub node: u64,
-    /// How many names it has.
+    /// The number of hard links.
     pub links: u64,
 }
 
-/// How much of a file's range was sent.
+/// The result of sending a file range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SentFile {
-    /// So many bytes; 0 means that the file ends before the range.
+    /// The number of bytes sent. 0 means that the file ends before the range.
     Count(usize),
-    /// None: the range is not in memory, and reading it would hold everyone up.
+    /// Nothing was sent: the range is not in the page cache, and reading it would block the driver.
     Cold,
 }
 
-/// What a call brought.
+/// The result of a call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CallDone {
-    /// Calls without a result of their own.
+    /// The result of a call that returns no value.
     Plain(Result<(), Errno>),
-    /// `Openat`.
+    /// The result of `Openat`.
     Opened(Result<Opened, Errno>),
-    /// `Lookup`.
+    /// The result of `Lookup`.
     Looked(Result<Looked, Errno>),
-    /// `Pwritev`: how many bytes were written, and the buffers as they were.
+    /// The result of `Pwritev`.
     Written {
-        /// The call's.
+        /// The call's buffers, unchanged.
         bufs: Vec<Bytes>,
         /// Bytes written.
         result: Result<usize, Errno>,
     },
-    /// `Pread`: how many bytes were appended.
+    /// The result of `Pread`.
     Read {
-        /// The call's.
+        /// The call's buffer.
         buf: Vec<u8>,
         /// Bytes appended.
         result: Result<usize, Errno>,
     },
-    /// `ListDir`.
+    /// The result of `ListDir`.
     Listed(Result<Vec<DirEntry>, Errno>),
-    /// `StatFs`: free and total bytes.
+    /// The result of `StatFs`: free and total bytes.
     Space(Result<(u64, u64), Errno>),
-    /// `Recv`: how many bytes were appended; 0 means that the peer has finished.
+    /// The result of `Recv`. 0 bytes means that the peer closed its side of the connection.
     Received {
-        /// The call's, or another with the same beginning.
+        /// The call's buffer, or a replacement that starts with the same bytes.
         buf: BytesMut,
         /// Bytes appended.
         result: Result<usize, Errno>,
     },
-    /// `Sendmsg`: how many bytes were taken, and the buffers as they were.
+    /// The result of `Sendmsg`.
     Sent {
-        /// The call's.
+        /// The call's buffers, unchanged.
         bufs: Vec<Bytes>,
-        /// Bytes taken.
+        /// Bytes accepted by the kernel.
         result: Result<usize, Errno>,
     },
-    /// `Sendfile`.
+    /// The result of `Sendfile`.
     SentFile(Result<SentFile, SendfileErrno>),
-    /// `Connect`: the other side's address.
+    /// The result of `Connect`: the remote address.
     Connected(Result<Box<str>, Errno>),
 }
 
 impl CallDone {
-    /// What went wrong with a call to the disk.
+    /// The error of a failed file call.
     pub fn errno(&self) -> Option<Errno> {
         match self {
             CallDone::Plain(Err(errno))
@@ -384,7 +392,7 @@ impl CallDone {
     }
 }
 
-/// Which side of a `Sendfile` failed.
+/// A `Sendfile` error, classified by the side that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendfileErrno {
     /// The connection.
@@ -393,37 +401,37 @@ pub enum SendfileErrno {
     File(Errno),
 }
 
-/// Why a call failed, as far as it matters.
+/// The error of a failed call, reduced to the cases that the driver core distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errno {
-    /// Nothing happened: call again.
+    /// The call had no effect and should be retried.
     Interrupted,
-    /// No room on the disk.
+    /// The disk is full.
     NoSpace,
     /// Out of descriptors.
     NoDescriptors,
     /// Out of memory.
     NoMemory,
-    /// No such name.
+    /// The file or directory does not exist.
     NotFound,
-    /// The name is taken.
+    /// The name already exists.
     Exists,
     /// The directory is not empty.
     NotEmpty,
-    /// The file system cannot do this.
+    /// The file system does not support the operation.
     Unsupported,
-    /// Nobody listens there.
+    /// The connection was refused.
     Refused,
-    /// Not in time.
+    /// The call timed out.
     TimedOut,
-    /// The connection is broken.
+    /// The connection was reset.
     Reset,
-    /// Any other, by the system's number.
+    /// Any other error, with the operating system's error number.
     Other(i32),
 }
 
 impl Errno {
-    /// What it means for the disk operation that wanted the call.
+    /// The fault to report for the disk operation that needed the call.
     pub fn fault(self) -> Fault {
         match self {
             Errno::NoSpace => Fault::Full,

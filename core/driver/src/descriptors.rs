@@ -1,17 +1,18 @@
-//! Which open files have a descriptor. More files may be open than a process may have descriptors: the least recently used give theirs back,
-//! and get another one when they need it.
+//! The file descriptor cache. A machine may have more open files than the process has descriptors,
+//! so the least recently used files release theirs and are reopened on demand.
 //!
-//! V1: a file gives its descriptor back only while nothing of it is under way or queued for sending, and all that was written is synced:
-//! of a write that fails afterwards nobody would hear.
-//! V2: a file without a descriptor has its name. Before a name is renamed, replaced or removed, the file gets a descriptor, and keeps it.
+//! - V1: a file releases its descriptor only if it has no outstanding calls or queued ranges and
+//!   all of its writes are synced. Otherwise, a later writeback error would go unreported.
+//! - V2: a file without a descriptor can be reopened by name. Before that name is renamed, replaced
+//!   or removed, the file gets a descriptor and keeps it.
 //!
-//! | a file's descriptor is | on | becomes |
+//! | State | Event | Next state |
 //! |---|---|---|
-//! | held | too many are held, and V1 | closing |
-//! | held | too many are held, and only a sync is missing | held, and synced |
-//! | closing | `CloseFile` answered | given back |
-//! | given back | a call that needs it, or V2 | opening; the calls wait |
-//! | opening | `Openat` answered | held; the calls go out in their order |
+//! | held | too many descriptors are held, and V1 is satisfied | closing |
+//! | held | too many are held, and the file only needs a sync | held, with a sync issued |
+//! | closing | `CloseFile` completes | given back |
+//! | given back | a call or V2 needs the descriptor | opening; calls are queued |
+//! | opening | `Openat` completes | held; queued calls are issued in order |
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,10 +23,10 @@ use crate::dirs::NoPath;
 use crate::limits::HELD_FILES;
 use crate::{Disk, Outcome, Waiting};
 
-/// A call on its way out.
+/// A file call that is ready to be issued.
 pub(crate) type Outgoing = (Waiting, Lane, Dir, FileCall);
 
-/// Where a file's descriptor is.
+/// The state of a file's descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Descriptor {
     Held,
@@ -34,22 +35,24 @@ pub(crate) enum Descriptor {
     Opening,
 }
 
-/// Who has one, and who waits for one.
+/// Tracks the files that hold descriptors and the calls that wait for one.
 #[derive(Clone, Debug)]
 pub(crate) struct Descriptors {
-    /// So many are held, used or not.
+    /// The number of descriptors to cache, whether or not they are in use.
     most: usize,
     held: usize,
-    /// Files that give theirs back once they are synced.
+    /// The number of files that release their descriptors once they are synced.
     leaving: usize,
-    /// Who has one: the key of its place, and when it was last known to be used. Files that were closed since are still there.
+    /// The slot key and last known use of each file that holds a descriptor. May include files that
+    /// have since been closed.
     queue: VecDeque<(u64, u64)>,
     time: u64,
-    /// Calls of files that have none.
+    /// Queued calls of files that have no descriptor.
     waiting: BTreeMap<u32, Vec<Outgoing>>,
-    /// Files to be opened when a rename on their way has ended.
+    /// Files to reopen once the rename of a directory in their path has finished.
     late: Vec<u32>,
-    /// Calls that need no descriptor, or cannot have one, with their answers.
+    /// Calls that complete without a system call because they need no descriptor or cannot get one,
+    /// and their results.
     answered: VecDeque<(Waiting, CallDone)>,
 }
 
@@ -67,12 +70,12 @@ impl Descriptors {
         }
     }
 
-    /// Never more than this.
+    /// Lowers the number of cached descriptors to at most `most`.
     pub(crate) fn hold(&mut self, most: usize) {
         self.most = self.most.min(most.max(1));
     }
 
-    /// A file was closed for good.
+    /// Records that a file was closed permanently.
     pub(crate) fn closed(&mut self) {
         self.held -= 1;
     }
@@ -83,12 +86,12 @@ impl Descriptors {
 }
 
 impl Disk {
-    /// An answer that no driver has to give.
+    /// Takes the next result that was produced without a system call.
     pub(crate) fn answered(&mut self) -> Option<(Waiting, CallDone)> {
         self.descriptors.answered.pop_front()
     }
 
-    /// A file has a descriptor now: others may have to give theirs back.
+    /// Records that a file acquired a descriptor, and evicts others if there are too many.
     pub(crate) fn got_descriptor(&mut self, place: u32) {
         let descriptors = &mut self.descriptors;
         descriptors.held += 1;
@@ -103,12 +106,12 @@ impl Disk {
         self.give_back(self.descriptors.surplus());
     }
 
-    /// Descriptors are scarce in this process: an eighth of what is held is given back.
+    /// Releases an eighth of the held descriptors, because the process is running out.
     pub(crate) fn spare_descriptors(&mut self) {
         self.give_back(self.descriptors.held.div_ceil(8));
     }
 
-    /// So many give theirs back, the least recently used first.
+    /// Releases up to `count` descriptors, least recently used first.
     fn give_back(&mut self, mut count: usize) {
         // In the second round the times are known.
         for _ in 0..2 * self.descriptors.queue.len() {
@@ -148,7 +151,7 @@ impl Disk {
         self.ready.push_back((waiting, Lane::Inline, root, call));
     }
 
-    /// A sync has ended; perhaps it was made to close the file.
+    /// Called after every sync. Continues the eviction if the sync was issued for one.
     pub(crate) fn synced_to_close(&mut self, place: u32) {
         let file = self.table.open(place);
         if !std::mem::take(&mut file.leaving) {
@@ -165,7 +168,7 @@ impl Disk {
         }
     }
 
-    /// The call, if its file has a descriptor; else it waits for one.
+    /// Returns the call if its file has a descriptor, and otherwise queues it until it has one.
     pub(crate) fn with_descriptor(&mut self, outgoing: Outgoing) -> Option<Outgoing> {
         let (waiting, .., call) = &outgoing;
         let Some(file) = call.file() else {
@@ -200,7 +203,7 @@ impl Disk {
         None
     }
 
-    /// `CloseFile` was answered.
+    /// Handles the completion of the `CloseFile` that released a descriptor.
     pub(crate) fn gave_back(&mut self, place: u32) {
         let file = self.table.open(place);
         file.descriptor = Descriptor::GivenBack;
@@ -210,7 +213,7 @@ impl Disk {
         self.go_out(place);
     }
 
-    /// The calls that waited for a descriptor are looked at once more, before all others.
+    /// Moves the calls that waited for a descriptor to the front of the ready queue.
     fn go_out(&mut self, place: u32) {
         let waiting = self.descriptors.waiting.remove(&place);
         for outgoing in waiting.into_iter().flatten().rev() {
@@ -243,14 +246,14 @@ impl Disk {
         }
     }
 
-    /// A rename has ended, or is put off.
+    /// Retries deferred reopens, after a rename has finished or been postponed.
     pub(crate) fn open_late(&mut self) {
         for place in std::mem::take(&mut self.descriptors.late) {
             self.open_again(place);
         }
     }
 
-    /// `Openat` was answered.
+    /// Handles the completion of the `Openat` that reopened a file.
     pub(crate) fn opened_again(
         &mut self,
         (place, dir): (u32, Dir),
@@ -281,7 +284,8 @@ impl Disk {
         self.retry(out);
     }
 
-    /// Somebody else took the file away, or the disk failed: whoever waits is told, and so is whoever comes.
+    /// Fails the queued calls of a file that cannot be reopened, because it was removed externally
+    /// or the disk failed. Later calls fail in the same way.
     fn cannot_open(&mut self, place: u32, errno: Errno) {
         let file = self.table.open(place);
         file.descriptor = Descriptor::GivenBack;
@@ -299,7 +303,8 @@ impl Disk {
         }
     }
 
-    /// V2: whether the files of this name, and those in these directories, have descriptors; from now on they keep them.
+    /// Pins the descriptors of the files named `name` in `dir` and of all files in `below` (V2).
+    /// Returns whether all of them already have descriptors.
     pub(crate) fn keep_descriptors(&mut self, dir: Dir, name: &Name, below: &[Dir]) -> bool {
         let mut all = true;
         for place in self.table.named(&self.dirs.aliases(dir), name) {

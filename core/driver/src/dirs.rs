@@ -1,12 +1,13 @@
-//! The table of directories: an identity is a parent and a name, never a path, so it follows renames.
+//! The directory table. A handle maps to a parent and a name rather than a path, so it stays valid
+//! across renames.
 //!
-//! D1: while a directory is being renamed, no call whose path leads through it is under way.
+//! D1: while a directory is being renamed, no outstanding call has a path through it.
 //!
-//! | a directory is | by |
+//! | State | Entered when |
 //! |---|---|
-//! | known | `MakeDir` done, or a root from the start |
-//! | held | a rename of it was asked for; calls through it wait |
-//! | gone | removed, or replaced by a rename |
+//! | known | `MakeDir` completes; log directories are known from the start |
+//! | held | a rename of the directory is requested; calls through it wait |
+//! | gone | the directory is removed, or replaced by a rename |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,26 +19,27 @@ use crate::call::Path;
 struct Place {
     /// `None` for a root.
     parent: Option<(Dir, Name)>,
-    /// Calls under way whose path leads through here.
+    /// The number of outstanding calls with a path through this directory.
     passing: u32,
     held: bool,
     renaming: bool,
     gone: bool,
 }
 
-/// Why there is no path.
+/// The reason a handle cannot be resolved to a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoPath {
-    /// A directory on the way is gone, or was never there.
+    /// A directory in the path was removed or never existed.
     Gone,
-    /// A directory on the way is about to be renamed.
+    /// A directory in the path is about to be renamed.
     Held,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dirs {
     places: BTreeMap<Dir, Place>,
-    /// Which identities a name has; more than one when a directory was made twice. No name comes before all names.
+    /// The handles of each name. A directory has more than one if `MakeDir` was repeated. `None`
+    /// sorts before all names and serves as a range bound.
     by_name: BTreeSet<(Dir, Option<Name>, Dir)>,
 }
 
@@ -56,7 +58,7 @@ impl Dirs {
         }
     }
 
-    /// `made` is the directory `name` of `dir` from now on.
+    /// Binds the handle `made` to the subdirectory `name` of `dir`.
     pub(crate) fn add(&mut self, dir: Dir, name: &Name, made: Dir) {
         let place = Place {
             parent: Some((dir, name.clone())),
@@ -97,7 +99,7 @@ impl Dirs {
         })
     }
 
-    /// The identities of a name.
+    /// The handles of the subdirectory `name` of `dir`.
     pub(crate) fn named(&self, dir: Dir, name: &Name) -> Vec<Dir> {
         let name = Some(name.clone());
         self.by_name
@@ -106,7 +108,7 @@ impl Dirs {
             .collect()
     }
 
-    /// All identities of a directory that has this one.
+    /// All handles that refer to the same directory as `dir`.
     pub(crate) fn aliases(&self, dir: Dir) -> Vec<Dir> {
         let place = self.places.get(&dir);
         let Some((parent, name)) = place.and_then(|place| place.parent.as_ref()) else {
@@ -117,7 +119,7 @@ impl Dirs {
         aliases.collect()
     }
 
-    /// These directories and all in them.
+    /// The given directories and all their descendants.
     pub(crate) fn with_all_below(&self, mut dirs: Vec<Dir>) -> Vec<Dir> {
         let mut next = 0;
         while let Some(dir) = dirs.get(next).copied() {
@@ -128,7 +130,8 @@ impl Dirs {
         dirs
     }
 
-    /// A call begins (`true`) or ends whose path leads through `dir`. Answers whether a rename may now go on.
+    /// Records the start (`begins`) or end of a call with a path through `dir`. Returns whether a
+    /// waiting rename may now proceed.
     pub(crate) fn pass(&mut self, dir: Dir, begins: bool) -> bool {
         let mut free = false;
         let mut at = Some(dir);
@@ -150,7 +153,7 @@ impl Dirs {
         free
     }
 
-    /// Holds these directories for a rename; answers whether it begins.
+    /// Holds these directories for a rename. Returns whether the rename can start now.
     pub(crate) fn hold(&mut self, dirs: &[Dir]) -> bool {
         let mut quiet = true;
         for dir in dirs {
@@ -169,14 +172,14 @@ impl Dirs {
         quiet
     }
 
-    /// A rename that waits will ask again.
+    /// Releases the hold of a waiting rename, which will try again.
     pub(crate) fn let_go(&mut self, dir: Dir) {
         if let Some(place) = self.places.get_mut(&dir) {
             place.held = place.renaming;
         }
     }
 
-    /// The rename of these directories has ended.
+    /// Releases these directories after their rename has finished.
     pub(crate) fn release(&mut self, dirs: &[Dir]) {
         for dir in dirs {
             if let Some(place) = self.places.get_mut(dir) {
@@ -186,7 +189,7 @@ impl Dirs {
         }
     }
 
-    /// Directories follow their rename.
+    /// Updates the parent and name of renamed directories.
     pub(crate) fn rename(&mut self, dirs: &[Dir], to: (Dir, &Name)) {
         for dir in dirs {
             let place = self.places.get_mut(dir).expect("a held directory is known");
@@ -199,7 +202,7 @@ impl Dirs {
         }
     }
 
-    /// These directories are no more.
+    /// Marks these directories as removed.
     pub(crate) fn forget(&mut self, dirs: &[Dir]) {
         for dir in dirs {
             let Some(place) = self.places.get_mut(dir) else {

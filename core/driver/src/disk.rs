@@ -1,13 +1,14 @@
-//! The half of the driver core that speaks with disks: operations come in from `DriverCore::take`, calls go out by
-//! [`Disk::next`], answers come back from `DriverCore::back`, and what they mean is left in `out`.
+//! The disk half of the driver core. It receives operations from `DriverCore::take`, issues calls
+//! through [`Disk::next`], receives their results from `DriverCore::back`, and pushes the resulting
+//! events to `out`.
 //!
-//! D1, F1..F5, R1, R2 are guarded in `dirs`, `file` and `removal`.
-//! D2: every operation is answered once: here, or by the file or removal it went to.
+//! A file handle is valid from the completion of its `Open` until its `Close`. At any other time,
+//! operations on it fail with `Gone`.
 //!
-//! | a file identity is | by |
-//! |---|---|
-//! | unknown | before `Open` is done, and after `Close`: operations are answered `Gone` |
-//! | known | `Open` done |
+//! D2: every operation completes exactly once, either here or in the file or removal that handles
+//! it.
+//!
+//! The `dirs`, `file` and `removal` modules enforce D1, F1 to F5, R1 and R2.
 
 use std::collections::VecDeque;
 
@@ -23,7 +24,7 @@ use crate::slots::Slots;
 use crate::table::{NodesOf, Table};
 use crate::{Outcome, Waiting};
 
-/// A removal, and what it is known to pass through or to take away.
+/// A removal in progress, with the directories that it traverses or removes.
 #[derive(Clone, Debug)]
 struct Removing {
     op: Op,
@@ -41,15 +42,15 @@ pub(crate) struct Disk {
     pub(crate) dirs: Dirs,
     pub(crate) descriptors: Descriptors,
     removals: Slots<Removing>,
-    /// Removals for which there was no place.
+    /// Removals that are waiting for a free descriptor slot.
     crowd: VecDeque<(Op, DiskOp)>,
-    /// Calls that may go out.
+    /// Calls that are ready to be issued.
     pub(crate) ready: VecDeque<Outgoing>,
-    /// Files of which a call may go out.
+    /// Files that may have a call to issue.
     pub(crate) stirred: VecDeque<u32>,
-    /// Operations whose path leads through a held directory, or that wait for descriptors (V2), in order.
+    /// Operations that wait for a held directory or for descriptors (V2), in order.
     held: VecDeque<(Op, DiskOp)>,
-    /// The directories held by renames among them.
+    /// The directories held by the renames in `held`.
     holding: Vec<Dir>,
 }
 
@@ -69,7 +70,7 @@ impl Disk {
         }
     }
 
-    /// Takes an operation in.
+    /// Accepts a disk operation from the machine.
     pub(crate) fn take(&mut self, op: Op, what: DiskOp, out: &mut VecDeque<Outcome>) {
         let file = match &what {
             DiskOp::Allocate { file, .. }
@@ -106,7 +107,7 @@ impl Disk {
         self.stirred.push_back(place);
     }
 
-    /// Starts an operation on names.
+    /// Starts an operation on a directory or a directory entry.
     fn start(&mut self, op: Op, what: DiskOp, out: &mut VecDeque<Outcome>) {
         match self.try_start(op, &what) {
             Ok(()) => {}
@@ -245,7 +246,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The next call that may go out.
+    /// The next call that is ready to be issued.
     pub(crate) fn next(&mut self, out: &mut VecDeque<Outcome>) -> Option<Outgoing> {
         while let Some(outgoing) = self.next_wanted(out) {
             if let Some(outgoing) = self.with_descriptor(outgoing) {
@@ -272,17 +273,17 @@ impl Disk {
         None
     }
 
-    /// A call that was answered goes on.
+    /// Queues the follow-up to a completed call.
     fn again(&mut self, waiting: Waiting, lane: Lane, root: Dir, call: FileCall) {
         self.ready.push_back((waiting, lane, root, call));
     }
 
-    /// Whether the file can be sent from at once.
+    /// Whether the file has a descriptor, so that it can be sent from immediately.
     pub(crate) fn has_descriptor(&mut self, file: Fd) -> bool {
         self.table.open(file.0).descriptor == Descriptor::Held
     }
 
-    /// A call was answered.
+    /// Handles the completion of a call.
     pub(crate) fn back(&mut self, waiting: Waiting, done: CallDone, out: &mut VecDeque<Outcome>) {
         if done.errno() == Some(Errno::NoSpace) {
             self.table.hurry();
@@ -514,7 +515,8 @@ impl Disk {
         self.let_in(out);
     }
 
-    /// As many removals go on as there are places. One that needs none lets in the next when it is done.
+    /// Starts one waiting removal per free slot. A removal that needs no slot starts the next one
+    /// when it finishes.
     fn let_in(&mut self, out: &mut VecDeque<Outcome>) {
         let taken = self.table.stripped.len();
         let mut free = STRIPPED.of(self.switch).saturating_sub(taken);
@@ -575,7 +577,7 @@ impl Disk {
         );
     }
 
-    /// A call through `dir` has ended; a rename may have waited for that.
+    /// Records the end of a call through `dir`, and retries any rename that waited for it.
     fn passed(&mut self, dir: Dir, out: &mut VecDeque<Outcome>) {
         if self.dirs.pass(dir, false) {
             self.retry(out);
@@ -592,20 +594,20 @@ impl Disk {
         }
     }
 
-    /// A range is queued: its file stays readable.
+    /// Pins a range that is queued for sending, so that its file stays readable.
     pub(crate) fn pin(&mut self, file: File, at: u64, len: u32) -> Option<Fd> {
         let open = self.table.known(file)?;
         open.pin(at, u64::from(len));
         Some(open.fd())
     }
 
-    /// A range is sent or dropped.
+    /// Unpins a range that was sent or dropped.
     pub(crate) fn unpin(&mut self, file: Fd, end: u64) {
         self.table.open(file.0).unpin(end);
         self.stirred.push_back(file.0);
     }
 
-    /// Brings a queued range into memory.
+    /// Loads a queued range into the page cache.
     pub(crate) fn warm(&mut self, file: Fd, at: u64, len: u32, conn: ottla_machine::Conn) {
         let place = file.0;
         let open = self.table.open(place);
@@ -618,7 +620,7 @@ impl Disk {
     }
 }
 
-/// An answer without a result of its own.
+/// Unwraps the result of a call that returns no value.
 fn plain(done: CallDone) -> Result<(), Errno> {
     match done {
         CallDone::Plain(result) => result,

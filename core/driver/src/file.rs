@@ -1,19 +1,24 @@
-//! One open file: what was asked of it, in which order it may happen, and who is told.
+//! The state of one open file: its queued operations, their ordering, and their completions.
 //!
-//! F1: writes and truncations are under way one at a time, in the order issued; adjacent waiting writes become one.
-//! F2: a sync begins when every write, truncation and allocation issued before it has ended, and holds back none.
-//! F3: one fdatasync is under way per file; it covers the syncs that were ready when it began, and no other.
-//! F4: no truncation or overwrite touches a range that is queued for sending.
-//! F5: the descriptor goes back when the identity was given up, nothing is under way, and no range is queued.
+//! - F1: writes and truncations run one at a time, in the order issued. Adjacent queued writes are
+//!   merged.
+//! - F2: a sync starts once all earlier writes, truncations and allocations have completed. It does
+//!   not delay later ones.
+//! - F3: a file has at most one outstanding `fdatasync`. It completes exactly the syncs that were
+//!   ready when it started.
+//! - F4: no truncation or overwrite affects a range that is queued for sending.
+//! - F5: the descriptor is closed once the handle is released, no call is outstanding, and no range
+//!   is queued.
 //!
-//! | state | by | then |
+//! | State | Entered when | Behavior |
 //! |---|---|---|
-//! | open | `Openat` answered | takes operations |
-//! | shut | `Close` taken | `Close` is done when the rest is; ranges stay readable |
-//! | shrinking | quiet, and its name was removed: by now, or by a removal that had opened it itself | truncated by slices on the bulk lane |
-//! | closing | `CloseFile` issued | the place is free when it is answered |
+//! | open | `Openat` completes | accepts operations |
+//! | shut | `Close` is accepted | `Close` completes last; ranges stay readable |
+//! | shrinking | the file is shut, idle and unlinked | truncates in slices on the bulk lane |
+//! | closing | `CloseFile` is issued | frees the slot on completion |
 //!
-//! Whether it has a descriptor meanwhile is the business of `descriptors`.
+//! A file that a removal opened itself starts in the shrinking state. The `descriptors` module
+//! decides whether a file holds a descriptor in the meantime.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -42,11 +47,12 @@ enum Change {
     },
 }
 
-/// The change that is under way.
+/// The outstanding write or truncation.
 #[derive(Clone, Debug)]
 enum Flight {
     None,
-    /// The writes merged into it with the bytes each still has to go; `at` is where the rest goes.
+    /// The merged writes, each with its remaining byte count. `at` is the position of the remaining
+    /// data.
     Write {
         ops: VecDeque<(Op, u64, usize)>,
         at: u64,
@@ -69,7 +75,7 @@ struct Room {
 enum Life {
     Open,
     Shut(Op),
-    /// Shut and told.
+    /// The file is shut and its `Close` has completed.
     Idle,
     Closing,
 }
@@ -84,38 +90,41 @@ pub(crate) struct OpenFile {
     granted: u64,
     changes: VecDeque<Change>,
     flight: Flight,
-    /// Taken back from the merged write for the next one.
+    /// The allocation of the last merged write's queue, for reuse.
     spare: VecDeque<(Op, u64, usize)>,
     issued: u64,
-    /// Numbers of changes and allocations that have not ended.
+    /// The sequence numbers of unfinished changes and allocations.
     unfinished: Vec<u64>,
-    /// Who waits for a sync, behind which change; nobody: it is made to give the descriptor back.
+    /// The queued syncs, each with the sequence number of the last change that it must cover. A
+    /// sync without an `Op` was issued in order to release the descriptor.
     syncs: VecDeque<(Option<Op>, u64, Lane)>,
     syncing: Vec<Option<Op>>,
-    /// One failed that nobody waited for: whoever waits next is told.
+    /// Whether a sync without an `Op` failed. The failure is reported to the next sync that has
+    /// one.
     sync_failed: bool,
-    /// Changes that have ended; as many when the sync under way began, and when the last one did that went well.
+    /// `changed` counts completed changes. `covered` is its value when the outstanding sync
+    /// started, and `synced` is its value when the last successful sync started.
     changed: u64,
     covered: u64,
     synced: u64,
     rooms: VecDeque<Room>,
     room: Option<Room>,
     reads: u32,
-    /// Ends of queued ranges, how many each, and where the lowest of them starts.
+    /// The ranges queued for sending, by end position: their count and their lowest start position.
     pins: BTreeMap<u64, (u32, u64)>,
     pinned: u32,
     pub(crate) unlinked: bool,
     shrinking: bool,
     life: Life,
     mode: Mode,
-    /// Its directory and its name there, while these are known.
+    /// The file's directory and name, if known.
     pub(crate) name: Option<(Dir, Name)>,
     pub(crate) descriptor: Descriptor,
-    /// When the last call went out.
+    /// The logical time of the last call.
     pub(crate) used: u64,
-    /// Its name is going: it keeps its descriptor.
+    /// Whether the descriptor must stay open because the file's name is being changed or removed.
     pub(crate) keeps: bool,
-    /// It gives its descriptor back when it is synced.
+    /// Whether the file releases its descriptor once it is synced.
     pub(crate) leaving: bool,
 }
 
@@ -161,7 +170,7 @@ impl OpenFile {
         }
     }
 
-    /// One without a name that nobody has open but its removal, which is done with it.
+    /// Creates the state of an unlinked file that only a finished removal has open.
     pub(crate) fn stripped(place: u32, root: Dir, opened: Opened, switch: Switch) -> OpenFile {
         OpenFile {
             unlinked: true,
@@ -170,12 +179,12 @@ impl OpenFile {
         }
     }
 
-    /// What it is known to have.
+    /// The known length of the file.
     pub(crate) fn len(&self) -> u64 {
         self.len
     }
 
-    /// What is left of it goes at once.
+    /// Skips the remaining slices, so that the file's space is freed all at once.
     pub(crate) fn hurry(&mut self) {
         self.len = 0;
     }
@@ -188,7 +197,7 @@ impl OpenFile {
         self.root
     }
 
-    /// How it is opened again.
+    /// The mode for reopening the file.
     pub(crate) fn mode(&self) -> Mode {
         match self.mode {
             Mode::Read => Mode::Read,
@@ -196,7 +205,7 @@ impl OpenFile {
         }
     }
 
-    /// Whether nothing needs its descriptor, and it can be opened again.
+    /// Whether nothing needs the descriptor and the file can be reopened.
     pub(crate) fn is_idle(&self) -> bool {
         self.descriptor == Descriptor::Held
             && self.life == Life::Open
@@ -211,12 +220,12 @@ impl OpenFile {
             && self.pinned == 0
     }
 
-    /// Whether all that was changed is durable.
+    /// Whether all completed changes are durable.
     pub(crate) fn is_synced(&self) -> bool {
         self.synced == self.changed && !self.sync_failed
     }
 
-    /// Nobody waits for this sync.
+    /// Queues a background sync, after which the descriptor can be released.
     pub(crate) fn sync_to_close(&mut self) {
         self.leaving = true;
         self.syncs.push_back((None, self.issued, Lane::Bulk));
@@ -292,7 +301,7 @@ impl OpenFile {
         (waiting, call)
     }
 
-    /// A read or a warming begins (`true`) or ends.
+    /// Records the start (`begins`) or end of a read or a page cache load.
     pub(crate) fn reading(&mut self, begins: bool) {
         if begins {
             self.reads += 1;
@@ -324,7 +333,8 @@ impl OpenFile {
         self.life = Life::Shut(op);
     }
 
-    /// One call that may begin now, if there is one. What has lost its name loses a `slice` of its bytes.
+    /// The next call that can start now, if any. An unlinked file shrinks by `slice` bytes per
+    /// call.
     pub(crate) fn next(
         &mut self,
         slice: u64,
@@ -364,7 +374,8 @@ impl OpenFile {
         self.next_of_shut(slice, out)
     }
 
-    /// Takes them, and says where they are made: aside only if nobody waits for any of them.
+    /// Takes the syncs that are ready and returns their lane, which is the bulk lane only if all of
+    /// them are background syncs.
     fn take_ready_syncs(&mut self) -> Lane {
         let oldest = self.unfinished.iter().min().copied();
         let mut all = Lane::Bulk;
@@ -476,7 +487,7 @@ impl OpenFile {
         ))
     }
 
-    /// A write was answered. What is left of it goes on at once.
+    /// Handles the completion of a write. Returns the call that writes the remainder, if any.
     pub(crate) fn wrote(
         &mut self,
         mut bufs: Vec<Bytes>,
@@ -529,7 +540,7 @@ impl OpenFile {
         Some(FileCall::Pwritev { file, at, bufs })
     }
 
-    /// A truncation was answered; an interrupted one goes on at once.
+    /// Handles the completion of a truncation. Returns a retry if it was interrupted.
     pub(crate) fn truncated(
         &mut self,
         result: Result<(), Errno>,
@@ -554,7 +565,7 @@ impl OpenFile {
         None
     }
 
-    /// An fdatasync was answered: exactly those it covered are told.
+    /// Handles the completion of an `fdatasync`, and completes exactly the syncs that it covered.
     pub(crate) fn synced(
         &mut self,
         result: Result<(), Errno>,
@@ -581,7 +592,7 @@ impl OpenFile {
         None
     }
 
-    /// An allocation was answered.
+    /// Handles the completion of an allocation.
     pub(crate) fn allocated(
         &mut self,
         result: Result<(), Errno>,
@@ -611,7 +622,7 @@ impl OpenFile {
         None
     }
 
-    /// A slice was cut off.
+    /// Handles the completion of truncating one slice.
     pub(crate) fn shrunk(&mut self, result: Result<(), Errno>) {
         self.shrinking = false;
         if result.is_err_and(|errno| errno != Errno::Interrupted) {

@@ -1,13 +1,20 @@
-//! The pure half of every driver: it merges writes, attributes syncs, resumes what was short, assembles input,
-//! counts output, and keeps the table of files and directories. `io` and the simulator only make the calls.
+//! The pure core that all drivers share. It merges writes, matches syncs to the operations that
+//! they cover, resumes short reads and writes, assembles input, counts output, and tracks files and
+//! directories. `io` and the simulator only make the resulting system calls.
 //!
-//! Effects come in by [`DriverCore::take`]; system calls go out by [`DriverCore::next_call`]; their answers come back by
-//! [`DriverCore::back`]; events come out of [`DriverCore::event`]. The driver promises no order among answers, except that
-//! calls of one lane of one log directory are made in order, short reads apart (see [`Lane`]).
+//! A driver uses it as follows:
 //!
-//! K1: exactly one `Done` per `Op`, exactly one `Closed` per `Conn`.
-//! K2: an answer to a call that was dropped with its connection changes nothing.
-//! The invariants of the parts stand in their files.
+//! 1. Pass each effect to [`DriverCore::take`].
+//! 2. Make each call that [`DriverCore::next_call`] returns.
+//! 3. Pass each result to [`DriverCore::back`].
+//! 4. Deliver each event from [`DriverCore::event`] to the machine.
+//!
+//! Results may arrive in any order. The only guarantee is that calls in the same lane of a log
+//! directory run in order, except for non-blocking reads; see [`Lane`].
+//!
+//! Invariants, in addition to those in each module:
+//! - K1: each `Op` gets exactly one `Done`, and each `Conn` gets exactly one `Closed`.
+//! - K2: the result of a call that was canceled with its connection is ignored.
 #![forbid(unsafe_code)]
 
 mod call;
@@ -38,7 +45,7 @@ use disk::Disk;
 use net::{Net, NetWaiting};
 use slots::Slots;
 
-/// An event that any machine understands.
+/// An event from the driver core, which converts to the [`Event`] type of any machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// See [`Event::Opened`].
@@ -54,7 +61,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// How many received bytes it carries.
+    /// The number of received bytes in this event.
     pub fn bytes(&self) -> usize {
         match self {
             Outcome::Received(_, bytes) => bytes.len(),
@@ -75,7 +82,7 @@ impl<M: Machine> From<Outcome> for Event<M> {
     }
 }
 
-/// What the answer of a call is waited for by.
+/// The context needed to handle the result of an outstanding call.
 #[derive(Clone, Debug)]
 enum Waiting {
     Open {
@@ -119,7 +126,7 @@ enum Waiting {
     CloseFile {
         place: u32,
     },
-    /// The descriptor goes, the file stays.
+    /// Closing the descriptor of a file that stays logically open.
     GiveBack {
         place: u32,
     },
@@ -144,7 +151,8 @@ pub struct DriverCore {
 }
 
 impl DriverCore {
-    /// A driver core over these log directories. Its limits are those of the switch.
+    /// Creates a driver core for the given log directories. `switch` determines its internal
+    /// limits.
     pub fn new(roots: impl IntoIterator<Item = Dir>, switch: Switch) -> DriverCore {
         DriverCore {
             disk: Disk::new(roots, switch),
@@ -154,22 +162,24 @@ impl DriverCore {
         }
     }
 
-    /// At most so many descriptors are held for files that nobody uses.
+    /// Limits the number of descriptors that are cached for idle files.
     pub fn hold_files(&mut self, most: usize) {
         self.disk.descriptors.hold(most);
     }
 
-    /// The process is short of descriptors: files that were not used lately give theirs back.
+    /// Closes the descriptors of the least recently used files. Call this when the process is short
+    /// of descriptors.
     pub fn spare_descriptors(&mut self) {
         self.disk.spare_descriptors();
     }
 
-    /// A turn of the machine begins: what was sent is told.
+    /// Starts a turn: resets the send budgets and queues `Sent` events.
     pub fn turn(&mut self) {
         self.net.turn(&mut self.events);
     }
 
-    /// Takes an effect in; gives back what is none of its business (`Tell`, `Work`, `Note`).
+    /// Accepts a disk or network effect. Returns any other effect (`Reply`, `Work` or `Note`) to
+    /// the caller.
     pub fn take<M: Machine>(&mut self, effect: Effect<M>) -> Option<Effect<M>> {
         match effect {
             Effect::Disk(op, what) => self.disk.take(op, what, &mut self.events),
@@ -182,13 +192,14 @@ impl DriverCore {
         None
     }
 
-    /// A connection was accepted; it is called this.
+    /// Registers an accepted connection and returns its ID.
     pub fn accepted(&mut self, listener: u16, address: Box<str>) -> Conn {
         self.net
             .accept(Peer { listener, address }, &mut self.events)
     }
 
-    /// The next call to make. Asked for again after every [`DriverCore::take`] and [`DriverCore::back`] until there is none.
+    /// The next call to make. After every [`DriverCore::take`] and [`DriverCore::back`], call this
+    /// until it returns `None`.
     pub fn next_call(&mut self) -> Option<(CallId, Call)> {
         let (waiting, call) = loop {
             let next = self.next_of_all();
@@ -230,7 +241,7 @@ impl DriverCore {
         self.disk.next(&mut self.events).map(file)
     }
 
-    /// A call was answered.
+    /// Handles the result of a call.
     pub fn back(&mut self, id: CallId, done: CallDone) {
         // K2.
         if let Some(waiting) = self.calls.take(id.0) {
@@ -262,17 +273,17 @@ impl DriverCore {
         self.events.pop_front()
     }
 
-    /// Whether the next turn has something to do without an answer from outside.
+    /// Whether the next turn has work to do without waiting for a call to complete.
     pub fn is_ready(&self) -> bool {
         !self.events.is_empty() || self.net.waits_for_turn()
     }
 
-    /// How many calls are out.
+    /// The number of outstanding calls.
     pub fn outstanding(&self) -> usize {
         self.calls.len()
     }
 
-    /// Whether a call about files is out.
+    /// Whether any file call is outstanding.
     pub fn waits_for_disk(&self) -> bool {
         let mut calls = self.calls.iter();
         calls.any(|waiting| !matches!(waiting, Waiting::Net(_)))

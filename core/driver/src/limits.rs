@@ -1,46 +1,55 @@
-//! The bounds of the driver core.
+//! The internal limits of the driver core.
 
 use ottla_machine::{Limit, Switch};
 
-/// Adjacent writes are merged up to this many bytes: what the second-level cache holds.
+/// The maximum size of a merged write, chosen to fit in the L2 cache.
 pub const MERGE_BYTES: Limit = Limit::new("bytes of merged writes", 1 << 20, 1);
 
-/// So many files hold descriptors when nobody says less ([`DriverCore::hold_files`](crate::DriverCore::hold_files)): what a kernel has room for.
+/// The default number of cached file descriptors, which is about the most that a kernel allows.
+/// [`DriverCore::hold_files`](crate::DriverCore::hold_files) lowers it.
 pub const HELD_FILES: Limit = Limit::new("files that hold descriptors", 1 << 20, 1);
 
-/// A vectored call carries at most this many slices; the rest is resumed. A driver can keep so many on its stack.
+/// The maximum number of buffers in a vectored call; any others go in a later call. It is small
+/// enough for a driver to keep the array on its stack.
 pub const SLICES: Limit = Limit::new("slices of a vectored call", 256, 1);
 
-/// A connection sends at most this many bytes per turn, so that a fast reader of a long backlog starves nobody.
+/// The maximum number of bytes that a connection sends per turn, so that a fast reader with a long
+/// backlog cannot starve other connections.
 pub const SEND_BYTES: Limit = Limit::new("bytes sent in a turn", 1 << 20, 512);
 
-/// A frame's buffer is made at once up to this size, and doubled beyond: a claim of a length costs the claimant bytes.
+/// A frame's buffer is allocated up front up to this size, and then doubles as data arrives. A peer
+/// therefore cannot cause a large allocation just by declaring a large length.
 pub const FRAME_AT_ONCE: Limit = Limit::new("buffer of a frame", 1 << 20, 1);
 
-/// A removed file is shortened by slices of this size, and of a multiple when there is much to go: measured on a disk that is told of what is
-/// free (`discard`), an unlink of 1 GiB lifts a concurrent fdatasync to 55 ms, slices of 32 MiB to 10 ms, of 4 MiB to 2 ms, of 1 MiB not at
-/// all. Asked for by [`remove_slice`].
+/// The number of bytes by which a removed file is truncated at a time. A multiple of this is used
+/// when there is a large backlog. Read it through [`remove_slice`].
+///
+/// Measured on a disk mounted with `discard`, unlinking 1 GiB raises the latency of a concurrent
+/// `fdatasync` to 55 ms. Slices of 32 MiB raise it to 10 ms, slices of 4 MiB to 2 ms, and slices of
+/// 1 MiB have no effect.
 const REMOVE_SLICE: Limit = Limit::new("slice of a removal", 1 << 20, SMALL_PAGE);
 
-/// What a slice of a removal is a multiple of, if it is drawn: a page of the kernel that draws it.
+/// The simulated kernel's page size. A randomized removal slice is a multiple of it.
 const SMALL_PAGE: usize = 4 << 10;
 
-/// So many files without a name lose their bytes at a time: each holds a descriptor, and takes its time.
+/// The maximum number of removed files that are truncated concurrently. Each one holds a descriptor
+/// for as long as that takes.
 pub const STRIPPED: Limit = Limit::new("removed files that lose their bytes", 16, 1);
 
-/// All that they have left is about so many slices.
+/// The slice size is scaled so that the backlog of removed files takes about this many slices.
 pub const SLICES_LEFT: u64 = 1000;
 
-/// A directory is removed in listings of this many entries.
+/// The number of entries per listing when a directory is removed.
 pub const REMOVE_ENTRIES: Limit = Limit::new("entries of a removal's listing", 1024, 1);
 
-/// Input is read through the driver's chunks up to this size; a longer frame gets a buffer of its own.
+/// Frames up to this size are read into the driver's shared chunks. A longer frame gets its own
+/// buffer.
 pub const CHUNK_BYTES: Limit = Limit::new("bytes of a chunk", 64 << 10, 1);
 
-/// An unfinished piece of input below this size is copied, so that it holds no chunk.
+/// Incomplete input smaller than this is copied, so that it does not pin a chunk.
 pub const KEEP_BYTES: Limit = Limit::new("unfinished input", 4 << 10, 1);
 
-/// What a file is shortened by in one call, in bytes: whole pages.
+/// The number of bytes to truncate per call, rounded down to a multiple of the page size.
 pub(crate) fn remove_slice(switch: Switch) -> u64 {
     (REMOVE_SLICE.of(switch) / SMALL_PAGE * SMALL_PAGE) as u64
 }

@@ -1,17 +1,19 @@
-//! The half of the driver core that speaks with connections: input is assembled until it is what was asked for, output
-//! is sent in order and counted.
+//! The network half of the driver core. It accumulates input until a `Receive` is satisfied, and
+//! sends and counts output in order.
 //!
-//! N1: exactly one `Closed` per connection, after which nothing comes from it.
-//! N2: one receive and one send are under way per connection; without a `Receive` none is.
-//! N3: `Sent` counts what the kernel took, from the first byte; at most one per connection and turn.
-//! N4: after `Close(Now)` nothing that was queued is sent.
+//! - N1: each connection gets exactly one `Closed` event, which is its last event.
+//! - N2: a connection has at most one outstanding receive call and one outstanding send call. No
+//!   receive call is made without a `Receive` effect.
+//! - N3: `Sent` reports the total number of bytes that the kernel has accepted, at most once per
+//!   connection per turn.
+//! - N4: no queued data is sent after `Close(Now)`.
 //!
-//! | a connection is | by | then |
+//! | State | Entered on | Behavior |
 //! |---|---|---|
-//! | connecting | `Connect` | sends and receives wait; draining when it is there, if `Close(Drained)` came before |
-//! | open | accepted, or connected | |
-//! | draining | `Close(Drained)` | receives nothing; closing when all is sent |
-//! | closing | `Close(Now)`, the peer, a fault | `Closed` when `CloseConn` is answered |
+//! | connecting | `Connect` | sends, receives and `Close(Drained)` wait for the connection |
+//! | open | accept, or connection established | sends and receives |
+//! | draining | `Close(Drained)` | stops receiving; closes once all data is sent |
+//! | closing | `Close(Now)`, peer close, or fault | emits `Closed` when `CloseConn` completes |
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +25,7 @@ use crate::call::{CallDone, Errno, Fd, NetCall, SendfileErrno, SentFile};
 use crate::disk::Disk;
 use crate::limits::{CHUNK_BYTES, FRAME_AT_ONCE, KEEP_BYTES, SEND_BYTES, SLICES};
 
-/// The listener of a connection that nobody accepted.
+/// The listener index reported for an outbound connection.
 pub const NO_LISTENER: u16 = u16::MAX;
 
 #[derive(Clone, Debug)]
@@ -53,11 +55,11 @@ struct State {
     input: BytesMut,
     receiving: Option<u64>,
     queue: VecDeque<Out>,
-    /// A send, a warming or the connecting is under way.
+    /// Whether a send, a page cache load or the connection attempt is outstanding.
     sending: bool,
-    /// The number of that call, unless it is a file's.
+    /// The ID of that call, unless it is a file call.
     call: Option<u64>,
-    /// Bytes that may still be sent this turn, and in which turn that was said.
+    /// The remaining send budget in bytes, and the turn that it applies to.
     budget: (usize, u64),
     sent: u64,
     told: u64,
@@ -79,7 +81,7 @@ impl State {
         }
     }
 
-    /// Whether anybody may still ask and send.
+    /// Whether the connection still accepts receives and sends.
     fn takes_more(&self) -> bool {
         matches!(
             self.phase,
@@ -92,7 +94,7 @@ impl State {
     }
 }
 
-/// Which call of a connection was answered.
+/// The kind of an outstanding network call, and its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NetWaiting {
     Recv(Conn),
@@ -107,14 +109,14 @@ pub(crate) struct Net {
     conns: BTreeMap<Conn, State>,
     accepted: u64,
     turn: u64,
-    /// Calls that may go out; a close overtakes the rest.
+    /// Connections with a call to issue, by kind. Closes are issued first.
     closes: VecDeque<Conn>,
     connects: VecDeque<(Conn, Endpoint)>,
     senders: VecDeque<Conn>,
     receivers: VecDeque<Conn>,
-    /// Connections that sent their share of this turn.
+    /// Connections that have exhausted their send budget for this turn.
     later: Vec<Conn>,
-    /// Connections with something to tell of what was sent.
+    /// Connections that need a `Sent` event.
     counted: Vec<Conn>,
     spare: Vec<Vec<Bytes>>,
 }
@@ -127,7 +129,7 @@ impl Net {
         }
     }
 
-    /// Names a connection that was accepted.
+    /// Assigns an ID to an accepted connection.
     pub(crate) fn accept(&mut self, peer: Peer, out: &mut VecDeque<Outcome>) -> Conn {
         self.accepted += 2;
         let conn = Conn(self.accepted);
@@ -219,7 +221,8 @@ impl Net {
         }
     }
 
-    /// Drops what is queued and closes, whatever for; the first reason stands.
+    /// Drops the queued output and closes the connection. The first reason given is the one
+    /// reported.
     fn end(&mut self, conn: Conn, why: Why, disk: &mut Disk) {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
@@ -237,7 +240,7 @@ impl Net {
         state.input = BytesMut::new();
     }
 
-    /// A turn begins.
+    /// Starts a turn.
     pub(crate) fn turn(&mut self, out: &mut VecDeque<Outcome>) {
         self.turn += 1;
         self.senders.extend(self.later.drain(..));
@@ -251,7 +254,8 @@ impl Net {
         }
     }
 
-    /// Whether something waits for the next turn. What was sent does not while more input is waited for: it is told when that comes.
+    /// Whether any work is waiting for the next turn. A pending `Sent` event does not count while
+    /// the connection is waiting for input, because it is delivered along with that input.
     pub(crate) fn waits_for_turn(&self) -> bool {
         let waits = |conn| self.conns.get(conn).is_some_and(|it| it.want.is_none());
         !self.later.is_empty() || self.counted.iter().any(waits)
@@ -282,7 +286,7 @@ impl Net {
         None
     }
 
-    /// The call got its number.
+    /// Records the ID assigned to a call.
     pub(crate) fn issued(&mut self, waiting: NetWaiting, key: u64) {
         match waiting {
             NetWaiting::Recv(conn) => {
@@ -299,7 +303,7 @@ impl Net {
         }
     }
 
-    /// The calls under way of a connection.
+    /// The IDs of a connection's outstanding calls.
     pub(crate) fn under_way(&self, conn: Conn) -> [Option<u64>; 2] {
         match self.conns.get(&conn) {
             Some(state) => [state.receiving, state.call],
@@ -384,7 +388,7 @@ impl Net {
         Some(NetCall::Recv { conn, buf, room })
     }
 
-    /// A call was answered.
+    /// Handles the completion of a call.
     pub(crate) fn back(
         &mut self,
         waiting: NetWaiting,
@@ -530,7 +534,7 @@ impl Net {
         }
     }
 
-    /// The range at the front is in memory, or was not to be had: sending it will tell.
+    /// Resumes sending after a page cache load. If the load failed, the send reports the error.
     pub(crate) fn warmed(&mut self, conn: Conn) {
         if let Some(state) = self.conns.get_mut(&conn) {
             state.sending = false;
@@ -569,7 +573,7 @@ impl Net {
         }
     }
 
-    /// Sends on, or closes what was to be drained.
+    /// Continues sending, or closes a draining connection whose queue is empty.
     fn go_on(&mut self, conn: Conn, disk: &mut Disk) {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
@@ -582,7 +586,7 @@ impl Net {
     }
 }
 
-/// How much of a range is brought into memory before it is sent.
+/// The number of bytes of a range to load into the page cache before sending.
 fn warmed_at_once(at: u64, end: u64, switch: Switch) -> u32 {
     (end - at).min(SEND_BYTES.of(switch) as u64) as u32
 }

@@ -1,20 +1,21 @@
-//! Removing a file, or a directory with all that is in it, without holding up a flush.
+//! Removes a file, or a directory recursively, without delaying concurrent syncs.
 //!
-//! R1: a file's name goes first, and durably; its bytes afterwards, by slices, through a descriptor: whatever a crash
-//! interrupts, a file that still has its name still has its bytes, and so has one whose name a power cut brings back.
-//! The removal does not wait for the bytes: from then on the file is one that nobody has open (`file`).
-//! R2: a file that somebody has open keeps its bytes; whoever closes it last shortens it.
-//! R3: it is cut at multiples of a slice only. A kernel fills with zeros what is behind the cut in the page it goes through, and a
-//! connection may still have that page to send: pages end at these multiples, however large they are.
+//! - R1: a large file is durably unlinked first, and then truncated in slices through an open
+//!   descriptor. A file that still has its name after a crash or power failure therefore still has
+//!   its data. The removal does not wait for the truncation, which the `file` module performs.
+//! - R2: a file that is open elsewhere keeps its data until its last user closes it.
+//! - R3: a file is truncated only at multiples of the slice size, which are page boundaries for any
+//!   page size. Truncating within a page makes the kernel zero the rest of that page, which a
+//!   connection may still be sending.
 //!
-//! | state | asks for | then |
+//! | Stage | Call | Next stage |
 //! |---|---|---|
-//! | look | `Lookup` | name (file), open (large file), list (directory), done (nothing there) |
+//! | look | `Lookup` | name (small file), open (large file), list (directory), done (not found) |
 //! | open | `Openat` | name |
-//! | name | `Unlinkat` | settle when opened, else next |
-//! | settle | `FsyncDir` | next |
-//! | list | `ListDir` | next entry, or leave when empty |
-//! | leave | `Rmdir` | next |
+//! | name | `Unlinkat` | settle if the file was opened, otherwise the next entry |
+//! | settle | `FsyncDir` | the next entry |
+//! | list | `ListDir` | the next entry, or leave if the directory is empty |
+//! | leave | `Rmdir` | the next entry |
 
 use std::collections::VecDeque;
 
@@ -39,28 +40,29 @@ enum Stage {
     Leave,
 }
 
-/// R3: the length of a file longer than a slice when its last one is cut off.
+/// The length of a file longer than one slice after its last slice is truncated (R3).
 pub(crate) fn shorter(len: u64, slice: u64) -> u64 {
     (len - 1) / slice * slice
 }
 
-/// What a removal needs to be known of open files: it tells which node's name is going.
+/// The interface between a removal and the table of open files.
 pub(crate) trait OpenNodes {
-    /// Whether a node is open; if so its closer is told to shorten it.
+    /// Returns whether the inode is open. If so, the file is truncated when it is closed.
     fn adopt(&mut self, node: u64) -> bool;
-    /// A free place for a descriptor, unless too many files lose their bytes already.
+    /// Allocates a descriptor slot, unless too many files are already being truncated.
     fn place(&mut self) -> Option<Fd>;
-    /// The place is free again.
+    /// Frees a descriptor slot.
     fn release(&mut self, file: Fd);
-    /// What was opened there is nobody's any more: all that `opened` says of it goes by slices, then the place is free.
+    /// Takes over an unlinked file: truncates its `opened.len` bytes in slices, then frees its
+    /// slot.
     fn strip(&mut self, file: Fd, opened: Opened);
 }
 
-/// What comes next.
+/// The next step of a removal.
 #[derive(Debug)]
 pub(crate) enum Step {
     Call(FileCall),
-    /// Too many files lose their bytes already: again from the beginning when there are fewer.
+    /// Too many files are being truncated. Restart the removal when a slot becomes free.
     Later,
     Done(Result<(), Fault>),
 }
@@ -68,11 +70,11 @@ pub(crate) enum Step {
 #[derive(Clone, Debug)]
 pub(crate) struct Removal {
     switch: Switch,
-    /// The entry in hand.
+    /// The current entry.
     path: Path,
     levels: Vec<Level>,
     stage: Stage,
-    /// A large file that was opened to be cut.
+    /// A large file that was opened for truncation.
     file: Option<(Fd, Opened)>,
     fault: Option<Fault>,
 }
@@ -91,7 +93,7 @@ impl Removal {
         (removal, call)
     }
 
-    /// A call was answered.
+    /// Handles the completion of the outstanding call.
     pub(crate) fn back(&mut self, done: CallDone, nodes: &mut impl OpenNodes) -> Step {
         match (self.stage, done) {
             (Stage::Look, CallDone::Looked(Ok(looked))) => match looked.kind {
@@ -201,7 +203,7 @@ impl Removal {
         })
     }
 
-    /// R1.
+    /// Syncs the parent directory before a file is truncated (R1).
     fn settle(&mut self) -> Step {
         if self.file.is_none() {
             return self.entry();
@@ -211,7 +213,7 @@ impl Removal {
         Step::Call(FileCall::FsyncDir { path })
     }
 
-    /// The entry in hand is gone: the next one.
+    /// Moves on to the next entry, now that the current one is removed.
     fn entry(&mut self) -> Step {
         if let Some(fault) = self.fault {
             return Step::Done(Err(fault));

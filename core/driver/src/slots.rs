@@ -1,4 +1,4 @@
-//! A table whose places are used again. A key carries the place's generation, so an old key finds nothing.
+//! A slot map. A key includes its slot's generation, so a stale key never matches a reused slot.
 
 #[derive(Clone, Debug)]
 struct Slot<T> {
@@ -35,7 +35,7 @@ impl<T> Slots<T> {
         place
     }
 
-    /// The key of an occupied place.
+    /// The key of an occupied slot.
     pub(crate) fn key(&self, place: u32) -> u64 {
         u64::from(self.list[place as usize].generation) << 32 | u64::from(place)
     }
@@ -52,13 +52,13 @@ impl<T> Slots<T> {
         Some(value)
     }
 
-    /// Whether what this key names is still there.
+    /// Whether the value for `key` is still present.
     pub(crate) fn has(&self, key: u64) -> bool {
         let slot = self.list.get(key as u32 as usize);
         slot.is_some_and(|slot| slot.generation == (key >> 32) as u32 && slot.value.is_some())
     }
 
-    /// Takes out what this key names, if it is still that.
+    /// Removes and returns the value for `key`, unless the key is stale.
     pub(crate) fn take(&mut self, key: u64) -> Option<T> {
         let place = key as u32;
         let slot = self.list.get(place as usize)?;

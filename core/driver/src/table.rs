@@ -1,5 +1,5 @@
-//! The open files of the disks, by place, by identity and by what the disk calls them; among them those that a removal took, which lose their
-//! bytes in slices.
+//! The table of open files, indexed by descriptor slot, handle, inode and name. It also includes
+//! removed files that are being truncated in slices.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,16 +11,16 @@ use crate::limits::{SLICES_LEFT, STRIPPED, remove_slice};
 use crate::removal::OpenNodes;
 use crate::slots::Slots;
 
-/// Places for descriptors; `None` while one is being opened.
+/// The open files. A slot holds `None` while its file is being opened.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     pub(crate) places: Slots<Option<OpenFile>>,
     pub(crate) by_file: BTreeMap<File, u32>,
-    /// Open places by what the disk calls the file: how a removal knows that somebody reads it.
+    /// The open slots by inode, which lets a removal detect that a file is in use.
     pub(crate) nodes: BTreeSet<(Dir, u64, u32)>,
-    /// The places that removals took.
+    /// The slots that removals have taken.
     pub(crate) stripped: BTreeSet<u32>,
-    /// Open places by the names of their files; none comes before all.
+    /// The open slots by file name. `None` sorts before all names and serves as a range bound.
     names: BTreeSet<(Dir, Option<Name>, u32)>,
 }
 
@@ -30,21 +30,21 @@ impl Table {
         entry.expect("D2: a call's file is in its place")
     }
 
-    /// The file has this name now.
+    /// Sets the name of an open file.
     pub(crate) fn name(&mut self, place: u32, dir: Dir, name: Name) {
         self.unname(place);
         self.names.insert((dir, Some(name.clone()), place));
         self.open(place).name = Some((dir, name));
     }
 
-    /// The file has no name that anybody here knows.
+    /// Marks an open file as having no known name.
     pub(crate) fn unname(&mut self, place: u32) {
         if let Some((dir, name)) = self.open(place).name.take() {
             self.names.remove(&(dir, Some(name), place));
         }
     }
 
-    /// The open files of this name in a directory with these identities.
+    /// The open files named `name` in the directory that has the handles `dirs`.
     pub(crate) fn named(&self, dirs: &[Dir], name: &Name) -> Vec<u32> {
         let name = Some(name.clone());
         let of = |dir: &Dir| (*dir, name.clone(), 0)..=(*dir, name.clone(), u32::MAX);
@@ -59,7 +59,7 @@ impl Table {
         found.map(|(.., place)| *place).collect()
     }
 
-    /// The disk is full: whatever nobody can reach any more makes room at once.
+    /// Frees the space of all removed files immediately, because the disk is full.
     pub(crate) fn hurry(&mut self) {
         for place in &self.stripped {
             if let Some(Some(open)) = self.places.get_mut(*place) {
@@ -68,8 +68,8 @@ impl Table {
         }
     }
 
-    /// What removed files lose at a time: the more, the more there is to go, so that removing keeps up with whatever is written. `crowded`: more
-    /// of them wait for a place.
+    /// The number of bytes by which to truncate a removed file. It grows with the backlog, so that
+    /// removal keeps up with writes. `crowded` means that more removals are waiting for a slot.
     pub(crate) fn slice(&mut self, crowded: bool, switch: Switch) -> u64 {
         let least = remove_slice(switch);
         if self.stripped.is_empty() {
@@ -93,11 +93,11 @@ impl Table {
     }
 }
 
-/// What a removal knows of the open files of its disk.
+/// A removal's view of the open files in its log directory.
 pub(crate) struct NodesOf<'a> {
     pub(crate) root: Dir,
     pub(crate) table: &'a mut Table,
-    /// Files of which a call may go out now.
+    /// Files that may have a call to issue.
     pub(crate) stirred: &'a mut VecDeque<u32>,
     pub(crate) switch: Switch,
 }
