@@ -1,6 +1,6 @@
-//! Bytes by position, in pieces that copies of a disk share until one of them writes.
+//! Sparse file contents, stored in chunks that clones of a disk share copy-on-write.
 //!
-//! Where there is no piece, or it is too short, there are zeros.
+//! A missing or short chunk reads as zeros.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use crate::SECTOR;
 
-/// Bytes are held in pieces of this size, so that a growing file is never copied and a shared one only in part.
+/// The chunk size. Chunking avoids copying a file when it grows, and copies only part of a shared
+/// file when it is written.
 const CHUNK: u64 = 16 << 10;
 
 #[derive(Clone, Debug, Default)]
@@ -50,7 +51,7 @@ impl Chunks {
         bytes
     }
 
-    /// Forgets all from `len` on.
+    /// Discards all bytes from position `len` on.
     pub(crate) fn cut(&mut self, len: u64) {
         let last = len / CHUNK;
         let within = (len % CHUNK) as usize;
@@ -62,7 +63,7 @@ impl Chunks {
         }
     }
 
-    /// The sectors between these two in which bytes are held.
+    /// The sectors in `from..to` that have stored bytes.
     pub(crate) fn sectors(&self, from: u64, to: u64) -> impl Iterator<Item = u64> {
         const EACH: u64 = CHUNK / SECTOR;
         let first = from / EACH;
@@ -74,7 +75,7 @@ impl Chunks {
         })
     }
 
-    /// Whether nothing is held from `len` on.
+    /// Whether no bytes are stored at or beyond position `len`.
     pub(crate) fn ends_by(&self, len: u64) -> bool {
         let last = self.0.last_key_value();
         last.is_none_or(|(chunk, bytes)| chunk * CHUNK + bytes.len() as u64 <= len)
@@ -88,7 +89,8 @@ impl Chunks {
     }
 }
 
-/// A range by chunks: which, from where in it, and which part of the range that is.
+/// Splits a range by chunk. Yields the chunk index, the position within the chunk, and the
+/// corresponding part of the range.
 fn pieces(at: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {

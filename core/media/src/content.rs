@@ -1,12 +1,15 @@
-//! The bytes of one file: the cache, and of what no sync has covered that which may be there instead after a power cut.
+//! The contents of one file: the page cache, and the older data that a power failure could leave in
+//! place of unsynced changes.
 //!
-//! Appending is free: as long as nothing is written over, what was there at any moment is the cache up to the length of that moment. Only
-//! what is written over or cut away is kept, as a version of its sector that was current until so many syncs had begun.
+//! Appends need no extra memory: as long as nothing is overwritten, every earlier state is a prefix
+//! of the cache. Only overwritten or truncated data is saved, as a version of its sector tagged
+//! with the number of syncs that had started when it was replaced.
 //!
-//! Invariants
-//! - C1: no byte is held beyond the length.
-//! - C2: what the media holds of a sector is its lost image, or its first version, or the cache; the latter two up to the durable length.
-//! - C3: a lost sector is one of the file, and not in `changed`: its page is clean.
+//! Invariants:
+//! - C1: no byte is stored beyond the file's length.
+//! - C2: the durable contents of a sector are its `lost` image, or else its oldest version, or else
+//!   the cache. The last two apply only up to the durable length.
+//! - C3: a lost sector is within the file and is not in `changed`, because its page is clean.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +19,11 @@ use bytes::Bytes;
 use crate::chunks::Chunks;
 use crate::fate::{Choices, Fate, SECTOR, Sector};
 
-/// Room is given in pages of this many bytes.
+/// The unit of disk space allocation, in bytes.
 const PAGE: u64 = 4096;
 
-/// So many versions of a sector are kept for [`Fate::Earlier`]; those that a sync may need, always.
+/// The number of versions of a sector retained for [`Fate::Earlier`]. Versions that a sync may need
+/// are always retained.
 const VERSIONS: usize = 4;
 
 #[derive(Clone, Debug, Default)]
@@ -28,25 +32,26 @@ pub(crate) struct Content {
     len: u64,
     allocated: u64,
     durable_len: u64,
-    /// The lengths it had since what is durable, by how many syncs had begun.
+    /// The lengths that the file has had since its durable state, grouped by the number of syncs
+    /// started.
     lengths: Vec<Lengths>,
-    /// Sectors that were written over or cut, with what was there before, oldest first.
+    /// Overwritten or truncated sectors and their previous versions, oldest first.
     changed: BTreeMap<u64, Vec<Version>>,
-    /// Sectors that a failed sync left behind, as the media holds them.
+    /// The on-disk contents of the sectors that a failed sync did not write.
     lost: BTreeMap<u64, Arc<Sector>>,
     syncs_begun: u64,
-    /// Syncs that began up to this one cover nothing any more: a later one ended.
+    /// Syncs up to this number have no effect when they end, because they have been superseded.
     synced: u64,
 }
 
-/// What was there of a sector until so many syncs had begun.
+/// The contents of a sector before a change that was made when `until` syncs had started.
 #[derive(Clone, Debug)]
 struct Version {
     until: u64,
     bytes: Arc<Sector>,
 }
 
-/// The lengths since so many syncs had begun.
+/// The range of lengths that the file had while `since` syncs had started.
 #[derive(Clone, Copy, Debug)]
 struct Lengths {
     since: u64,
@@ -54,7 +59,7 @@ struct Lengths {
     most: u64,
 }
 
-/// What a sync covers, from when it began.
+/// The state that a sync covers, captured when it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Covered {
     number: u64,
@@ -66,12 +71,12 @@ impl Content {
         self.len
     }
 
-    /// Bytes of the disk in use.
+    /// The disk space that the file uses, in bytes.
     pub(crate) fn room(&self) -> u64 {
         pages(self.len.max(self.allocated))
     }
 
-    /// The same if the file reached to `to`.
+    /// The disk space that the file would use if it extended to `to`.
     pub(crate) fn room_with(&self, to: u64) -> u64 {
         pages(self.len.max(self.allocated).max(to))
     }
@@ -91,7 +96,7 @@ impl Content {
         self.set_len(self.len.max(end));
     }
 
-    /// The same, but of each sector only what its fate says gets in.
+    /// Like `write`, but applies only the part of each sector that its fate selects.
     pub(crate) fn write_some(&mut self, at: u64, bytes: &[u8], mut fate: impl FnMut(u64) -> Fate) {
         let end = at + bytes.len() as u64;
         for sector in at / SECTOR..end.div_ceil(SECTOR) {
@@ -104,7 +109,7 @@ impl Content {
         }
     }
 
-    /// The length of a write whose bytes went elsewhere.
+    /// Extends the length for a write whose data was misdirected.
     pub(crate) fn grow(&mut self, to: u64) {
         self.set_len(self.len.max(to));
     }
@@ -132,7 +137,7 @@ impl Content {
         self.sync_to(covered);
     }
 
-    /// What a sync that begins now covers.
+    /// Starts a sync and returns what it covers.
     pub(crate) fn covered(&mut self) -> Covered {
         self.syncs_begun += 1;
         Covered {
@@ -141,7 +146,7 @@ impl Content {
         }
     }
 
-    /// That sync has ended: what changed meanwhile is not covered.
+    /// Ends a sync. Changes made since it started remain unsynced.
     pub(crate) fn sync_to(&mut self, covered: Covered) {
         if covered.number <= self.synced {
             // One that began later has covered all that and more, or has taken it.
@@ -156,7 +161,8 @@ impl Content {
         });
     }
 
-    /// A sync failed: no later one makes durable what is not, and a power cut takes it for sure.
+    /// Fails a sync. Later syncs do not make the unsynced data durable, and a power failure always
+    /// loses it.
     pub(crate) fn lose(&mut self) {
         let end = self.len.div_ceil(SECTOR);
         for sector in self.dirty().into_iter().filter(|sector| *sector < end) {
@@ -168,7 +174,7 @@ impl Content {
         self.synced = self.syncs_begun;
     }
 
-    /// A sync failed, and the cache is read anew from the media.
+    /// Fails a sync and reloads the cache from the durable state.
     pub(crate) fn revert(&mut self) {
         for sector in self.dirty() {
             self.chunks
@@ -180,7 +186,7 @@ impl Content {
         self.settled();
     }
 
-    /// Whether a power cut would change nothing.
+    /// Whether a power failure would change nothing.
     pub(crate) fn is_settled(&self) -> bool {
         self.lengths.is_empty()
             && self.changed.is_empty()
@@ -188,7 +194,8 @@ impl Content {
             && self.allocated == 0
     }
 
-    /// M1: only what no sync covered can be lost. Asked for each sector, and with `None` for the length.
+    /// Applies a power failure, which can lose only unsynced data (M1). Calls `fate` for each
+    /// unsynced sector, and with `None` for the length.
     pub(crate) fn power_cut(&mut self, mut fate: impl FnMut(Option<u64>) -> Fate) {
         let (least, most) = self.lengths();
         for sector in self.dirty() {
@@ -221,7 +228,7 @@ impl Content {
         self.settled();
     }
 
-    /// The smallest and the largest length since what is durable.
+    /// The smallest and largest length since the durable state.
     pub(crate) fn lengths(&self) -> (u64, u64) {
         let durable = (self.durable_len, self.durable_len);
         self.lengths.iter().fold(durable, |(least, most), then| {
@@ -229,7 +236,7 @@ impl Content {
         })
     }
 
-    /// Whether no power cut can change or take a byte between these two.
+    /// Whether the bytes in `from..to` would survive any power failure unchanged.
     pub(crate) fn durable(&self, from: u64, to: u64) -> bool {
         if from >= to {
             return true;
@@ -252,7 +259,7 @@ impl Content {
         true
     }
 
-    /// Combines bytes with what stands there, in the cache and on the media alike.
+    /// Combines `bytes` with the existing data, both in the cache and on disk.
     pub(crate) fn damage(&mut self, at: u64, bytes: &[u8], combine: impl Fn(u8, u8) -> u8) {
         let end = at + bytes.len() as u64;
         let change = |held: &mut [u8], bytes: &[u8]| {
@@ -285,7 +292,7 @@ impl Content {
         assert!(beyond.is_none(), "C3: beyond {}", self.len);
     }
 
-    /// All that is in the cache is durable.
+    /// Marks the entire cache as durable.
     pub(crate) fn settled(&mut self) {
         self.durable_len = self.len;
         self.lengths.clear();
@@ -312,7 +319,7 @@ impl Content {
         self.len = len;
     }
 
-    /// Remembers what is there of these sectors, which are about to change.
+    /// Saves the current contents of sectors that are about to change.
     fn keep(&mut self, first: u64, last: u64) {
         for sector in first..=last {
             let known = self.changed.get(&sector).map_or(&[][..], Vec::as_slice);
@@ -334,7 +341,7 @@ impl Content {
         versions.push(Version { until, bytes });
     }
 
-    /// The sectors that no sync has covered, nor lost.
+    /// The unsynced sectors, excluding those lost by a failed sync.
     fn dirty(&self) -> Vec<u64> {
         let from = self.durable_len / SECTOR;
         let to = match self.len > self.durable_len {
@@ -352,7 +359,7 @@ impl Content {
         dirty
     }
 
-    /// C2: what the media holds of a sector that is not lost.
+    /// The durable contents of a sector that is not lost (C2).
     fn durable_sector(&self, sector: u64) -> Sector {
         let mut bytes = match self.changed.get(&sector) {
             Some(versions) => *versions[0].bytes,
@@ -363,7 +370,7 @@ impl Content {
     }
 }
 
-/// Where in a sector a position of the file is, or the end of the sector that is nearer to it.
+/// Converts a file position to a position within `sector`, clamped to the sector's bounds.
 fn within(sector: u64, position: u64) -> usize {
     position.saturating_sub(sector * SECTOR).min(SECTOR) as usize
 }

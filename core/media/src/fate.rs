@@ -1,62 +1,65 @@
-//! What a power cut asks its caller, what the caller may answer, and what that makes of a sector.
+//! The possible outcomes of a power failure for unsynced data, and their effects on a sector.
 
 use crate::Node;
 
-/// What a power cut keeps or loses as one, and what is torn: bytes.
+/// The sector size in bytes: the unit that a power failure preserves, loses or tears.
 pub const SECTOR: u64 = 512;
 
 pub(crate) type Sector = [u8; SECTOR as usize];
 
-/// What a power cut asks its caller about: each is decided independently.
+/// An unsynced change. In a power failure, the caller decides the fate of each one independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced {
-    /// The bytes of one sector of a file, by its number.
+    /// The contents of the sector with this index in a file.
     Sector(Node, u64),
     /// The length of a file.
     Length {
         /// The file.
         node: Node,
-        /// The smallest length it had since what is durable.
+        /// The smallest length since the durable state.
         least: u64,
-        /// The largest.
+        /// The largest length since the durable state.
         most: u64,
     },
-    /// A change of names: a creation, a removal, a rename. Counted from the oldest.
+    /// A directory change: a creation, removal or rename. The index counts from the oldest one.
     Names(u64),
 }
 
-/// What becomes of something that no sync covered. What is not possible for it counts as [`Fate::Old`].
+/// The outcome of a power failure for an unsynced change. A fate that does not apply to the kind of
+/// change is treated as [`Fate::Old`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is as it was durable.
+    /// The change is lost, and the durable state remains.
     Old,
-    /// It is as the cache has it.
+    /// The change survives as it is in the cache.
     New,
-    /// Sectors: as the cache had it before something wrote over what no sync had covered. Counted modulo how many of those are known.
+    /// For sectors: an earlier version, which was overwritten before it was synced. The index is
+    /// taken modulo the number of retained versions.
     Earlier(u32),
-    /// Sectors: the first so many bytes are new, the rest is old.
+    /// For sectors: this many leading bytes are new, and the rest are old.
     Torn(u16),
-    /// Sectors: the first so many bytes are old, the rest is new.
+    /// For sectors: this many leading bytes are old, and the rest are new.
     TornFrom(u16),
-    /// Sectors: what lies beyond the least length since what is durable is zeros, the rest is old.
+    /// For sectors: bytes beyond the smallest length since the durable state are zero, and the rest
+    /// are old.
     Zero,
-    /// Sectors: what lies beyond that length is stale: bytes that this number stands for.
+    /// For sectors: like `Zero`, but with stale data generated from this seed instead of zeros.
     Garbage(u64),
-    /// Lengths: this one, or the nearest between the least and the most.
+    /// For lengths: this length, clamped between the smallest and the largest.
     Length(u64),
 }
 
-/// What may be there of one sector.
+/// The candidate contents of one sector.
 pub(crate) struct Choices<'a> {
     pub(crate) old: &'a Sector,
     pub(crate) new: &'a Sector,
     pub(crate) earlier: &'a dyn Fn(u32) -> Option<Sector>,
-    /// Where in it what may be zero or stale begins.
+    /// The position from which the sector may contain zeros or stale data.
     pub(crate) unsure: usize,
 }
 
 impl Fate {
-    /// What is there after the cut.
+    /// The contents of the sector after the power failure.
     pub(crate) fn of(self, choices: Choices<'_>) -> Sector {
         let Choices { old, new, .. } = choices;
         let mut left = *old;
@@ -74,7 +77,7 @@ impl Fate {
         left
     }
 
-    /// Which bytes of a sector are new, when nothing but old and new is possible.
+    /// The range of new bytes in a sector, when each byte must be either old or new.
     pub(crate) fn fresh(self) -> std::ops::Range<usize> {
         let whole = SECTOR as usize;
         match self {
@@ -86,7 +89,7 @@ impl Fate {
     }
 }
 
-/// Bytes that look like nothing: splitmix64 from this number.
+/// Fills `into` with pseudorandom bytes from SplitMix64.
 fn stale(seed: u64, into: &mut [u8]) {
     let mut state = seed;
     for bytes in into.chunks_mut(8) {

@@ -1,30 +1,36 @@
-//! One pure disk: files and directories in memory, with a page cache apart from the media. Inputs are calls that look like system
-//! calls; nothing is emitted and nothing is drawn. It is the disk of in-memory brokers, of the conformance suite, and of the simulator.
+//! An in-memory disk that models the page cache separately from durable storage. In-memory brokers,
+//! the conformance suite and the simulator all use it. Its methods resemble system calls; it emits
+//! no effects and uses no randomness.
 //!
-//! A process may be killed without a word to the disk: what it wrote stays. In a power cut ([`Media::power_cut`]) the caller decides
-//! the [`Fate`] of everything that no sync covered:
+//! Killing a process loses nothing that the process wrote. In a power failure
+//! ([`Media::power_cut`]), the caller decides the [`Fate`] of each unsynced change:
 //!
-//! | what | may be |
+//! | Unsynced change | Possible outcomes |
 //! |---|---|
-//! | a sector that was changed | as it was durable; as it is; as it was before it was written over again (write-back comes when it likes); torn between the first two |
-//! | what of it lies beyond the least length since | also zeros or stale bytes: a file system may write the length down before the data |
-//! | a length that was changed | any between the least and the most that the file had since what is durable |
-//! | a change of names | there, whole, or not |
+//! | A modified sector | old, new, torn between the two, or an intermediate version |
+//! | Its bytes beyond the smallest unsynced length | also zeros or stale data |
+//! | A changed length | any value from the smallest to the largest since the durable state |
+//! | A creation, removal or rename | applied completely or not at all |
 //!
-//! File systems write down the length that a file had when one of its pages went out, or the end of a block (ext4's `i_disksize`, XFS's
-//! size at the end of an I/O), and a truncation as one: every length at which some append or truncation ended, and block ends between
-//! them. Any byte between the least and the most is more than that, and simpler. Content and length are decided apart, as the contract has
-//! it; so are names and files.
+//! Intermediate versions are possible because writeback can happen at any time. Zeros and stale
+//! data are possible because a file system may persist the length before the data.
 //!
-//! Damage from outside ([`Media::rot`], [`Media::stray`], [`Media::misdirect`]) is in the cache and on the media alike, as if the page had
-//! been evicted and read again. Reads that fail are the caller's business: nothing here changes by them.
+//! Real file systems persist only certain lengths: the end of an append or truncation, or a block
+//! boundary between those (ext4's `i_disksize`, XFS's size at the end of an I/O). Allowing every
+//! length in the range is a simpler superset. As the driver contract permits, a file's contents,
+//! length and directory entries are all decided independently.
 //!
-//! Invariants
-//! - M1: what a sync covered, no power cut takes. A sync that was under way while another of its file failed covers nothing: Linux tells
-//!   a descriptor of an error once, and the other sync may be the one that is told.
-//! - M2: a file lives while a name leads to it (in the cache or on the media) or it is open.
-//! - M3: room in use never passes the capacity.
-//! - M4: a rename survives whole or not at all.
+//! External corruption ([`Media::rot`], [`Media::stray`], [`Media::misdirect`]) affects both the
+//! cache and durable storage, as if the page had been evicted and read again. Read failures change
+//! no state, so the caller injects them itself.
+//!
+//! Invariants:
+//! - M1: a power failure never loses synced data. A sync covers nothing if another sync of the same
+//!   file fails while it is in progress, because Linux reports an error only once per descriptor,
+//!   possibly to the other sync.
+//! - M2: a file exists while it is open or has a name, either in the cache or in durable storage.
+//! - M3: the used space never exceeds the capacity.
+//! - M4: a rename survives a power failure completely or not at all.
 #![forbid(unsafe_code)]
 
 mod chunks;
@@ -42,72 +48,74 @@ pub use content::Covered;
 pub use fate::{Fate, SECTOR, Unsynced};
 use names::Names;
 
-/// Which changes of names a sync of a directory covers, from when it began.
+/// The directory changes that a directory sync covers, captured when it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoveredNames(u64);
 
-/// What the disk calls a file or directory, whatever its names.
+/// An inode number, which identifies a file or directory independently of its names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Node(pub u64);
 
-/// Why a call failed. Nothing was done.
+/// The reason a call failed. A failed call has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MediaError {
-    /// No such name.
+    /// The file or directory does not exist.
     NotFound,
-    /// The name is taken by something of another kind.
+    /// The name exists and refers to a different kind of entry.
     Exists,
     /// The directory is not empty.
     NotEmpty,
-    /// The capacity is used up.
+    /// The disk is full.
     NoSpace,
-    /// A directory where a file is wanted, or the other way round.
+    /// The path is a directory where a file is required, or vice versa.
     WrongKind,
 }
 
-/// What is behind a name.
+/// The metadata of a file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The node.
+    /// The inode number.
     pub node: Node,
     /// Whether it is a directory.
     pub is_dir: bool,
     /// A file's length in bytes.
     pub len: u64,
-    /// How many names lead to it.
+    /// The number of hard links.
     pub links: u64,
 }
 
-/// How a file is opened.
+/// The options for opening a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Opening {
-    /// Make it when it is not there.
+    /// Whether to create the file if it does not exist.
     pub create: bool,
-    /// Cut it to nothing.
+    /// Whether to truncate the file to zero length.
     pub truncate: bool,
 }
 
-/// What the cache shows after a sync that failed.
+/// The state of the page cache after a failed sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failed {
-    /// What was written, as if nothing had happened (ext4, XFS): pages are clean and the media never got them.
+    /// The cache keeps the written data, as on ext4 and XFS. The pages are marked clean but never
+    /// reached the disk.
     Keeps,
-    /// What the media has, bytes and length (Btrfs).
+    /// The data and length revert to their durable state, as on Btrfs.
     Reverts,
 }
 
 #[derive(Clone, Debug)]
 struct FileNode {
-    /// Copies of a disk share it until one of them changes it.
+    /// Shared copy-on-write between clones of the disk.
     content: Arc<Content>,
     opens: u32,
 }
 
-/// The disk.
+/// An in-memory disk.
 #[derive(Clone, Debug)]
 pub struct Media {
     capacity: u64,
-    /// Whether a power cut is possible: then old bytes are kept until a sync covers the new ones.
+    /// Whether the disk supports power failures. If so, it retains old data until the new data is
+    /// synced.
     keeps_old: bool,
     used: u64,
     next_node: u64,
@@ -116,7 +124,7 @@ pub struct Media {
 }
 
 impl Media {
-    /// An empty disk of `capacity` bytes that can lose its power.
+    /// Creates an empty disk of `capacity` bytes that supports power failures.
     pub fn new(capacity: u64) -> Media {
         Media {
             capacity,
@@ -128,7 +136,7 @@ impl Media {
         }
     }
 
-    /// An empty disk that dies with its process and therefore keeps nothing twice.
+    /// Creates an empty disk that does not support power failures, and so retains no old data.
     pub fn volatile(capacity: u64) -> Media {
         Media {
             keeps_old: false,
@@ -155,7 +163,7 @@ impl Media {
         self.status_of(node)
     }
 
-    /// Gives an open file back.
+    /// Closes an open file.
     pub fn close(&mut self, node: Node) {
         let file = self
             .files
@@ -174,8 +182,9 @@ impl Media {
         )
     }
 
-    /// A write that fails or is cut midway: asked for each sector, only what is new by its fate gets in ([`Fate::New`], [`Fate::Torn`],
-    /// [`Fate::TornFrom`]; all else is old). The file ends where the last of it ends.
+    /// Simulates a failed or interrupted write. Calls `fate` for each sector and writes only the
+    /// bytes that it marks as new, with [`Fate::New`], [`Fate::Torn`] or [`Fate::TornFrom`]. The
+    /// file grows only as far as the last byte written.
     pub fn write_some(
         &mut self,
         node: Node,
@@ -195,7 +204,7 @@ impl Media {
         Ok(self.file(node)?.content.read(at, len))
     }
 
-    /// Sets room aside up to `to`; the length stays.
+    /// Preallocates space up to `to` without changing the length.
     pub fn allocate(&mut self, node: Node, to: u64) -> Result<(), MediaError> {
         self.change(
             node,
@@ -204,7 +213,7 @@ impl Media {
         )
     }
 
-    /// Sets the length and gives back room beyond it.
+    /// Sets the length and releases any space beyond it.
     pub fn truncate(&mut self, node: Node, len: u64) -> Result<(), MediaError> {
         self.change(
             node,
@@ -219,19 +228,20 @@ impl Media {
         Ok(())
     }
 
-    /// What a sync of this file covers that begins now. Others may write until it ends.
+    /// Starts a sync and returns what it covers. The file may be written before the sync ends.
     pub fn sync_begins(&mut self, node: Node) -> Result<Covered, MediaError> {
         Ok(self.content(node)?.covered())
     }
 
-    /// That sync ends: what it covered is durable, and nothing else.
+    /// Ends a sync, which makes exactly the `covered` state durable.
     pub fn sync_ends(&mut self, node: Node, covered: Covered) -> Result<(), MediaError> {
         self.content(node)?.sync_to(covered);
         Ok(())
     }
 
-    /// A sync fails. What it should have covered, and any other sync of the file that is under way, is not on the media; later syncs
-    /// succeed and do not bring it there. [`Failed::Keeps`]: it reads well until the power goes.
+    /// Fails a sync. The data that it and any concurrent sync of the file should have covered never
+    /// reaches the disk, even if later syncs succeed. With [`Failed::Keeps`], that data stays
+    /// readable until a power failure.
     pub fn sync_fails(&mut self, node: Node, how: Failed) -> Result<(), MediaError> {
         let make = match how {
             Failed::Keeps => Content::lose,
@@ -240,12 +250,12 @@ impl Media {
         self.change(node, make, Content::room)
     }
 
-    /// What a sync of a directory covers that begins now.
+    /// Starts a directory sync and returns what it covers.
     pub fn dir_sync_begins(&self) -> CoveredNames {
         CoveredNames(self.names.changes())
     }
 
-    /// That sync of the directory ends; `""` is the root.
+    /// Ends a sync of the directory at `path`; `""` is the root.
     pub fn dir_sync_ends(&mut self, path: &str, covered: CoveredNames) -> Result<(), MediaError> {
         let dir = self.names.find_dir(path)?;
         self.names.sync(dir, covered.0);
@@ -258,7 +268,7 @@ impl Media {
         self.dir_sync_ends(path, self.dir_sync_begins())
     }
 
-    /// The process dies without a word: what it had open is closed, all else stays.
+    /// Simulates killing the process: closes all open files and changes nothing else.
     pub fn kill(&mut self) {
         let open: Vec<Node> = self
             .files
@@ -274,7 +284,7 @@ impl Media {
         }
     }
 
-    /// Makes a directory; one that is there is as good.
+    /// Creates a directory, or succeeds if it already exists.
     pub fn make_dir(&mut self, path: &str) -> Result<(), MediaError> {
         match self.names.find(path) {
             Some(node) if self.names.is_dir(node) => return Ok(()),
@@ -294,7 +304,7 @@ impl Media {
         Ok(())
     }
 
-    /// Takes a file's name away. Open files stay readable.
+    /// Unlinks a file. An open file stays readable.
     pub fn unlink(&mut self, path: &str) -> Result<(), MediaError> {
         match self.names.find(path) {
             None => return Err(MediaError::NotFound),
@@ -305,7 +315,7 @@ impl Media {
         Ok(())
     }
 
-    /// Takes an empty directory away.
+    /// Removes an empty directory.
     pub fn remove_dir(&mut self, path: &str) -> Result<(), MediaError> {
         let dir = self.names.find_dir(path)?;
         if self.names.entries(dir).next().is_some() {
@@ -316,7 +326,7 @@ impl Media {
         Ok(())
     }
 
-    /// What a name leads to.
+    /// The metadata of the entry at `path`.
     pub fn status(&self, path: &str) -> Result<Status, MediaError> {
         self.status_of(self.names.find(path).ok_or(MediaError::NotFound)?)
     }
@@ -342,13 +352,13 @@ impl Media {
         (self.capacity - self.used, self.capacity)
     }
 
-    /// Makes the disk larger or smaller; never smaller than what is in use.
+    /// Changes the capacity, but never to less than the space in use.
     pub fn resize(&mut self, capacity: u64) {
         self.capacity = capacity.max(self.used);
     }
 
-    /// The power goes: every open file is gone, and of what no sync covered that is left which `fate` says. What a failed sync left
-    /// behind is gone without a question.
+    /// Simulates a power failure: closes all open files and applies `fate` to each unsynced change.
+    /// Data from a failed sync is always lost, without consulting `fate`.
     pub fn power_cut(&mut self, mut fate: impl FnMut(Unsynced) -> Fate) {
         self.names
             .power_cut(|nth| fate(Unsynced::Names(nth)) == Fate::New);
@@ -372,19 +382,20 @@ impl Media {
         self.check();
     }
 
-    /// What is durable for sure, as a disk of its own: what a power cut leaves that takes all it can.
+    /// A copy of the disk after a power failure that loses every unsynced change.
     pub fn durable_image(&self) -> Media {
         let mut image = self.clone();
         image.power_cut(|_| Fate::Old);
         image
     }
 
-    /// Whether a power cut leaves these bytes of the file as they are now, whatever becomes of its names.
+    /// Whether the bytes in `from..to` would survive any power failure unchanged, regardless of
+    /// what happens to the file's names.
     pub fn durable(&self, node: Node, from: u64, to: u64) -> Result<bool, MediaError> {
         Ok(self.file(node)?.content.durable(from, to))
     }
 
-    /// Everything that has a name, by its path.
+    /// All files and directories, by path.
     pub fn paths(&self) -> BTreeMap<String, Status> {
         let mut paths = BTreeMap::new();
         self.names.walk(|path, node| {
@@ -394,7 +405,7 @@ impl Media {
         paths
     }
 
-    /// Bits of a file flip between these two: those of the mask that is asked for each byte.
+    /// Simulates bit rot by XORing each byte in `from..to` with the `mask` for its position.
     pub fn rot(
         &mut self,
         node: Node,
@@ -408,13 +419,15 @@ impl Media {
         Ok(())
     }
 
-    /// Bytes that were meant for somewhere else land here. What of them is beyond the end is not seen.
+    /// Simulates a stray write that was meant for another location. Bytes beyond the end of the
+    /// file are ignored.
     pub fn stray(&mut self, node: Node, at: u64, bytes: &[u8]) -> Result<(), MediaError> {
         self.content(node)?.damage(at, bytes, |_, stray| stray);
         Ok(())
     }
 
-    /// A write whose bytes land in another place. The one that was meant keeps its old bytes and has the length as if they were there.
+    /// Simulates a misdirected write: the data goes to `lands` instead of `meant`. The intended
+    /// file keeps its old data, but grows as if the write had succeeded.
     pub fn misdirect(
         &mut self,
         meant: (Node, u64),
@@ -475,7 +488,7 @@ impl Media {
         Ok(Arc::make_mut(&mut file.content))
     }
 
-    /// M3: a change is judged by the room that the file will take, then made.
+    /// Checks that the disk has space for a change (M3), and then applies it.
     fn change(
         &mut self,
         node: Node,
@@ -512,7 +525,7 @@ impl Media {
         })
     }
 
-    /// A disk that cannot lose its power has no names that a power cut would bring back.
+    /// Cleans up after a directory change. On a volatile disk, the change is durable immediately.
     fn names_changed(&mut self) {
         if !self.keeps_old {
             self.names.sync_all();
@@ -528,7 +541,7 @@ impl Media {
         }
     }
 
-    /// M2: drops the files whose last name has just gone.
+    /// Frees the files that have just lost their last name (M2).
     fn sweep_all(&mut self) {
         for node in self.names.take_orphans() {
             self.sweep(node);

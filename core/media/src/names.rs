@@ -1,4 +1,5 @@
-//! The tree of names: as the cache has it, as the media has it, and the changes between the two in order.
+//! The directory tree: its cached state, its durable state, and the ordered list of unsynced
+//! changes between the two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use crate::{MediaError, Node};
 
 const ROOT: Node = Node(0);
 
-/// One name that leads elsewhere than before.
+/// A change to the target of one directory entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Edit {
     dir: Node,
@@ -16,28 +17,28 @@ pub(crate) struct Edit {
     after: Option<Node>,
 }
 
-/// What survives as one: a creation, a removal, a rename.
+/// An atomic directory change: a creation, removal or rename.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
-    /// Which change since the disk was made.
+    /// The sequence number of the change, counted from the creation of the disk.
     number: u64,
     edits: Vec<Edit>,
 }
 
 impl Change {
-    /// The nodes whose names it takes away.
+    /// The nodes that lose a name through this change.
     fn released(&self) -> impl Iterator<Item = Node> {
         self.edits.iter().filter_map(|edit| edit.before)
     }
 
-    /// Those of them to which it does not give another name.
+    /// The nodes that lose a name without getting a new one.
     fn gone(&self) -> impl Iterator<Item = Node> {
         let renamed = |node: &Node| self.edits.iter().any(|edit| edit.after == Some(*node));
         self.released().filter(move |node| !renamed(node))
     }
 }
 
-/// How many names lead to each node; those without one are left out.
+/// The link count of each node. Nodes without links are omitted.
 #[derive(Clone, Debug, Default)]
 struct Links(BTreeMap<Node, u64>);
 
@@ -62,13 +63,13 @@ impl Links {
 
 #[derive(Clone, Debug)]
 struct Tree {
-    /// Copies of a disk share a directory until one of them changes it.
+    /// Each directory is shared copy-on-write between clones of the disk.
     dirs: BTreeMap<Node, Arc<BTreeMap<String, Node>>>,
     links: Links,
 }
 
 impl Tree {
-    /// Makes a name lead elsewhere; answers where it led.
+    /// Sets or removes a directory entry, and returns its previous target.
     fn set(&mut self, dir: Node, name: &str, node: Option<Node>) -> Option<Node> {
         let entries = Arc::make_mut(self.dirs.get_mut(&dir)?);
         let before = match node {
@@ -90,7 +91,7 @@ pub(crate) struct Names {
     cached: Tree,
     durable: Tree,
     pending: Vec<Change>,
-    /// Names that pending changes would make durable.
+    /// The links that the pending changes would add to the durable tree.
     promised: Links,
     changes: u64,
     orphans: BTreeSet<Node>,
@@ -144,7 +145,7 @@ impl Names {
             .map(|(name, node)| (name.as_str(), *node))
     }
 
-    /// Everything that has a name, with its path.
+    /// Visits every file and directory with its path.
     pub(crate) fn walk(&self, mut each: impl FnMut(String, Node)) {
         let mut dirs = vec![(String::new(), ROOT)];
         while let Some((path, dir)) = dirs.pop() {
@@ -165,7 +166,7 @@ impl Names {
         self.cached.links.of(node)
     }
 
-    /// Whether any name leads there, or could again after a power cut.
+    /// Whether the node has a name, or could have one again after a power failure.
     pub(crate) fn leads_to(&self, node: Node) -> bool {
         let links = [&self.cached.links, &self.durable.links, &self.promised];
         links.iter().any(|links| links.of(node) > 0)
@@ -212,12 +213,13 @@ impl Names {
         Ok(())
     }
 
-    /// The number of the next change: a sync of names that begins now covers those below.
+    /// The sequence number of the next change. A directory sync that starts now covers all earlier
+    /// changes.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Every change below `end` that touches this directory is durable, and with it what it was built on.
+    /// Makes every change to `dir` before `end` durable, along with the changes that it depends on.
     pub(crate) fn sync(&mut self, dir: Node, end: u64) {
         let mut wanted: BTreeSet<Node> = [dir].into();
         let mut durable = Vec::new();
@@ -248,7 +250,7 @@ impl Names {
         }
     }
 
-    /// M4: a change survives whole or not at all.
+    /// Applies a power failure. Each pending change survives completely or not at all (M4).
     pub(crate) fn power_cut(&mut self, mut survives: impl FnMut(u64) -> bool) {
         if self.pending.is_empty() {
             return;
