@@ -1,13 +1,13 @@
-//! The API keys of Kafka, and which header goes with which key and version.
+//! Kafka's API keys, and the header version for each key and API version.
 //!
-//! The retired keys 4 to 7 are not keys any more: a request that bears one is closed without an answer,
-//! as for any number that nobody knows.
+//! Keys 4 to 7 are retired and are treated like any unknown key: the broker closes the connection
+//! without a response.
 
 use std::fmt;
 
 macro_rules! api_keys {
     ($($code:literal $variant:ident $flexible:expr,)*) => {
-        /// What a request asks for.
+        /// The type of a request.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ApiKey {
@@ -15,10 +15,10 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
-            /// Every key, in the order of their numbers.
+            /// All keys, in numeric order.
             pub const ALL: &'static [ApiKey] = &[$(ApiKey::$variant,)*];
 
-            /// The key of that number, if there is one.
+            /// Looks up a key by its number.
             pub fn from_i16(code: i16) -> Option<ApiKey> {
                 match code {
                     $($code => Some(ApiKey::$variant),)*
@@ -26,14 +26,14 @@ macro_rules! api_keys {
                 }
             }
 
-            /// Kafka's name of it.
+            /// Kafka's name for the API.
             pub fn name(self) -> &'static str {
                 match self {
                     $(ApiKey::$variant => stringify!($variant),)*
                 }
             }
 
-            /// The first version that is flexible: compact lengths and tagged fields.
+            /// The first flexible version, which uses compact lengths and tagged fields.
             pub fn first_flexible(self) -> i16 {
                 match self {
                     $(ApiKey::$variant => $flexible,)*
@@ -44,14 +44,15 @@ macro_rules! api_keys {
 }
 
 impl ApiKey {
-    /// Its number on the wire.
+    /// The number used on the wire.
     pub fn code(self) -> i16 {
         self as i16
     }
 
-    /// The version of the request header before a body of this version.
+    /// The request header version for this API version.
     ///
-    /// Total over versions, known or not: an unsupported ApiVersions request must still be answered.
+    /// It is defined for unknown versions too, because the broker must respond to an ApiVersions
+    /// request of an unsupported version.
     pub fn request_header_version(self, version: i16) -> i16 {
         if version >= self.first_flexible() {
             2
@@ -60,9 +61,10 @@ impl ApiKey {
         }
     }
 
-    /// The version of the response header before a body of this version.
+    /// The response header version for this API version.
     ///
-    /// ApiVersions stays at 0 for ever, because who reads it does not yet know what the other side speaks.
+    /// ApiVersions always uses version 0, because the client does not yet know which versions the
+    /// broker supports.
     pub fn response_header_version(self, version: i16) -> i16 {
         i16::from(self != ApiKey::ApiVersions && version >= self.first_flexible())
     }

@@ -1,15 +1,16 @@
-//! The records of the coordinators' topics: the key is the record's type and a message, the value its own version and a message.
+//! The record format of `__consumer_offsets`, `__transaction_state` and `__share_group_state`.
 //!
-//! In: keys and values of `__consumer_offsets`, `__transaction_state` and `__share_group_state`. Out: a `GroupRecord`, a
-//! `TransactionRecord` or a `ShareRecord` of `messages`, and keys and values to append.
+//! A key is the record type followed by a message, and a value is a version followed by a message.
+//! The macro in this module generates the `GroupRecord`, `TransactionRecord` and `ShareRecord`
+//! types of `messages`, which decode and encode them. As in Kafka, bytes after a message are
+//! ignored.
 //!
-//! Invariants
-//! - C1: a type that nobody here knows is kept as it is, as Kafka passes over it: a newer coordinator may have written it.
-//! - C2: no value says that the record's key is gone.
-//!
-//! Bytes behind a message are left alone, as in Kafka.
+//! Invariants:
+//! - C1: a record of an unknown type is preserved unparsed, because a newer coordinator may have
+//!   written it. Kafka also skips such records.
+//! - C2: a record without a value is a tombstone for its key.
 
-/// The records of one topic, as one type: `type Variant(Key, Value)` of each.
+/// Defines an enum of one topic's records from entries of the form `type Variant(Key, Value)`.
 macro_rules! coordinator_records {
     (
         $(#[$doc:meta])*
@@ -22,12 +23,12 @@ macro_rules! coordinator_records {
                 #[doc = concat!("Type ", $kind, ".")]
                 $variant($key, Option<$value>),
             )*
-            /// A type that nobody here knows: the key, its type included, and the value.
+            /// A record of an unknown type: the raw key, including the type, and the raw value.
             Unknown(&$a [u8], Option<&$a [u8]>),
         }
 
         impl<$a> $name<$a> {
-            /// Reads a record.
+            /// Decodes a record from its key and value.
             pub fn decode(key: &$a [u8], value: Option<&$a [u8]>) -> Result<Self, DecodeError> {
                 let mut r = Reader::new(key);
                 Ok(match r.i16()? {
@@ -44,7 +45,8 @@ macro_rules! coordinator_records {
                 })
             }
 
-            /// Writes a record, its value in this version. Of an unknown one, what was read.
+            /// Encodes the key, and the value in `version`. An unknown record is returned as it was
+            /// read.
             pub fn encode(&self, version: i16) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 Ok(match self {
                     $($name::$variant(key, value) => {

@@ -1,10 +1,10 @@
-//! Kafka's error codes, as they stand in responses.
+//! The error codes of Kafka responses.
 
 use std::fmt;
 
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:literal $($retriable:ident)?,)*) => {
-        /// An answer's error code. The names are Kafka's.
+        /// The error code of a response, named as in Kafka.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -12,10 +12,10 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, in the order of their numbers.
+            /// All codes, in numeric order.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
 
-            /// The code of that number, if Kafka knows one.
+            /// Looks up an error code by its number.
             pub fn from_code(code: i16) -> Option<ErrorCode> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*
@@ -23,14 +23,14 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Kafka's name of it.
+            /// Kafka's name for the error.
             pub fn name(self) -> &'static str {
                 match self {
                     $(ErrorCode::$variant => $name,)*
                 }
             }
 
-            /// Whether a client may try the same thing again.
+            /// Whether a client may retry the same request.
             pub fn is_retriable(self) -> bool {
                 match self {
                     $($(ErrorCode::$variant => error_codes!($retriable),)?)*
@@ -43,12 +43,12 @@ macro_rules! error_codes {
 }
 
 impl ErrorCode {
-    /// Its number on the wire.
+    /// The number used on the wire.
     pub fn code(self) -> i16 {
         self as i16
     }
 
-    /// Whether it says that nothing went wrong.
+    /// Whether the code indicates success.
     pub fn is_none(self) -> bool {
         self == ErrorCode::None
     }

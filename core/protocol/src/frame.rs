@@ -1,4 +1,4 @@
-//! Whole frames: four bytes of length, a header, a body; and bodies alone, for what is stored.
+//! Encodes complete frames (a four-byte length, a header and a body), and bare bodies for storage.
 
 use crate::ApiKey;
 use crate::messages::{RequestHeader, ResponseHeader};
@@ -6,19 +6,19 @@ use crate::wire::{EncodeError, Hole, Writer};
 use bytes::Bytes;
 use std::borrow::Cow;
 
-/// Enough for most requests and answers to be written without growing.
+/// The initial buffer size, which fits most requests and responses without reallocation.
 const USUAL_FRAME: usize = 256;
 
-/// An encoded frame: the bytes, and what the caller puts in between.
+/// An encoded frame, which may have holes for data that the caller sends from elsewhere.
 #[derive(Clone, Debug)]
 pub struct Frame {
-    /// What is in memory.
+    /// The encoded bytes, without the holes.
     pub bytes: Bytes,
-    /// What is not, in the order of position. The length prefix counts it.
+    /// The holes, ordered by position. The length prefix includes them.
     pub holes: Vec<Hole>,
 }
 
-/// A request with its length and its header.
+/// Encodes a request with its length prefix and header.
 pub fn request(
     key: ApiKey,
     version: i16,
@@ -40,7 +40,7 @@ pub fn request(
     finish(w, start)
 }
 
-/// A response with its length and its header.
+/// Encodes a response with its length prefix and header.
 pub fn response(
     key: ApiKey,
     version: i16,
@@ -54,7 +54,7 @@ pub fn response(
     finish(w, start)
 }
 
-/// A body alone, as it is stored in a record. It has no holes.
+/// Encodes a body without framing, for storing in a record. The body must not have holes.
 pub fn data(
     body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Bytes, EncodeError> {

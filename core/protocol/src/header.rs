@@ -1,14 +1,16 @@
-//! The headers before a request and before a response: which version is which.
+//! Reads request headers in the version that matches the request.
 //!
-//! A request header is version 1, or 2 when the body is flexible (0 belonged to a retired key). The client id
-//! keeps its old encoding in both, so that it can be read before the version is judged.
+//! A request header has version 1, or version 2 if the body is flexible. Version 0 was used only by
+//! a retired API. The client ID has the non-compact encoding in both versions, so it can be read
+//! before the API version is validated.
 
 use crate::ApiKey;
 use crate::messages::RequestHeader;
 use crate::wire::{DecodeError, Reader};
 
 impl<'a> RequestHeader<'a> {
-    /// Reads a header in the version that goes with its key and version. An unknown key is refused.
+    /// Reads a header in the version implied by its API key and API version. Fails on an unknown
+    /// key.
     pub fn read(r: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let mut ahead = r.clone();
         let (api_key, api_version) = (ahead.i16()?, ahead.i16()?);

@@ -1,12 +1,15 @@
-//! Kafka's wire codec: headers, API keys, error codes, messages, and the records on disk.
+//! The Kafka wire protocol: headers, API keys, error codes, messages, and the formats of stored
+//! metadata and coordinator records.
 //!
-//! Bytes come in as slices and are borrowed by what is decoded; what is encoded goes out through a
-//! [`wire::Writer`]. Nothing here waits, and nothing here knows a connection, a file or a clock.
+//! Decoded values borrow from the input slice, and encoding goes through a [`wire::Writer`]. This
+//! crate never blocks and uses no connections, files or clocks.
 //!
-//! Invariants
-//! - P1: bytes from outside never panic and never recurse: the nesting of a message is that of its spec.
-//! - P2: memory taken while decoding is at most a constant times the bytes present (see [`wire::Reader`]).
-//! - P3: what `encode` writes in a version, `decode` of that version reads back as the same value.
+//! Invariants:
+//! - P1: untrusted input never causes a panic or unbounded recursion. A message's nesting depth is
+//!   fixed by its spec.
+//! - P2: the memory used for decoding is at most proportional to the input size; see
+//!   [`wire::Reader`].
+//! - P3: decoding the output of `encode` with the same version returns the original value.
 #![forbid(unsafe_code)]
 
 mod api_key;

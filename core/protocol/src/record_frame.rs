@@ -1,9 +1,9 @@
-//! The value of a record of `__cluster_metadata`: a frame version, the record's number, its version, its body.
+//! Converts between [`MetadataRecord`]s and the record values in the `__cluster_metadata` log and
+//! its snapshots. A value consists of a frame version, the record type, the record version and the
+//! body.
 //!
-//! In: the values of the metadata log's and of snapshots' records. Out: [`MetadataRecord`]s, and values to append.
-//!
-//! Invariants
-//! - F1: a value is used up: bytes behind the body are refused, as Kafka refuses them.
+//! Invariants:
+//! - F1: decoding consumes the entire value. As in Kafka, bytes after the body are an error.
 
 use crate::messages::MetadataRecord;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
@@ -12,7 +12,7 @@ use bytes::Bytes;
 /// The only version of the frame.
 const FRAME_VERSION: u32 = 1;
 
-/// Takes the frame off: the record's number, its version, its body.
+/// Decodes the frame and returns the record type, the record version and the body.
 pub fn decode(value: &[u8]) -> Result<(u16, i16, &[u8]), DecodeError> {
     let mut r = Reader::new(value);
     let frame = r.uvarint()?;
@@ -32,7 +32,7 @@ pub fn decode(value: &[u8]) -> Result<(u16, i16, &[u8]), DecodeError> {
     Ok((key, version, r.rest()))
 }
 
-/// Writes the frame; the body follows.
+/// Encodes the frame. The caller then writes the body.
 pub fn encode(key: u16, version: i16, w: &mut Writer) {
     w.uvarint(FRAME_VERSION);
     w.uvarint(key.into());
@@ -40,7 +40,7 @@ pub fn encode(key: u16, version: i16, w: &mut Writer) {
 }
 
 impl<'a> MetadataRecord<'a> {
-    /// Reads a record's value.
+    /// Decodes a record's value.
     pub fn decode(value: &'a [u8]) -> Result<Self, DecodeError> {
         let (key, version, body) = decode(value)?;
         let mut r = Reader::new(body);
@@ -49,7 +49,7 @@ impl<'a> MetadataRecord<'a> {
         Ok(record)
     }
 
-    /// Writes a record's value.
+    /// Encodes a record's value.
     pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {
         crate::data(|w| {
             encode(self.key(), version, w);
@@ -57,10 +57,10 @@ impl<'a> MetadataRecord<'a> {
         })
     }
 
-    /// The version in which Kafka 4.3 writes this record when metadata.version is 30.
+    /// The version in which Kafka 4.3 writes this record when `metadata.version` is 30.
     ///
-    /// The newest, but for a change of a registration: that goes out in the oldest version that can carry
-    /// what changed.
+    /// This is the latest version, except that a broker registration change uses the oldest version
+    /// that can represent it.
     pub fn write_version(&self) -> i16 {
         match self {
             MetadataRecord::BrokerRegistrationChange(change)

@@ -1,8 +1,8 @@
-//! Kafka's UUIDs: sixteen bytes, written as 22 characters of base64url without padding.
+//! Kafka's UUIDs: 16 bytes, formatted as 22 characters of base64url without padding.
 //!
-//! Invariants
-//! - U1: a generated id is none of the first hundred (Kafka reserves them) and its text does not begin
-//!   with `-` (a command line would take it for an option).
+//! Invariants:
+//! - U1: a generated ID is never one of the first 100, which Kafka reserves. Its string form never
+//!   starts with `-`, which a command line would parse as an option.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -12,12 +12,12 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 const TEXT_LENGTH: usize = 22;
 const RESERVED: u128 = 100;
 
-/// A topic's, directory's, or incarnation's id.
+/// The ID of a topic, a log directory or a broker incarnation.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Uuid(pub [u8; 16]);
 
 impl Ord for Uuid {
-    /// The order of the bytes, as one number: most maps have ids for keys.
+    /// Orders by bytes, but compares them as one integer for speed, since IDs are common map keys.
     #[inline]
     fn cmp(&self, other: &Uuid) -> Ordering {
         u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
@@ -31,19 +31,20 @@ impl PartialOrd for Uuid {
     }
 }
 
-/// The text is not a UUID as Kafka writes it.
+/// The error returned when a string is not a UUID in Kafka's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadUuid;
 
 impl Uuid {
-    /// No id.
+    /// The sentinel for a missing ID.
     pub const ZERO: Uuid = Uuid([0; 16]);
-    /// The topic id of `__cluster_metadata`.
+    /// The topic ID of `__cluster_metadata`.
     pub const ONE: Uuid = Uuid(1u128.to_be_bytes());
 
-    /// Shapes sixteen random bytes into a version 4 id that may be given to something new.
+    /// Creates a version 4 UUID from 16 random bytes.
     ///
-    /// Bytes that would break U1 are turned into their neighbours, so the answer depends on nothing else.
+    /// Bytes that would violate U1 are adjusted instead of regenerated, so the result depends only
+    /// on the input.
     pub fn from_random(mut bytes: [u8; 16]) -> Uuid {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -59,12 +60,12 @@ impl Uuid {
         made
     }
 
-    /// Whether Kafka keeps this id for itself.
+    /// Whether Kafka reserves this ID.
     pub fn is_reserved(&self) -> bool {
         u128::from_be_bytes(self.0) < RESERVED
     }
 
-    /// Whether this is [`Uuid::ZERO`], which stands for "none".
+    /// Whether this is [`Uuid::ZERO`], the sentinel for a missing ID.
     pub fn is_zero(&self) -> bool {
         *self == Uuid::ZERO
     }

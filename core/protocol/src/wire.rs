@@ -1,11 +1,12 @@
-//! The primitives of Kafka's encoding, shared by every message: a bounded reader over borrowed bytes and a
-//! writer that can leave holes for bytes which the caller sends from elsewhere.
+//! The encoding primitives that all Kafka messages share: a bounds-checked reader over borrowed
+//! bytes, and a writer that can leave holes for data that the caller sends from elsewhere.
 //!
-//! Old versions have fixed-width lengths and `-1` for null; flexible versions have unsigned varints that
-//! are one more than the length, `0` for null, and tagged fields behind every struct.
+//! Non-flexible versions use fixed-width lengths, with `-1` for null. Flexible versions encode the
+//! length plus one as an unsigned varint, with `0` for null, and end every struct with tagged
+//! fields.
 //!
-//! Tagged fields that nobody here knows are passed over. Kafka keeps them in the value that it has read, but sends no such
-//! value on: what is forwarded or stored anew is made from what is known.
+//! Unknown tagged fields are skipped. Kafka retains them in the decoded value but never passes that
+//! value on: it builds forwarded and stored messages from known fields only.
 
 mod elements;
 mod error;
@@ -20,20 +21,21 @@ pub use writer::{Hole, Writer};
 use crate::Uuid;
 use std::borrow::Cow;
 
-/// The longest string that Kafka writes or reads, in every version.
+/// The maximum length in bytes of a string, in every version.
 pub const LONGEST_STRING: usize = i16::MAX as usize;
 
 /// The value of a `records` field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Records<'a> {
-    /// The batches themselves.
+    /// The record batches, in memory.
     Bytes(&'a [u8]),
-    /// So many bytes that the caller will put in the hole: only written, never read.
+    /// A hole of this many bytes, which the caller fills when sending. Decoding never produces
+    /// this.
     Apart(usize),
 }
 
 impl Records<'_> {
-    /// How many bytes they are.
+    /// The length in bytes.
     pub fn len(&self) -> usize {
         match self {
             Records::Bytes(bytes) => bytes.len(),
@@ -41,21 +43,21 @@ impl Records<'_> {
         }
     }
 
-    /// Whether there are none.
+    /// Whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// What an array can hold. Nobody outside can name it.
+/// A type that can be an array element. This trait is for use within the crate.
 pub trait Element<'a>: Clone {
-    /// The fewest bytes that one takes on the wire, in any version. Never zero.
+    /// The minimum encoded size in bytes, in any version. Never zero.
     const LEAST: usize;
 
-    /// Reads one.
+    /// Decodes one element.
     fn read(r: &mut Reader<'a>, flexible: bool, version: i16) -> Result<Self, DecodeError>;
 
-    /// Writes it.
+    /// Encodes this element.
     fn write(&self, w: &mut Writer, flexible: bool, version: i16) -> Result<(), EncodeError>;
 }
 

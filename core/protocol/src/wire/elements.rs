@@ -1,16 +1,18 @@
-//! An array that is not unpacked: where the spec says `view`. A request with a hundred partitions takes no memory for them.
+//! Lazily decoded arrays, for the fields that a spec marks as `view`. With these, a request for a
+//! hundred partitions allocates no memory for them.
 //!
-//! In: a vector, from whoever makes a message; or bytes, from [`Reader`], which has read every element of them once and refuses what it
-//! would refuse of a vector. Out: the elements, each made again whenever it is asked for, which costs little as they hold only numbers and
-//! borrowed bytes.
+//! An array that is being built holds a vector. A decoded array holds the input bytes, which
+//! [`Reader`] has validated exactly as it would for a vector. Each iteration decodes the elements
+//! again, which is cheap because they contain only numbers and borrowed bytes.
 //!
-//! Invariants
-//! - E1: the bytes of a view end where its last element ends, and hold as many as `count` says; what was read once there reads again.
+//! Invariants:
+//! - E1: the bytes of a view contain exactly `count` elements. They were decoded successfully once,
+//!   so decoding them again cannot fail.
 
 use super::{Element, Reader};
 use std::fmt;
 
-/// The elements of an array, in a vector or still in the bytes of the message.
+/// An array whose elements are either in a vector or still encoded in the message.
 #[derive(Clone)]
 pub struct Elements<'a, T>(Held<'a, T>);
 
@@ -20,7 +22,7 @@ enum Held<'a, T> {
     Read(View<'a>),
 }
 
-/// Elements that are still bytes, and how these are to be read.
+/// Encoded elements, and the parameters needed to decode them.
 #[derive(Clone)]
 struct View<'a> {
     reader: Reader<'a>,
@@ -30,7 +32,7 @@ struct View<'a> {
 }
 
 impl<'a, T: Element<'a>> Elements<'a, T> {
-    /// Reads so many, and keeps where they are.
+    /// Validates `count` elements and returns a view of them.
     pub(super) fn read(
         r: &mut Reader<'a>,
         count: usize,
@@ -50,7 +52,7 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
         })))
     }
 
-    /// How many there are.
+    /// The number of elements.
     pub fn len(&self) -> usize {
         match &self.0 {
             Held::Made(made) => made.len(),
@@ -58,12 +60,12 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
         }
     }
 
-    /// Whether there are none.
+    /// Whether the array is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Each of them.
+    /// Iterates over the elements by value.
     pub fn iter(&self) -> Iter<'_, 'a, T> {
         Iter(match &self.0 {
             Held::Made(made) => Rest::Made(made.iter()),
@@ -71,7 +73,7 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
         })
     }
 
-    /// The vector of them, made if there was none.
+    /// Returns the elements as a mutable vector, decoding them first if necessary.
     pub fn to_mut(&mut self) -> &mut Vec<T> {
         if let Held::Read(_) = self.0 {
             self.0 = Held::Made(self.iter().collect());
@@ -83,7 +85,7 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
     }
 }
 
-/// Goes through [`Elements`].
+/// An iterator over [`Elements`].
 #[derive(Clone)]
 pub struct Iter<'e, 'a, T>(Rest<'e, 'a, T>);
 
@@ -151,7 +153,7 @@ impl<T> FromIterator<T> for Elements<'_, T> {
     }
 }
 
-/// As lists: it does not matter how they are held.
+/// Compares the elements, regardless of how they are stored.
 impl<'a, T: Element<'a> + PartialEq> PartialEq for Elements<'a, T> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other)

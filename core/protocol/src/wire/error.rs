@@ -1,69 +1,69 @@
-//! Why bytes cannot be read, and why a value cannot be written.
+//! Decoding and encoding errors.
 
 use std::fmt;
 
-/// The peer's bytes, or the disk's, are not what they should be. `at` is the position in the bytes given.
+/// The reason bytes from a peer or from disk could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// The bytes end too early.
+    /// The input is truncated.
     Short {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
-        /// How many bytes must follow.
+        /// The number of bytes required.
         wanted: usize,
-        /// How many do.
+        /// The number of bytes remaining.
         left: usize,
     },
-    /// Null where it is not allowed.
+    /// A non-nullable field is null.
     Null {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
     },
-    /// A count that the bytes left cannot hold.
+    /// A count is too large for the remaining bytes.
     Count {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
-        /// The count.
+        /// The declared count.
         count: usize,
-        /// How many bytes are left.
+        /// The number of bytes remaining.
         left: usize,
     },
-    /// More elements, or tagged fields, than may be here.
+    /// The number of array elements or tagged fields exceeds the limit.
     Elements {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
-        /// How many there are.
+        /// The declared count.
         count: usize,
-        /// How many may be.
+        /// The maximum allowed count.
         most: usize,
     },
-    /// A string longer than Kafka allows.
+    /// A string is longer than Kafka allows.
     Length {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
-        /// Its length.
+        /// The declared length.
         length: usize,
     },
-    /// A varint that does not end, or does not fit.
+    /// A varint is unterminated or does not fit in 32 bits.
     Varint {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
     },
-    /// Bytes left over where all must be used: in a tagged field, or behind a record.
+    /// A tagged field or a record has trailing bytes.
     Left {
-        /// Where.
+        /// The byte position in the input.
         at: usize,
-        /// How many.
+        /// The number of trailing bytes.
         left: usize,
     },
-    /// A key that names nothing: of a request, or of a metadata record.
+    /// An API key or a metadata record type is unknown.
     Key {
         /// The key.
         key: i32,
     },
-    /// A version of this message, or of the frame of a record, that is not known.
+    /// The version of a message or of a record frame is unknown.
     Version {
-        /// Of what.
+        /// The name of the message or frame.
         of: &'static str,
         /// The version.
         version: i32,
@@ -99,33 +99,34 @@ impl fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
-/// A value that the version asked for cannot carry: the caller's mistake.
+/// The reason a value cannot be encoded in the requested version. This is a bug in the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EncodeError {
     /// The message has no such version.
     Version {
-        /// Of what.
+        /// The name of the message.
         of: &'static str,
         /// The version.
         version: i16,
     },
-    /// The version lacks this field, the field is not at its default, and losing it would change the meaning.
+    /// A field that this version lacks has a non-default value, and omitting it would change the
+    /// meaning of the message.
     Lost {
-        /// The field, as the specs call it.
+        /// The name of the field in the spec.
         field: &'static str,
         /// The version.
         version: i16,
     },
-    /// Null in a version that does not allow it.
+    /// A field is null but is not nullable in this version.
     Null {
-        /// The field, as the specs call it.
+        /// The name of the field in the spec.
         field: &'static str,
         /// The version.
         version: i16,
     },
-    /// A string, array or frame longer than its length prefix can say.
+    /// A string, array or frame is too long for its length prefix.
     Length {
-        /// How long.
+        /// The length.
         length: usize,
     },
 }

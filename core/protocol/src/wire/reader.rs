@@ -1,42 +1,47 @@
-//! Reading: every length and count is compared with the bytes present before anything is taken or allocated.
+//! The decoder for untrusted input. It checks every length and count against the remaining bytes
+//! before it reads or allocates anything.
 //!
-//! Invariants
-//! - R1: `at` never passes the end of the bytes, and the end only ever moves inwards while a tagged field is read.
-//! - R2: an array is refused when the bytes left cannot hold its count, and what is set aside for it in
-//!   advance is at most [`AHEAD`] times those bytes; more is taken only as elements are really read.
-//! - R3: there is no recursion here: depth is that of the spec.
-//! - R4: no byte is read twice, and every pass of a loop reads one at least (an element takes `LEAST`, a tagged field two): what a message
-//!   takes is linear in its bytes. Views ([`Elements`]) do not nest, so going through all of one reads its bytes once more.
-//! - R5: an array has at most [`LONGEST_ARRAY`] elements and a struct [`MOST_TAGS`] tagged fields; the arrays of a request have at most
-//!   [`MOST_ELEMENTS`] together, nested ones included.
+//! Invariants:
+//! - R1: `at` never passes the end of the input. Reading a tagged field can only move that end
+//!   closer.
+//! - R2: an array is rejected if the remaining bytes cannot hold its count. Its initial allocation
+//!   is at most [`AHEAD`] times the remaining bytes, and it grows only as elements are decoded.
+//! - R3: decoding is not recursive; the nesting depth is fixed by the spec.
+//! - R4: decoding time is linear in the input size. No byte is read twice, and every loop iteration
+//!   consumes input: at least `LEAST` bytes per element and two per tagged field. Views
+//!   ([`Elements`]) do not nest, so iterating over one reads its bytes just once more.
+//! - R5: an array has at most [`LONGEST_ARRAY`] elements, and a struct has at most [`MOST_TAGS`]
+//!   tagged fields. A request has at most [`MOST_ELEMENTS`] array elements in total, including
+//!   nested ones.
 
 use super::{DecodeError, Element, Elements, LONGEST_STRING, Records};
 use crate::Uuid;
 use std::borrow::Cow;
 
-/// How many bytes of memory may be set aside for each byte that is still there. Elements are larger in
-/// memory than on the wire (an i32 of null is a pointer and two words); four spares ordinary messages the
-/// second allocation.
+/// The number of bytes that may be preallocated per remaining input byte. Elements are larger in
+/// memory than on the wire; for example, a four-byte null becomes a pointer and two words. A factor
+/// of four avoids a second allocation for typical messages.
 const AHEAD: usize = 4;
 
-/// So many elements the arrays of one request may have together: more than the partitions that a node can hold, few enough that others do not
-/// wait long while they are gone through.
+/// The maximum total number of array elements in a request. It exceeds the number of partitions
+/// that a node can host, but keeps one request from delaying others for long.
 pub const MOST_ELEMENTS: usize = 1 << 18;
 
-/// So many elements one array may have, and so many tagged fields one struct, in any message: the limits of Kafka's own decoders.
+/// The maximum number of elements per array and of tagged fields per struct, in any message.
+/// Kafka's own decoders have the same limits.
 const LONGEST_ARRAY: usize = 1_000_000;
 const MOST_TAGS: usize = 10_000;
 
-/// A cursor over bytes from outside. What it hands out borrows them.
+/// A cursor over untrusted bytes. Decoded values borrow from the input.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
-    /// How many elements may still come.
+    /// The number of further array elements that are allowed.
     elements: usize,
 }
 
-/// An open tagged field: the bytes as they were outside of it.
+/// A tagged field that is being read, and the enclosing input to restore afterwards.
 pub(crate) struct Tagged<'a> {
     pub(crate) tag: u32,
     outside: &'a [u8],
@@ -44,7 +49,7 @@ pub(crate) struct Tagged<'a> {
 
 macro_rules! fixed {
     ($($name:ident)*) => {$(
-        /// A big-endian number.
+        /// Reads a big-endian number.
         pub fn $name(&mut self) -> Result<$name, DecodeError> {
             Ok($name::from_be_bytes(self.fixed()?))
         }
@@ -52,7 +57,7 @@ macro_rules! fixed {
 }
 
 impl<'a> Reader<'a> {
-    /// Starts at the first byte.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader {
             bytes,
@@ -61,7 +66,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The same for a request, which may have at most [`MOST_ELEMENTS`].
+    /// Creates a reader for a request, which is limited to [`MOST_ELEMENTS`] array elements.
     pub fn of_request(bytes: &'a [u8]) -> Reader<'a> {
         Reader {
             elements: MOST_ELEMENTS,
@@ -69,24 +74,24 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// How many bytes have been read.
+    /// The number of bytes read so far.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// How many bytes are left.
+    /// The number of bytes remaining.
     pub fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
 
-    /// Everything that is left.
+    /// Consumes and returns all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         let rest = &self.bytes[self.at..];
         self.at = self.bytes.len();
         rest
     }
 
-    /// Refuses if bytes are left.
+    /// Fails if any bytes remain.
     pub fn end(&self) -> Result<(), DecodeError> {
         match self.left() {
             0 => Ok(()),
@@ -94,7 +99,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next bytes, without a length before them.
+    /// Reads `wanted` bytes that have no length prefix.
     pub fn take(&mut self, wanted: usize) -> Result<&'a [u8], DecodeError> {
         let left = self.left();
         if wanted > left {
@@ -125,17 +130,17 @@ impl<'a> Reader<'a> {
 
     fixed! { i8 i16 i32 i64 u8 u16 u32 f64 }
 
-    /// A byte; anything but zero is true.
+    /// Reads a one-byte boolean. Any nonzero value is true.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.u8()? != 0)
     }
 
-    /// Sixteen bytes.
+    /// Reads a 16-byte UUID.
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         Ok(Uuid(self.fixed()?))
     }
 
-    /// An unsigned varint of 32 bits.
+    /// Reads a 32-bit unsigned varint.
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let start = self.at;
         let mut value = 0u32;
@@ -157,7 +162,7 @@ impl<'a> Reader<'a> {
         Ok((self.uvarint()? as usize).checked_sub(1))
     }
 
-    /// The bytes of a string; `None` is null.
+    /// Reads the raw bytes of a string, or `None` for null.
     fn text(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, DecodeError> {
         let at = self.at;
         let length = if flexible {
@@ -172,7 +177,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A length in four bytes, or compact; `None` is null.
+    /// Reads a four-byte or compact length, or `None` for null.
     fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         if flexible {
             self.compact_length()
@@ -181,7 +186,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string. Bytes that are not UTF-8 become U+FFFD, as in Kafka.
+    /// Reads a string. As in Kafka, invalid UTF-8 is replaced with U+FFFD.
     pub fn string(&mut self, flexible: bool) -> Result<Cow<'a, str>, DecodeError> {
         let at = self.at;
         self.text(flexible)?
@@ -189,7 +194,7 @@ impl<'a> Reader<'a> {
             .ok_or(DecodeError::Null { at })
     }
 
-    /// A string that may be null, if `null` says that this version allows it.
+    /// Reads a nullable string. `null` is whether this version allows null.
     pub fn nullable_string(
         &mut self,
         flexible: bool,
@@ -200,14 +205,14 @@ impl<'a> Reader<'a> {
         Reader::allow(at, text.map(String::from_utf8_lossy), null)
     }
 
-    /// Bytes behind their length.
+    /// Reads length-prefixed bytes.
     pub fn bytes(&mut self, flexible: bool) -> Result<Cow<'a, [u8]>, DecodeError> {
         let at = self.at;
         let length = self.length(flexible)?.ok_or(DecodeError::Null { at })?;
         self.take(length).map(Cow::Borrowed)
     }
 
-    /// Bytes that may be null, if `null` says that this version allows it.
+    /// Reads nullable length-prefixed bytes. `null` is whether this version allows null.
     pub fn nullable_bytes(
         &mut self,
         flexible: bool,
@@ -221,7 +226,7 @@ impl<'a> Reader<'a> {
         Reader::allow(at, bytes.map(Cow::Borrowed), null)
     }
 
-    /// Record batches, untouched.
+    /// Reads record batches without parsing them.
     pub fn records(
         &mut self,
         flexible: bool,
@@ -243,7 +248,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An array.
+    /// Reads an array.
     pub(crate) fn array<T: Element<'a>>(
         &mut self,
         flexible: bool,
@@ -254,7 +259,7 @@ impl<'a> Reader<'a> {
             .ok_or(DecodeError::Null { at })
     }
 
-    /// An array that may be null, if `null` says that this version allows it.
+    /// Reads a nullable array. `null` is whether this version allows null.
     pub(crate) fn nullable_array<T: Element<'a>>(
         &mut self,
         flexible: bool,
@@ -272,7 +277,7 @@ impl<'a> Reader<'a> {
         Ok(Some(elements))
     }
 
-    /// An array as a view.
+    /// Reads an array as a lazily decoded view.
     pub(crate) fn elements<T: Element<'a>>(
         &mut self,
         flexible: bool,
@@ -288,7 +293,7 @@ impl<'a> Reader<'a> {
         )
     }
 
-    /// How many elements follow; the bytes left can hold them.
+    /// Reads an element count and checks it against the remaining bytes and the limits.
     fn count<T: Element<'a>>(
         &mut self,
         flexible: bool,
@@ -308,12 +313,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Lets its bytes end where the other stands, that has read on from here.
+    /// Ends this reader's input at the position of `later`, a clone that has read further.
     pub(super) fn end_where(&mut self, later: &Reader<'a>) {
         self.bytes = &self.bytes[..later.at];
     }
 
-    /// How many tagged fields follow. Each takes at least two bytes.
+    /// Reads the number of tagged fields, each of which takes at least two bytes.
     pub(crate) fn tags(&mut self) -> Result<u32, DecodeError> {
         let at = self.at;
         let count = self.uvarint()?;
@@ -335,7 +340,7 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Enters a tagged field: until [`Reader::leave`] the bytes end where it ends.
+    /// Enters a tagged field. The input is limited to that field until [`Reader::leave`].
     pub(crate) fn enter(&mut self) -> Result<Tagged<'a>, DecodeError> {
         let tag = self.uvarint()?;
         let size = self.uvarint()? as usize;
@@ -352,14 +357,14 @@ impl<'a> Reader<'a> {
         Ok(Tagged { tag, outside })
     }
 
-    /// Leaves a tagged field, all of which must have been read.
+    /// Leaves a tagged field. Fails unless it was read completely.
     pub(crate) fn leave(&mut self, field: Tagged<'a>) -> Result<(), DecodeError> {
         self.end()?;
         self.bytes = field.outside;
         Ok(())
     }
 
-    /// Passes over tagged fields that nobody here knows.
+    /// Skips the tagged fields of a struct that has no known ones.
     pub(crate) fn skip_tags(&mut self) -> Result<(), DecodeError> {
         for _ in 0..self.tags()? {
             let field = self.enter()?;

@@ -1,35 +1,37 @@
-//! Writing: bytes into one buffer, with holes where the caller will send bytes that it has elsewhere.
+//! The encoder. It writes to a single buffer, and leaves holes for data that the caller sends from
+//! elsewhere.
 //!
-//! Invariants
-//! - W1: `holes` is in the order of position, and every hole lies within what has been written.
-//! - W2: a length that is patched in afterwards (frame, tagged field) counts the holes inside.
+//! Invariants:
+//! - W1: `holes` is ordered by position, and every hole is within the written bytes.
+//! - W2: the back-patched length of a frame or tagged field includes the holes inside it.
 
 use super::{EncodeError, LONGEST_STRING, Records};
 use crate::Uuid;
 use bytes::{Bytes, BytesMut};
 
-/// Bytes that are not in the buffer but belong at this position of it.
+/// Data that is not in the buffer but must be inserted into the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// Where in the buffer; what follows in the buffer comes after the hole's bytes.
+    /// The buffer position at which to insert the data.
     pub at: usize,
-    /// How many bytes.
+    /// The length of the data in bytes.
     pub len: usize,
 }
 
-/// Where encoded bytes go.
+/// A buffer for encoded output.
 #[derive(Debug, Default)]
 pub struct Writer {
     buffer: BytesMut,
-    /// What the caller must put in between.
+    /// The holes that the caller must fill.
     pub holes: Vec<Hole>,
 }
 
-/// The tagged fields of one struct, being written: where their count stands.
+/// The position of the tagged field count of the struct that is being written.
 #[derive(Clone, Copy)]
 pub(crate) struct Tags(usize);
 
-/// One tagged field, being written: where its content begins, behind one byte for its size.
+/// A tagged field that is being written. Its content begins at `start`, after one byte reserved for
+/// its size.
 pub(crate) struct OpenTag {
     start: usize,
     holes: usize,
@@ -37,7 +39,7 @@ pub(crate) struct OpenTag {
 
 macro_rules! fixed {
     ($($name:ident)*) => {$(
-        /// A big-endian number.
+        /// Writes a big-endian number.
         pub fn $name(&mut self, value: $name) {
             self.buffer.extend_from_slice(&value.to_be_bytes());
         }
@@ -45,12 +47,12 @@ macro_rules! fixed {
 }
 
 impl Writer {
-    /// Starts empty.
+    /// Creates an empty writer.
     pub fn new() -> Writer {
         Writer::default()
     }
 
-    /// Starts empty, with room for so many bytes.
+    /// Creates an empty writer with a capacity of `bytes`.
     pub fn with_capacity(bytes: usize) -> Writer {
         Writer {
             buffer: BytesMut::with_capacity(bytes),
@@ -58,12 +60,12 @@ impl Writer {
         }
     }
 
-    /// How many bytes are in the buffer: the holes are not.
+    /// The number of bytes in the buffer, excluding holes.
     pub fn position(&self) -> usize {
         self.buffer.len()
     }
 
-    /// How many bytes the whole is, holes included.
+    /// The total size of the output, including holes.
     pub fn total(&self) -> usize {
         self.buffer.len() + self.apart(0)
     }
@@ -72,18 +74,19 @@ impl Writer {
         self.holes[from..].iter().map(|hole| hole.len).sum()
     }
 
-    /// The bytes, and what belongs in between.
+    /// Returns the encoded bytes and the holes.
     pub fn finish(self) -> (Bytes, Vec<Hole>) {
         (self.buffer.freeze(), self.holes)
     }
 
-    /// Starts a frame: four bytes that [`Writer::end_frame`] will make its length.
+    /// Starts a frame by reserving four bytes for its length. Pass the result to
+    /// [`Writer::end_frame`].
     pub fn start_frame(&mut self) -> usize {
         self.i32(0);
         self.buffer.len()
     }
 
-    /// Ends the frame that began at `start`.
+    /// Ends the frame that began at `start` and fills in its length.
     pub fn end_frame(&mut self, start: usize) -> Result<(), EncodeError> {
         let first = self.holes.partition_point(|hole| hole.at < start);
         let length = self.buffer.len() - start + self.apart(first);
@@ -92,30 +95,30 @@ impl Writer {
         Ok(())
     }
 
-    /// Bytes as they are, without a length.
+    /// Writes bytes without a length prefix.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     fixed! { i8 i16 i32 i64 u8 u16 u32 f64 }
 
-    /// A byte, 0 or 1.
+    /// Writes a boolean as one byte, 0 or 1.
     pub fn bool(&mut self, value: bool) {
         self.u8(u8::from(value));
     }
 
-    /// Sixteen bytes.
+    /// Writes a 16-byte UUID.
     pub fn uuid(&mut self, value: Uuid) {
         self.raw(&value.0);
     }
 
-    /// An unsigned varint.
+    /// Writes an unsigned varint.
     pub fn uvarint(&mut self, value: u32) {
         let (bytes, length) = uvarint(value);
         self.raw(&bytes[..length]);
     }
 
-    /// A length in four bytes, or compact.
+    /// Writes a four-byte or compact length.
     fn length(&mut self, length: Option<usize>, flexible: bool) -> Result<(), EncodeError> {
         let Some(length) = length else {
             if flexible {
@@ -134,7 +137,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A string.
+    /// Writes a string.
     pub fn string(&mut self, text: &str, flexible: bool) -> Result<(), EncodeError> {
         let length = text.len();
         if length > LONGEST_STRING {
@@ -149,7 +152,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A string or null.
+    /// Writes a nullable string.
     pub fn nullable_string(
         &mut self,
         text: Option<&str>,
@@ -163,7 +166,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Bytes or null, behind their length.
+    /// Writes nullable length-prefixed bytes.
     pub fn nullable_bytes(
         &mut self,
         bytes: Option<&[u8]>,
@@ -174,12 +177,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Bytes behind their length.
+    /// Writes length-prefixed bytes.
     pub fn bytes(&mut self, bytes: &[u8], flexible: bool) -> Result<(), EncodeError> {
         self.nullable_bytes(Some(bytes), flexible)
     }
 
-    /// Record batches, or a hole for them.
+    /// Writes record batches, or leaves a hole for them.
     pub fn records(
         &mut self,
         records: Option<Records<'_>>,
@@ -197,7 +200,7 @@ impl Writer {
         Ok(())
     }
 
-    /// An array.
+    /// Writes an array.
     pub(crate) fn array<'a, T: super::Element<'a>>(
         &mut self,
         elements: &[T],
@@ -210,7 +213,7 @@ impl Writer {
             .try_for_each(|element| element.write(self, flexible, version))
     }
 
-    /// An array that may be a view.
+    /// Writes an array that may be a lazily decoded view.
     pub(crate) fn elements<'a, T: super::Element<'a>>(
         &mut self,
         elements: &super::Elements<'a, T>,
@@ -223,7 +226,7 @@ impl Writer {
             .try_for_each(|element| element.write(self, flexible, version))
     }
 
-    /// An array or null.
+    /// Writes a nullable array.
     pub(crate) fn nullable_array<'a, T: super::Element<'a>>(
         &mut self,
         elements: Option<&[T]>,
@@ -236,14 +239,15 @@ impl Writer {
         }
     }
 
-    /// Begins the tagged fields of a struct: none so far.
+    /// Starts the tagged fields of a struct, with a count of zero.
     pub(crate) fn tags(&mut self) -> Tags {
         let at = self.buffer.len();
         self.u8(0);
         Tags(at)
     }
 
-    /// Begins one of them. A struct knows fewer than 128, so the count stays one byte.
+    /// Starts a tagged field. A struct has fewer than 128 known tags, so the count fits in one
+    /// byte.
     pub(crate) fn open_tag(&mut self, tags: Tags, tag: u32) -> OpenTag {
         self.buffer[tags.0] += 1;
         self.uvarint(tag);
@@ -254,7 +258,8 @@ impl Writer {
         }
     }
 
-    /// Ends it: its size goes before its content, which moves up if the size takes more than a byte.
+    /// Ends a tagged field and fills in its size, shifting the content if the size needs more than
+    /// one byte.
     pub(crate) fn close_tag(&mut self, tag: OpenTag) -> Result<(), EncodeError> {
         let OpenTag { start, holes } = tag;
         let end = self.buffer.len();
@@ -274,7 +279,7 @@ impl Writer {
     }
 }
 
-/// The bytes of an unsigned varint, and how many they are.
+/// Encodes an unsigned varint. Returns a buffer and the number of bytes used.
 fn uvarint(mut value: u32) -> ([u8; 5], usize) {
     let mut bytes = [0; 5];
     let mut length = 0;
