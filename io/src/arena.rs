@@ -1,22 +1,23 @@
-//! Chunks that sockets are read into. A connection borrows one for a read and keeps the bytes that came; chunks
-//! are used again when all their bytes are gone, because a fresh page costs more than a read.
+//! A pool of chunks for socket reads. A connection borrows a chunk for one read and splits off the
+//! bytes it received. A chunk is reused once all of those bytes are dropped, because faulting in a
+//! fresh page costs more than the read.
 //!
-//! A1: a connection that is waiting holds no chunk.
+//! A1: an idle connection holds no chunk.
 
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-/// Four of the largest reads: what the second-level cache holds.
+/// The chunk size: four maximum-size reads, which fit in the L2 cache.
 const CHUNK: usize = 256 << 10;
 
-/// A chunk with less room than this is set aside.
+/// A chunk with less free capacity than this is retired.
 const LEAST: usize = 16 << 10;
 
-/// So many chunks are remembered for use again.
+/// The number of retired chunks retained for reuse.
 const RETIRED: usize = 32;
 
-/// So many of them are looked at before a new one is made.
+/// The number of retired chunks to check before allocating a new one.
 const LOOKS: usize = 4;
 
 #[derive(Debug, Default)]
@@ -27,7 +28,7 @@ pub(crate) struct Arena {
 }
 
 impl Arena {
-    /// An empty buffer with room for `least` bytes and a read.
+    /// An empty buffer with capacity for `least` bytes plus one read.
     pub(crate) fn chunk(&mut self, least: usize) -> &mut BytesMut {
         let least = least + LEAST;
         match self.chunk.take() {
@@ -40,7 +41,7 @@ impl Arena {
         }
     }
 
-    /// A retired chunk whose bytes are gone, or a new one.
+    /// Reclaims a retired chunk that is no longer referenced, or allocates a new one.
     fn again(&mut self, size: usize) -> BytesMut {
         for _ in 0..LOOKS.min(self.retired.len()) {
             if let Some(mut old) = self.retired.pop_front() {

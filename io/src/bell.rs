@@ -1,16 +1,18 @@
-//! How threads and sockets wake a machine's loop: many rings before it looks are one wake.
+//! Wakes a machine's event loop from other threads and from sockets. Notifications that arrive
+//! before the loop runs are coalesced into one wakeup.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 
-/// Locks what no panic can leave half done: the holders only move values in and out.
+/// Locks a mutex and ignores poisoning. This is safe because lock holders only move values in and
+/// out, so a panic cannot leave the data inconsistent.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Wakes one loop.
+/// Wakes one event loop.
 #[derive(Debug, Default)]
 pub struct Bell {
     rung: AtomicBool,
@@ -18,7 +20,7 @@ pub struct Bell {
 }
 
 impl Bell {
-    /// Wakes the loop, now or when it next goes to sleep.
+    /// Wakes the loop. If it is running, it is polled again instead of sleeping.
     pub fn ring(&self) {
         if self.rung.swap(true, Ordering::AcqRel) {
             return;
@@ -30,7 +32,7 @@ impl Bell {
         }
     }
 
-    /// The loop looks: later rings wake it again.
+    /// Registers the loop's waker and re-arms the bell, so that a later ring wakes the loop again.
     pub(crate) fn look(&self, waker: &Waker) {
         let mut kept = locked(&self.waker);
         if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
@@ -41,7 +43,7 @@ impl Bell {
     }
 }
 
-/// What can become ready in a loop.
+/// A source of readiness events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Conn(ottla_machine::Conn),
@@ -49,7 +51,7 @@ pub(crate) enum Source {
     Listener(usize),
 }
 
-/// Sources that became ready, each at most once.
+/// A queue of ready sources, in which each appears at most once.
 #[derive(Debug)]
 pub(crate) struct Ready {
     list: Mutex<VecDeque<Arc<ReadyWaker>>>,

@@ -1,11 +1,11 @@
-//! Both clocks, read once per turn.
+//! Reads the monotonic clock and the wall clock, once per turn.
 
 use std::time::{Duration, SystemTime};
 
 use ottla_machine::{Now, Time, WallMs};
 use tokio::time::Instant;
 
-/// Monotonic time counts from when the host started.
+/// A clock whose monotonic time starts when the host does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: Instant,
@@ -32,14 +32,15 @@ impl Clock {
         }
     }
 
-    /// It is that time now, unless it is later.
+    /// Advances monotonic time to `at`, unless it is already later.
     pub(crate) fn skip_to(&mut self, at: Time) {
         let by = at.since(self.now().mono);
         // A system that runs for less than that has nothing to skip to.
         self.origin = self.origin.checked_sub(by).unwrap_or(self.origin);
     }
 
-    /// The instant of a deadline; far ones are near enough for a timer that is set again every turn.
+    /// Converts a deadline to an `Instant`. A distant deadline is capped, which is harmless because
+    /// the timer is set again after it fires.
     pub(crate) fn instant(&self, at: Time) -> Instant {
         const FAR: Duration = Duration::from_secs(3600);
         let since = self.origin.elapsed();

@@ -1,17 +1,21 @@
-//! Who may have the last descriptors. The kernel gives the lowest free number, so nothing is counted: from a border on, numbers are kept
-//! for whoever can do without them less.
+//! Rations file descriptors when the process is close to its limit.
 //!
-//! D1: a crowd of connections leaves descriptors to files, many files leave some to connections, and all to what is opened for a moment.
-//! D2: a machine holds no more than [`held_files`] for files that it does not use just now, and an eighth less each time that somebody
-//! meets a border (`core/driver/src/descriptors.rs`).
+//! The kernel always assigns the lowest free descriptor number, so this module compares that number
+//! with thresholds instead of counting. The highest numbers are reserved for the most important
+//! uses.
 //!
-//! | numbers of the process | connections | files | directories that are synced or listed |
+//! - D1: connections always leave descriptors for files, files leave some for connections, and both
+//!   leave some for short-lived directory operations.
+//! - D2: a machine caches at most [`held_files`] descriptors for idle files. It releases an eighth
+//!   of its descriptors each time a threshold is hit; see `core/driver/src/descriptors.rs`.
+//!
+//! | Next descriptor number | Connections | Files | Directory syncs and listings |
 //! |---|---|---|---|
-//! | the first three quarters | yes | yes | yes |
-//! | up to [`SCARCE`] sixteenths | if there are few | yes | yes |
-//! | up to seven eighths | if there are few | yes, and others are closed | yes |
-//! | others | if there are few | | yes |
-//! | the last [`PASSING`] | | | yes |
+//! | below 3/4 of the limit | yes | yes | yes |
+//! | below [`SCARCE`] sixteenths | only if few are open | yes | yes |
+//! | below 7/8 | only if few are open | yes, and idle files are closed | yes |
+//! | higher | only if few are open | no | yes |
+//! | the last [`PASSING`] | no | no | yes |
 
 use std::os::fd::{AsFd, AsRawFd};
 use std::thread;
@@ -21,36 +25,36 @@ use ottla_machine::{Level, Note};
 use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, getrlimit};
 
-/// Both lanes of two log directories.
+/// The descriptors reserved for directory operations: enough for both lanes of two log directories.
 const PASSING: u64 = 4;
 
-/// From here on a file that is opened costs others their descriptors.
+/// The threshold, in sixteenths of the limit, from which opening a file closes idle files.
 const SCARCE: u64 = 13;
 
 /// How long a file or a connection waits for a descriptor.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// That connections are refused is not said again within this time.
+/// The minimum interval between log messages about rejected connections.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// How long whoever waits for a descriptor sleeps before it looks again.
+/// The polling interval while waiting for a descriptor.
 pub(crate) const PAUSE: Duration = Duration::from_millis(5);
 
-/// Who wants a descriptor.
+/// The intended use of a new descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Want {
-    /// Beside so many others.
+    /// A connection; holds the number of connections that are already open.
     Connection(usize),
     File,
 }
 
-/// How many files of a machine hold descriptors at most: a quarter of what the process may have.
+/// The maximum number of file descriptors that a machine caches: a quarter of the process limit.
 pub(crate) fn held_files() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(usize::MAX, |limit| limit as usize / 4)
 }
 
-/// Whether the next descriptor may be had for this; `any` is an open one.
+/// Whether the next descriptor may be used for `want`. `any` is any open descriptor.
 pub(crate) fn may_have(want: Want, any: impl AsFd) -> bool {
     let Some(limit) = getrlimit(Resource::Nofile).current else {
         return true;
@@ -58,7 +62,7 @@ pub(crate) fn may_have(want: Want, any: impl AsFd) -> bool {
     next_number(any).is_some_and(|next| next < border(want, limit))
 }
 
-/// Whether files that are not used should give theirs back.
+/// Whether idle files should release their descriptors.
 pub(crate) fn are_scarce(any: impl AsFd) -> bool {
     let limit = getrlimit(Resource::Nofile).current;
     limit.is_some_and(|limit| next_number(any).is_none_or(|next| next >= limit / 16 * SCARCE))
@@ -70,7 +74,8 @@ fn next_number(any: impl AsFd) -> Option<u64> {
     Some(next.as_raw_fd() as u64)
 }
 
-/// Connections that find no descriptor: they wait, and when that was in vain they are refused, which their clients understand at once.
+/// Tracks inbound connections for which no descriptor is available. They wait first. After a
+/// timeout they are rejected, so that their clients fail fast.
 #[derive(Debug, Default)]
 pub(crate) struct Crowd {
     since: Option<Instant>,
@@ -79,17 +84,18 @@ pub(crate) struct Crowd {
 }
 
 impl Crowd {
-    /// One was accepted.
+    /// Records that a connection was accepted, which ends the shortage.
     pub(crate) fn is_over(&mut self) {
         self.since = None;
     }
 
-    /// There is none for the next connection. Whether it is refused, or waits.
+    /// Records that the next connection has no descriptor. Returns `true` to reject it, or `false`
+    /// to keep waiting.
     pub(crate) fn refuses(&mut self) -> bool {
         self.since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
     }
 
-    /// One was refused.
+    /// Records that a connection was rejected.
     pub(crate) fn refused(&mut self) {
         if self.told.is_none_or(|told| told.elapsed() > SILENCE) {
             self.told = Some(Instant::now());
@@ -99,20 +105,21 @@ impl Crowd {
         }
     }
 
-    /// What the operator has to hear.
+    /// Takes the pending log message, if any.
     pub(crate) fn note(&mut self) -> Option<Note> {
         self.note.take()
     }
 }
 
-/// Many files are open for a moment only, so whoever finds no descriptor waits for one; when that was in vain, others do not for a while.
+/// Waits for a file descriptor, which is worthwhile because many files are open only briefly. After
+/// one wait times out, further attempts fail immediately for a while.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     in_vain: Option<Instant>,
 }
 
 impl Patience {
-    /// Whether there is one now.
+    /// Waits until a descriptor is available for a file. Returns `false` on timeout.
     pub(crate) fn wait_for_file(&mut self, any: impl AsFd) -> bool {
         self.in_vain.take_if(|at| at.elapsed() > PATIENCE);
         let began = Instant::now();

@@ -1,8 +1,11 @@
-//! The loop of one machine: what is ready is stepped, the turn is settled, the effects are performed.
+//! The event loop of one machine. Each turn steps the ready events, settles the machine and
+//! performs its effects.
 //!
-//! V1: a turn is at most `TURN_EVENTS` events or `TURN_BYTES` received bytes, in at most `TURN_ROUNDS` rounds.
-//! V2: the clock is read once per turn.
-//! V3: a panic in the machine or its driver core ends this loop alone; what its last step asked for is not done.
+//! - V1: a turn handles at most `TURN_EVENTS` events or `TURN_BYTES` received bytes, in at most
+//!   `TURN_ROUNDS` rounds.
+//! - V2: the clock is read once per turn.
+//! - V3: a panic in the machine or its driver core ends only this loop. The effects of the step
+//!   that panicked are discarded.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -27,10 +30,10 @@ use crate::handle::{FromMachine, Gone, Look, Product, Shared};
 use crate::sockets::Sockets;
 use crate::worker::Worker;
 
-/// Where a machine's notes go.
+/// The sink for a machine's log messages.
 pub(crate) type Notes = Box<dyn FnMut(Note) + Send>;
 
-/// What the loop and the world share while the machine lives.
+/// The resources and channels that a machine's loop uses for its lifetime.
 pub(crate) struct World<M: Machine> {
     pub(crate) files: Box<dyn Files>,
     pub(crate) sockets: Box<dyn Sockets>,
@@ -52,18 +55,18 @@ struct Running<M: Machine> {
     worker: Rc<RefCell<Worker>>,
     commands: VecDeque<M::Command>,
     products: VecDeque<Product<M::Job>>,
-    /// Jobs that the worker has.
+    /// The number of outstanding jobs.
     jobs: usize,
     looks: Vec<Look<M>>,
-    /// Those that wait until nothing is under way.
+    /// Inspections that wait until the machine is idle.
     quiet_looks: Vec<Look<M>>,
     hears_peers: bool,
-    /// The next deadline need not be waited for.
+    /// Whether to skip the wait for the next deadline.
     hurries: bool,
     finished: Vec<Finished>,
 }
 
-/// The loop, as a future that ends when the machine is gone.
+/// The event loop, as a future that completes when the machine has stopped.
 pub(crate) struct Driver<M: Machine> {
     running: Option<Running<M>>,
     clock: Clock,
@@ -104,7 +107,7 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Takes everything down and replies the owner.
+    /// Shuts down the machine and its I/O, and notifies the owner.
     fn end(&mut self, gone: Gone) {
         let Some(running) = self.running.take() else {
             return;
@@ -135,7 +138,7 @@ impl<M: Machine> Driver<M> {
         let _ = self.remains.send(files.close());
     }
 
-    /// Sleeps until the deadline; whether it has come.
+    /// Arms the timer for `deadline` and returns whether it has expired.
     fn due(&mut self, context: &mut Context<'_>, deadline: Option<Time>) -> bool {
         let Some(at) = deadline.filter(|at| *at < Time::NEVER) else {
             self.timer = None;
@@ -221,11 +224,11 @@ impl<M: Machine> Drop for Driver<M> {
 
 /// What to do after a turn.
 enum Next {
-    /// Something is left to do: look at the world, then turn again.
+    /// Work remains: poll for I/O and then run another turn.
     Again,
-    /// The deadline has come.
+    /// Advance the clock to this deadline instead of waiting for it.
     Skip(Time),
-    /// Wait for the world, or for the deadline.
+    /// Wait for I/O or for the deadline.
     Sleep(Option<Time>),
 }
 
@@ -283,7 +286,7 @@ impl<M: Machine> Running<M> {
         }
     }
 
-    /// Takes in what the world has done.
+    /// Collects completed file and network calls.
     fn gather(&mut self) {
         self.files.reap(&mut self.finished);
         if self.hears_peers {
@@ -295,7 +298,7 @@ impl<M: Machine> Running<M> {
         self.make_calls();
     }
 
-    /// Takes in what has come over the network.
+    /// Collects completed network calls and accepts new connections.
     fn hear(&mut self) {
         self.sockets
             .reap(&mut *self.files, TURN_BYTES, &mut self.finished);
@@ -369,7 +372,7 @@ impl<M: Machine> Running<M> {
     }
 }
 
-/// What a panic said.
+/// Extracts the message from a panic payload.
 fn words(payload: &(dyn std::any::Any + Send)) -> String {
     if let Some(text) = payload.downcast_ref::<&str>() {
         (*text).into()

@@ -1,4 +1,5 @@
-//! How a driver reaches files: a call goes in with its buffers, and comes back at once or by token.
+//! The driver's interface to files. A call is submitted with its buffers, and completes either
+//! immediately or later, identified by its ID.
 
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
@@ -11,51 +12,56 @@ use ottla_machine::{Dir, Note};
 
 use crate::bell::Bell;
 
-/// A call that came back.
+/// A completed call and its result.
 pub type Finished = (CallId, CallDone);
 
-/// A range of a file, as a socket can send it.
+/// A range of a file, in a form that a socket can send.
 #[derive(Debug)]
 pub enum Range<'a> {
-    /// The kernel moves it.
+    /// A descriptor from which the kernel can send directly.
     Descriptor(BorrowedFd<'a>),
-    /// It is in memory; empty beyond the end.
+    /// The bytes in memory. Empty if the range is beyond the end of the file.
     Bytes(Bytes),
 }
 
-/// Files of some kind.
+/// A file system backend.
 pub trait Files {
-    /// The log directories, as the machine calls them.
+    /// The machine's handles for the log directories.
     fn roots(&self) -> Vec<Dir>;
 
-    /// Rings this when something came back. Called once, before anything is submitted.
+    /// Sets the bell to ring when a call completes. Called once, before any call is submitted.
     fn wake_by(&mut self, bell: Arc<Bell>);
 
-    /// Makes a call: done at once, or found by [`Files::reap`] later. Calls of one lane of one log directory are made in order,
-    /// except that a read which need not wait may overtake.
+    /// Submits a call. Returns its result if it completes immediately; otherwise [`Files::reap`]
+    /// returns it later.
+    ///
+    /// Calls in the same lane of a log directory run in order, except that a read that would not
+    /// block may run ahead.
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone>;
 
-    /// What came back since.
+    /// Appends the calls that have completed since the last reap to `into`.
     fn reap(&mut self, into: &mut Vec<Finished>);
 
-    /// The next word for the operator about a call that failed; asked for before the machine hears what that means.
+    /// The next log message about a failed call. The driver collects it before the machine sees the
+    /// failure.
     fn note(&mut self) -> Option<Note> {
         None
     }
 
-    /// Whether a call waits for a descriptor, or few were left since this was last asked: then files that are not used are closed for a while.
+    /// Whether a call is waiting for a descriptor, or descriptors have been scarce since the last
+    /// check. If so, the driver closes idle files.
     fn lacks_descriptors(&mut self) -> bool {
         false
     }
 
-    /// A range to be sent.
+    /// Resolves a file range for sending.
     fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno>;
 
-    /// Gives everything up; answers which threads are still at their last call.
+    /// Releases all resources. Returns the threads that are still finishing their last calls.
     fn close(self: Box<Self>) -> Threads;
 }
 
-/// Threads that end by themselves.
+/// Threads that exit on their own once their last calls return.
 #[derive(Debug, Default)]
 pub struct Threads {
     pub(crate) list: Vec<(Receiver<()>, JoinHandle<()>)>,

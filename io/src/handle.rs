@@ -1,7 +1,9 @@
-//! The owner's end of a machine: it commands, is told, looks inside, and lets go.
+//! The owner's handle to a running machine, used to send commands, receive replies, inspect the
+//! machine and stop it.
 //!
-//! H1: the last thing told is [`FromMachine::Gone`], once.
-//! H2: dropping the handle stops the machine: its sockets are closed at once, its threads end with their last call.
+//! - H1: the last message is [`FromMachine::Gone`], which is sent exactly once.
+//! - H2: dropping the handle stops the machine. Its sockets close immediately, and its threads exit
+//!   when their last calls return.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -14,33 +16,33 @@ use ottla_machine::{Job, Machine, Op};
 use crate::bell::{Bell, locked};
 use crate::files::Threads;
 
-/// How long letting go waits for a call that hangs in the kernel.
+/// How long dropping a handle waits for a call that is blocked in the kernel.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Why a machine is no more.
+/// The reason a machine stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gone {
-    /// Its owner let go, or its host ended.
+    /// The owner stopped the machine, or its host shut down.
     Stopped,
-    /// It panicked, with these words.
+    /// The machine panicked or could not start; holds the error message.
     Panicked(String),
 }
 
-/// What a machine says, and that it is no more.
+/// A message from a machine to its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromMachine<T> {
-    /// What the machine answers or tells.
+    /// A reply or notification.
     Reply(T),
-    /// The last thing that comes.
+    /// The machine has stopped. This is the last message.
     Gone(Gone),
 }
 
 pub(crate) type Look<M> = Box<dyn FnOnce(&M) + Send>;
 
-/// A job's product, or the words of its panic.
+/// A job's result, or its panic message.
 pub(crate) type Product<J> = (Op, Result<<J as Job>::Product, String>);
 
-/// Where the worker leaves products.
+/// The queue through which the worker returns job results.
 pub(crate) struct Products<J: Job> {
     list: Mutex<Vec<Product<J>>>,
     bell: Arc<Bell>,
@@ -57,22 +59,22 @@ impl<J: Job> Products<J> {
     }
 }
 
-/// What the owner leaves for the machine.
+/// The owner's pending requests and settings for a machine.
 pub(crate) struct Inbox<M: Machine> {
     pub(crate) commands: Vec<M::Command>,
     pub(crate) looks: Vec<Look<M>>,
-    /// Looks that wait until nothing is under way.
+    /// Inspections that wait until the machine is idle.
     pub(crate) quiet_looks: Vec<Look<M>>,
     pub(crate) stop: bool,
-    /// The machine stands still.
+    /// Whether the machine is paused.
     pub(crate) paused: bool,
-    /// How much later it is, for the machine, than the wall's clock says.
+    /// The milliseconds added to the wall-clock time that the machine sees.
     pub(crate) ahead_ms: i64,
-    /// Its connections are not served.
+    /// Whether network events are withheld from the machine.
     pub(crate) deaf: bool,
-    /// The next wait for a deadline is skipped.
+    /// Whether to skip the wait for the next deadline.
     pub(crate) hurries: bool,
-    /// The machine is no more: nothing is taken in.
+    /// Whether the machine has stopped, after which the inbox accepts nothing.
     pub(crate) gone: bool,
 }
 
@@ -105,7 +107,7 @@ impl<M: Machine> Shared<M> {
         }
     }
 
-    /// Leaves something in the inbox; `false` when nobody will look.
+    /// Updates the inbox and wakes the machine. Returns `false` if the machine has stopped.
     pub(crate) fn leave(&self, what: impl FnOnce(&mut Inbox<M>)) -> bool {
         let mut inbox = locked(&self.inbox);
         if inbox.gone {
@@ -118,7 +120,7 @@ impl<M: Machine> Shared<M> {
     }
 }
 
-/// Speaks to a machine; any thread may have one.
+/// Sends commands to a machine from any thread.
 pub struct CommandSender<M: Machine> {
     shared: Arc<Shared<M>>,
 }
@@ -132,29 +134,32 @@ impl<M: Machine> Clone for CommandSender<M> {
 }
 
 impl<M: Machine> CommandSender<M> {
-    /// Says something to the machine; `false` when it is gone.
+    /// Sends a command. Returns `false` if the machine has stopped.
     pub fn send(&self, command: M::Command) -> bool {
         self.shared.leave(|inbox| inbox.commands.push(command))
     }
 
-    /// Says several things at once: nothing happens between them.
+    /// Sends multiple commands atomically, so that no other command is interleaved with them.
     pub fn send_all(&self, commands: impl IntoIterator<Item = M::Command>) -> bool {
         self.shared.leave(|inbox| inbox.commands.extend(commands))
     }
 
-    /// Once, as soon as the machine has nothing to do but to wait for its next deadline, that has come: as if it had stood still for so long.
+    /// Skips one wait. The next time the machine is idle and waiting for a deadline, its clock
+    /// jumps to that deadline.
     pub fn hurry(&self) -> bool {
         self.shared.leave(|inbox| inbox.hurries = true)
     }
 
-    /// Lets the machine stand still, as SIGSTOP would its process, or go on. The kernel still takes connections and bytes for it; what it is
-    /// told, and whoever looks at it, waits.
+    /// Pauses or resumes the machine, as SIGSTOP and SIGCONT would a process. While it is paused,
+    /// the kernel still accepts connections and data for it, and commands and inspections wait.
     pub fn pause(&self, paused: bool) -> bool {
         self.shared.leave(|inbox| inbox.paused = paused)
     }
 
-    /// Lets the machine believe that its date is so much later, as long as this is not called again with 0. Meanwhile nobody but its owner is
-    /// heard, so that no peer gets to see that date; deadlines do not come sooner.
+    /// Moves the machine's wall clock ahead by `ms`, until this is called again with 0.
+    ///
+    /// In the meantime, the machine receives only its owner's commands, so no peer observes the
+    /// shifted time. Deadlines are not affected.
     pub fn set_ahead(&self, ms: i64) -> bool {
         self.shared.leave(|inbox| {
             inbox.ahead_ms = ms;
@@ -162,13 +167,15 @@ impl<M: Machine> CommandSender<M> {
         })
     }
 
-    /// The same for one of several machines that are all told so, and go on hearing one another. Whoever is not to see that date is cut off by
-    /// [`NetworkFaults`](crate::NetworkFaults).
+    /// Like `set_ahead`, but keeps the network running, for a group of machines whose clocks are
+    /// all shifted. Use [`NetworkFaults`](crate::NetworkFaults) to isolate peers that must not
+    /// observe the shifted time.
     pub fn set_ahead_with_others(&self, ms: i64) -> bool {
         self.shared.leave(|inbox| inbox.ahead_ms = ms)
     }
 
-    /// Looks at the machine where it lives, between two turns; waits for that. `None` when it is gone.
+    /// Runs `look` on the machine's thread between two turns, and blocks until it returns. Returns
+    /// `None` if the machine has stopped or `look` panics.
     pub fn inspect<R: Send + 'static>(
         &self,
         look: impl FnOnce(&M) -> R + Send + 'static,
@@ -176,8 +183,8 @@ impl<M: Machine> CommandSender<M> {
         self.look(look, |inbox, look| inbox.looks.push(look))
     }
 
-    /// The same once the machine has nothing to do and neither its disk nor its worker is at work. Peers can hold that up for as long as they
-    /// keep it busy.
+    /// Like `inspect`, but first waits until the machine is idle, with no outstanding disk calls or
+    /// jobs. Peers that keep the machine busy can delay this indefinitely.
     pub fn inspect_quiet<R: Send + 'static>(
         &self,
         look: impl FnOnce(&M) -> R + Send + 'static,
@@ -203,7 +210,7 @@ impl<M: Machine> CommandSender<M> {
     }
 }
 
-/// Owns a machine that runs on a host.
+/// Owns a machine that runs on a host. Dropping the handle stops the machine.
 pub struct Handle<M: Machine> {
     commands: CommandSender<M>,
     replies: Receiver<FromMachine<M::Reply>>,
@@ -223,17 +230,17 @@ impl<M: Machine> Handle<M> {
         }
     }
 
-    /// What the machine says.
+    /// The channel of messages from the machine.
     pub fn replies(&self) -> &Receiver<FromMachine<M::Reply>> {
         &self.replies
     }
 
-    /// Says something to the machine; `false` when it is gone.
+    /// Sends a command. Returns `false` if the machine has stopped.
     pub fn send(&self, command: M::Command) -> bool {
         self.commands.send(command)
     }
 
-    /// Another way to speak to the machine, for other threads.
+    /// Returns a sender that other threads can use.
     pub fn commands(&self) -> CommandSender<M> {
         self.commands.clone()
     }
@@ -246,13 +253,15 @@ impl<M: Machine> Handle<M> {
         self.commands.inspect(look)
     }
 
-    /// Stops the machine and waits until nothing is left of it, however long a call hangs.
+    /// Stops the machine and waits for all of its threads to exit, even if a call blocks
+    /// indefinitely.
     pub fn join(self) {
         self.let_go(None);
     }
 
-    /// Stops the machine; its sockets are closed when this returns. A call that hangs in the kernel is waited for
-    /// a second, then left to end alone. Dropping the handle does the same.
+    /// Stops the machine, exactly as dropping the handle does. Its sockets are closed when this
+    /// returns. A thread that is blocked in the kernel gets one second to finish and is then
+    /// detached.
     pub fn abandon(self) {}
 
     fn let_go(&self, patience: Option<Duration>) {

@@ -1,4 +1,4 @@
-//! A host: one thread with one event loop that drives many machines, each as one future.
+//! A host is a thread with an event loop that runs any number of machines, each as one future.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -23,7 +23,7 @@ use crate::signals;
 use crate::sockets::OpenSockets;
 use crate::worker::Worker;
 
-/// How long the end of a host waits for a name that is being resolved.
+/// How long a host's shutdown waits for a DNS lookup in progress.
 const RESOLVER_PATIENCE: Duration = Duration::from_secs(1);
 
 type Order = Box<dyn FnOnce(&Rc<RefCell<Worker>>, Clock) + Send>;
@@ -40,24 +40,24 @@ struct OrderBook {
     bell: Bell,
 }
 
-/// What a machine is given.
+/// The I/O resources of a machine.
 pub struct Setup {
-    /// Its connections: [`tcp`](crate::tcp), or another kind.
+    /// The network backend, such as [`tcp`](crate::tcp).
     pub sockets: OpenSockets,
-    /// Its log directories.
+    /// The file backend, which contains the log directories.
     pub files: Box<dyn Files + Send>,
-    /// Where its notes go.
+    /// The sink for log messages.
     pub notes: Box<dyn FnMut(Note) + Send>,
 }
 
-/// One thread that drives machines. Dropping it ends them all.
+/// A thread that runs machines. Dropping the host stops all of them.
 pub struct Host {
     book: Arc<OrderBook>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Host {
-    /// Starts the thread, called `name`; its worker is called `<name>-work`.
+    /// Starts a host thread called `name`. Its worker thread is called `<name>-work`.
     pub fn start(name: &str) -> io::Result<Host> {
         let runtime = Builder::new_current_thread()
             .enable_io()
@@ -114,7 +114,7 @@ type Ends<M> = (
     Sender<Threads>,
 );
 
-/// Begins to drive a machine, on the host's thread.
+/// Starts running a machine. Called on the host's thread.
 fn begin<M>(
     machine: M,
     setup: Setup,

@@ -1,9 +1,11 @@
-//! One lane: a thread that makes the calls of one kind of one log directory in order, started by its first call.
+//! A lane is a thread that makes one class of calls for one log directory, in order. The thread
+//! starts with the first call.
 //!
-//! L1: a lane's calls are made in the order in which they were handed over.
-//! L2: syncs that wait one behind the other are made together, where [`Together`] can.
-//! L3: a lane ends when its calls are made and nobody can hand it more.
-//! L4: that a file was shortened is said a [`BREATH`] later, and as long after the last time that was said: then the next slice goes.
+//! - L1: a lane makes calls in the order in which they were submitted.
+//! - L2: consecutive queued syncs are combined when [`Together`] allows it.
+//! - L3: a lane exits once its queue is empty and closed.
+//! - L4: the completion of a truncation is delayed by [`BREATH`], and completions are at least that
+//!   far apart. This paces the slices in which removed files are truncated.
 
 use std::collections::VecDeque;
 use std::io;
@@ -23,14 +25,17 @@ use crate::perform::{Place, perform, plain};
 use crate::together::Together;
 use crate::trouble::Trouble;
 
-/// So many syncs are made together at most.
+/// The maximum number of syncs that are combined.
 const MOST: usize = 1024;
 
-/// So long a disk is left to others after each slice of removed files. A disk that is told of what is free (`discard`) does that in bursts:
-/// an unlink of 1 GB held up a concurrent fdatasync for 600 ms, slices of 1 MiB every 2 ms for 150 ms, every 30 ms for 20 ms.
+/// The pause after each slice of a removed file, which leaves the disk free for other I/O.
+///
+/// A disk mounted with `discard` processes freed space in bursts. In measurements, unlinking 1 GB
+/// delayed a concurrent `fdatasync` by 600 ms. Slices of 1 MiB every 2 ms delayed it by 150 ms, and
+/// every 30 ms by 20 ms.
 const BREATH: Duration = Duration::from_millis(30);
 
-/// A call with what it touches.
+/// A call and the descriptor that it operates on.
 #[derive(Debug)]
 pub(crate) struct Order {
     pub(crate) id: CallId,
@@ -38,7 +43,7 @@ pub(crate) struct Order {
     pub(crate) file: Option<Arc<OwnedFd>>,
 }
 
-/// What came of it; an opened descriptor still needs its place.
+/// The result of a call. A newly opened descriptor still has to be stored in its slot.
 #[derive(Debug)]
 pub(crate) struct Made {
     pub(crate) id: CallId,
@@ -47,7 +52,7 @@ pub(crate) struct Made {
     pub(crate) trouble: Option<Trouble>,
 }
 
-/// Where lanes leave what they made.
+/// The queue through which lanes return their results.
 #[derive(Debug, Default)]
 pub(crate) struct Tray {
     made: Mutex<Vec<Made>>,
@@ -97,7 +102,7 @@ impl LaneThread {
         }
     }
 
-    /// Hands a call over; gives the answer back when there is no thread to be had.
+    /// Submits a call. Returns an error result immediately if the thread is unavailable.
     pub(crate) fn hand(&mut self, order: Order) -> Option<CallDone> {
         let running = match &mut self.running {
             Some(running) => running,
@@ -156,7 +161,7 @@ fn is_sync(order: &Order) -> bool {
     )
 }
 
-/// The syncs that wait; gives back what came behind them.
+/// Appends consecutive queued syncs to `syncs`. Returns the first other call, if it dequeued one.
 fn more_syncs(inbox: &Receiver<Order>, syncs: &mut Vec<Order>) -> Option<Order> {
     while syncs.len() < MOST {
         match inbox.try_recv() {
@@ -167,13 +172,13 @@ fn more_syncs(inbox: &Receiver<Order>, syncs: &mut Vec<Order>) -> Option<Order> 
     None
 }
 
-/// What the thread of a lane has.
+/// The state of a lane's thread.
 struct Lane {
     root: Arc<LogDir>,
     tray: Arc<Tray>,
     together: Together,
     patience: Patience,
-    /// L4, with when it is said.
+    /// Delayed completions and their due times (L4).
     held: VecDeque<(Instant, Made)>,
 }
 
@@ -188,7 +193,7 @@ impl Lane {
         }
     }
 
-    /// The next call; meanwhile what is due is said.
+    /// Waits for the next call, and delivers delayed completions as they become due.
     fn next(&mut self, inbox: &Receiver<Order>) -> Option<Order> {
         while let Some((due, _)) = self.held.front() {
             let left = due.saturating_duration_since(Instant::now());

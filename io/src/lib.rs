@@ -1,17 +1,24 @@
-//! The real world: sockets, files, clocks, lanes. It drives machines and decides nothing: what to merge, resume,
-//! attribute or count is the driver core's business; this crate makes the calls that the driver core commands for.
+//! The production driver, which runs machines on real sockets, files, clocks and threads.
 //!
-//! A [`Host`] is one thread that drives many machines. A machine is added with its listeners and its files and
-//! is spoken to through a [`Handle`]. Files and sockets are reached through [`Files`] and [`Sockets`]: owned
-//! buffers, completions by token.
+//! This crate only makes the system calls that the driver core requests. The driver core decides
+//! what to merge, resume and count, and which operations a sync completes.
 //!
-//! What differs between systems is in `linux.rs` and `portable.rs`, one of which is the module `system`. The feature `portable` chooses the second
-//! one on Linux, too, so that it is tested there.
+//! A [`Host`] is a thread that runs any number of machines. Each machine is added with its
+//! listeners and files, and is controlled through a [`Handle`]. The [`Files`] and [`Sockets`]
+//! traits abstract the I/O: calls own their buffers, and completions are matched to calls by ID.
 //!
-//! W1: a turn is what `core/machine/CONTRACT.md` says it is.
-//! W2: a machine that panics is dropped alone; its owner is told; its sockets are closed.
-//! W3: when a machine is gone, so are its descriptors, and its threads when their last call returns.
-//! W4: nothing process-wide is touched: no signal's disposition, hook, logger, environment or working directory.
+//! Platform-specific code is in `linux.rs` and `portable.rs`, one of which is compiled as the
+//! `system` module. The `portable` feature selects the latter on Linux too, so that it can be
+//! tested there.
+//!
+//! Invariants:
+//! - W1: turns follow `core/machine/CONTRACT.md`.
+//! - W2: a machine that panics is dropped without affecting other machines. Its owner is notified
+//!   and its sockets are closed.
+//! - W3: when a machine stops, its descriptors are closed, and its threads exit as soon as their
+//!   last calls return.
+//! - W4: no process-wide state is changed: no signal disposition, hook, logger, environment
+//!   variable or working directory.
 #![deny(unsafe_code, unsafe_op_in_unsafe_fn)]
 
 mod arena;

@@ -1,7 +1,9 @@
-//! A log directory, and the room kept back in it: on a full disk, names and small files can still be written, and with them room is made again.
+//! A log directory and its reserve of disk space. On a full disk, the reserve allows the directory
+//! operations and small writes that are needed to free space.
 //!
-//! V1: room for data is set aside only while nothing of the reserve is lent.
-//! V2: the reserve has no name, and is free when the process is gone, however it ended: the next one can start.
+//! - V1: space for data is preallocated only while the reserve is intact.
+//! - V2: the reserve is an unnamed file, so its space is freed however the process exits, and the
+//!   next process can start.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Mutex;
@@ -12,7 +14,7 @@ use rustix::io::Errno as Os;
 use crate::bell::locked;
 use crate::system;
 
-/// So much is kept back, but never more than this part of the disk.
+/// The size of the reserve, which is capped at `1 / SHARE` of the disk.
 const RESERVE: u64 = 4 << 20;
 const SHARE: u64 = 64;
 
@@ -46,7 +48,7 @@ impl LogDir {
         dir
     }
 
-    /// Makes a call; when there is no room for it, once more with the reserve.
+    /// Makes a call. If the disk is full, releases the reserve and retries once.
     pub(crate) fn with_reserve<T>(&self, call: impl Fn() -> Result<T, Os>) -> Result<T, Os> {
         match (call(), &self.reserve) {
             (Err(Os::NOSPC | Os::DQUOT), Some(reserve)) => {
@@ -57,7 +59,7 @@ impl LogDir {
         }
     }
 
-    /// Whether the reserve is there; what was lent is taken back as soon as there is room for it.
+    /// Tries to restore a released reserve, and returns whether the reserve is intact.
     pub(crate) fn is_whole(&self) -> bool {
         self.reserve.as_ref().is_none_or(Reserve::take_back)
     }

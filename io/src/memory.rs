@@ -1,4 +1,5 @@
-//! Files of a pure disk: every call is done at once. Whoever keeps the [`Memory`] keeps the bytes when the machine goes.
+//! A file backend on an in-memory disk, where every call completes immediately. The data outlives
+//! the machine for as long as a clone of the [`Memory`] exists.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,34 +11,34 @@ use ottla_media::{Media, MediaError, Node, Opening, Status};
 use crate::bell::{Bell, locked};
 use crate::files::{Files, Finished, Range, Threads};
 
-/// A pure disk that several may hold.
+/// A shared handle to an in-memory disk.
 #[derive(Clone, Debug)]
 pub struct Memory {
     media: Arc<Mutex<Media>>,
 }
 
 impl Memory {
-    /// Shares this disk.
+    /// Wraps `media` for sharing.
     pub fn new(media: Media) -> Memory {
         Memory {
             media: Arc::new(Mutex::new(media)),
         }
     }
 
-    /// The disk itself, for as long as the guard lives.
+    /// Locks the disk for direct access.
     pub fn media(&self) -> MutexGuard<'_, Media> {
         locked(&self.media)
     }
 }
 
-/// What is behind a descriptor.
+/// The open file behind a descriptor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Held {
     node: Node,
     writable: bool,
 }
 
-/// Files on a [`Memory`].
+/// A file backend that stores its files in a [`Memory`].
 #[derive(Debug)]
 pub struct MemoryFiles {
     memory: Memory,
@@ -47,7 +48,8 @@ pub struct MemoryFiles {
 }
 
 impl MemoryFiles {
-    /// The log directories, each a path on the disk (`""` is its root), made when absent.
+    /// Opens the log directories, creating any that are missing. Each is a path on the in-memory
+    /// disk, where `""` is the root.
     pub fn open(memory: &Memory, dirs: Vec<(Dir, String)>) -> Result<MemoryFiles, MediaError> {
         let mut media = memory.media();
         for (_, path) in &dirs {
@@ -115,7 +117,7 @@ impl Drop for MemoryFiles {
     }
 }
 
-/// A disk with a table of descriptors: what a call is made on.
+/// An in-memory disk with a descriptor table, on which calls are executed.
 pub(crate) struct Surface<'a> {
     pub(crate) media: &'a mut Media,
     pub(crate) roots: &'a BTreeMap<Dir, String>,
@@ -141,7 +143,7 @@ impl Surface<'_> {
         self.held(file).node
     }
 
-    /// The node of a file that was opened to be written.
+    /// The inode of an open file, or an error if the file is read-only.
     fn to_change(&self, file: Fd) -> Result<Node, Errno> {
         let Held { node, writable } = self.held(file);
         if writable {

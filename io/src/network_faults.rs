@@ -1,10 +1,12 @@
-//! Connections that their owner can cut, between the machines of one process and between a machine and its clients, so that programs can be tested.
+//! Fault injection for testing applications: cuts the network between machines in one process, or
+//! between a machine and its clients.
 //!
-//! A connection between two machines is held up where it was made from: that end knows who the other one is. One of a client is held up where it came
-//! in.
+//! A connection between two machines is blocked at the end that opened it, because that end knows
+//! the identity of its peer. A client's connection is blocked at the machine that accepted it.
 //!
-//! N1: nothing is lost: what a cut holds back goes on in its order once that is over, as TCP would send it again.
-//! N2: nobody is kept from closing a connection.
+//! - N1: no data is lost. Blocked traffic resumes in order when the link is restored, as it would
+//!   through TCP retransmission.
+//! - N2: closing a connection is never blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,7 +20,7 @@ use crate::bell::{Bell, locked};
 use crate::files::{Files, Finished};
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 
-/// Who is at the other end.
+/// The remote end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Peer {
     Machine(i32),
@@ -27,15 +29,16 @@ enum Peer {
 
 #[derive(Default)]
 struct Links {
-    /// The machines by the ports at which they reach one another.
+    /// The machines, by the ports on which other machines reach them.
     ports: BTreeMap<u16, i32>,
-    /// Who does not hear whom.
+    /// The links that are cut, as pairs of machine and peer.
     cuts: BTreeSet<(i32, Peer)>,
-    /// They are told when that changes.
+    /// The bell of each machine, which is rung when the cuts change.
     bells: BTreeMap<i32, Arc<Bell>>,
 }
 
-/// What is wrong with the network of some machines, each with a number; their owner changes it at any time.
+/// The network faults injected into a set of numbered machines. The owner can change them at any
+/// time.
 #[derive(Clone, Default)]
 pub struct NetworkFaults {
     links: Arc<Mutex<Links>>,
@@ -48,12 +51,12 @@ impl fmt::Debug for NetworkFaults {
 }
 
 impl NetworkFaults {
-    /// The others reach this machine at this port.
+    /// Registers the port on which other machines reach `machine`.
     pub fn know(&self, machine: i32, port: u16) {
         locked(&self.links).ports.insert(port, machine);
     }
 
-    /// Two machines do not hear each other, or do again.
+    /// Cuts or restores the link between two machines, in both directions.
     pub fn set_cut(&self, one: i32, other: i32, cut: bool) {
         self.set(
             &[(one, Peer::Machine(other)), (other, Peer::Machine(one))],
@@ -61,13 +64,13 @@ impl NetworkFaults {
         );
     }
 
-    /// Whether two machines do not hear each other.
+    /// Whether the link between two machines is cut.
     pub fn is_cut(&self, one: i32, other: i32) -> bool {
         let links = locked(&self.links);
         links.cuts.contains(&(one, Peer::Machine(other)))
     }
 
-    /// A machine does not hear its clients, nor they it; or they do again.
+    /// Cuts or restores the links between a machine and its clients, in both directions.
     pub fn set_cut_from_clients(&self, machine: i32, cut: bool) {
         self.set(&[(machine, Peer::Clients)], cut);
     }
@@ -83,7 +86,8 @@ impl NetworkFaults {
         links.bells.values().for_each(|bell| bell.ring());
     }
 
-    /// Sockets with these faults. Clients come in at these listeners.
+    /// Wraps a machine's `sockets` so that these faults apply to them. `clients` is the range of
+    /// listener indexes on which clients connect.
     pub fn on(&self, machine: i32, clients: Range<u16>, sockets: OpenSockets) -> OpenSockets {
         let faults = self.clone();
         Box::new(move |bell| {
@@ -113,11 +117,11 @@ struct FaultySockets {
     clients: Range<u16>,
     sockets: Box<dyn Sockets>,
     faults: NetworkFaults,
-    /// Of connections that can be cut.
+    /// The peer of each connection that can be cut.
     peers: BTreeMap<Conn, Peer>,
-    /// Clients' connections that have no name yet.
+    /// The tokens of accepted client connections that have no ID yet.
     strangers: BTreeSet<u64>,
-    /// Calls of connections that can be cut.
+    /// The outstanding calls on connections that can be cut.
     under_way: BTreeMap<CallId, Conn>,
     held: Vec<(Conn, Held)>,
 }
@@ -132,14 +136,14 @@ impl FaultySockets {
         })
     }
 
-    /// N2.
+    /// Discards the state and blocked calls of a connection that is closing (N2).
     fn forget(&mut self, conn: Conn) {
         self.peers.remove(&conn);
         self.under_way.retain(|_, of| *of != conn);
         self.held.retain(|(of, _)| *of != conn);
     }
 
-    /// N1: does what is held back no more.
+    /// Resumes the calls and completions whose links have been restored (N1).
     fn release(&mut self, files: &mut dyn Files, into: &mut Vec<Finished>) {
         for (conn, held) in std::mem::take(&mut self.held) {
             match held {
@@ -234,7 +238,7 @@ mod tests {
     use super::*;
     use crate::memory::{Memory, MemoryFiles};
 
-    /// What was called, and what comes back when it is asked.
+    /// Records submitted calls and holds the completions to return.
     #[derive(Default)]
     struct Wire {
         called: Vec<CallId>,
@@ -273,7 +277,7 @@ mod tests {
     }
 
     impl World {
-        /// Machine 1, whose clients come in at listener 1; machine 2 is at port 2000.
+        /// Creates machine 1, whose clients use listener 1. Machine 2 is on port 2000.
         fn new() -> World {
             let (wire, faults) = (
                 Arc::new(Mutex::new(Wire::default())),
@@ -296,7 +300,7 @@ mod tests {
             assert!(done.is_none() || matches!(done, Some(CallDone::Plain(_))));
         }
 
-        /// What has reached the network so far.
+        /// The IDs of the calls that have reached the underlying sockets.
         fn called(&self) -> Vec<u64> {
             let wire = locked(&self.wire);
             wire.called.iter().map(|id| id.0).collect()

@@ -1,4 +1,4 @@
-//! Makes one call about files. Knows the kernel's words and no state.
+//! Executes one file call as system calls. This module has no state.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -18,18 +18,18 @@ use crate::log_dir::LogDir;
 use crate::system;
 use crate::trouble::Trouble;
 
-/// What a call touches.
+/// The descriptors that a call operates on.
 #[derive(Clone, Copy)]
 pub(crate) struct Place<'a> {
-    /// The file, for calls about an open one.
+    /// The open file, for a call on a descriptor.
     pub(crate) file: Option<&'a OwnedFd>,
-    /// The log directory of the call's path, or of the path it moves from.
+    /// The log directory of the call's path. For a rename, this is that of the source.
     pub(crate) root: &'a LogDir,
-    /// The log directory of [`FileCall::path`]: of the path it moves to.
+    /// The log directory of [`FileCall::path`]. For a rename, this is that of the destination.
     pub(crate) other: &'a LogDir,
 }
 
-/// Reads go in pieces of this size when nobody knows how much there is.
+/// The size of a read when the amount of available data is unknown.
 const READ_PIECE: usize = 64 << 10;
 
 pub(crate) fn errno(os: Os) -> Errno {
@@ -49,7 +49,7 @@ pub(crate) fn errno(os: Os) -> Errno {
     }
 }
 
-/// The same of an error of the standard library.
+/// Converts a standard library error to an `Errno`.
 pub(crate) fn of_io(error: &io::Error) -> Errno {
     match Os::from_io_error(error) {
         Some(os) => errno(os),
@@ -58,7 +58,7 @@ pub(crate) fn of_io(error: &io::Error) -> Errno {
     }
 }
 
-/// What came of a call: an opened descriptor still needs its place.
+/// The result of a call. A newly opened descriptor still has to be stored in its slot.
 pub(crate) type Performed = (CallDone, Option<(Fd, OwnedFd)>, Option<Trouble>);
 
 /// Makes the call.
@@ -128,7 +128,7 @@ fn perform_on(call: FileCall, file: &OwnedFd, root: &LogDir) -> CallDone {
     }
 }
 
-/// What is said of a call that gives nothing back.
+/// Converts the result of a call that returns no value.
 pub(crate) fn plain(result: Result<(), Os>) -> CallDone {
     CallDone::Plain(result.map_err(errno))
 }
@@ -171,7 +171,8 @@ pub(crate) fn open_dir(root: &LogDir, path: &Path) -> Result<OwnedFd, Os> {
     fs::openat(root, relative(path), flags, fs::Mode::empty())
 }
 
-/// A sync that failed is the end of a log directory; one that lacks a descriptor has not begun, and waits for it.
+/// Syncs a directory. A failed sync takes the log directory offline, so this waits and retries if
+/// the sync cannot start for lack of descriptors or memory.
 fn sync_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
     loop {
         match open_dir(root, path) {
@@ -181,7 +182,7 @@ fn sync_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
     }
 }
 
-/// One that is there is as good.
+/// Creates a directory, or succeeds if it already exists.
 fn make_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
     let there = |stat: Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
     match fs::mkdirat(root, relative(path), fs::Mode::from(0o755)) {
@@ -215,7 +216,8 @@ fn look(root: &LogDir, path: &Path) -> Result<Looked, Os> {
     })
 }
 
-/// The first `most` names after `after` in byte order. Names that are no text are none of ours.
+/// Lists the first `most` names after `after` in byte order. Skips names that are not UTF-8, since
+/// Ottla never creates them.
 fn list(
     root: &LogDir,
     path: &Path,
@@ -299,7 +301,8 @@ fn read(file: &OwnedFd, at: u64, len: usize, buf: &mut Vec<u8>) -> Result<usize,
     Ok(got)
 }
 
-/// Reads at once what is in memory; `None`: the disk is needed, or there is another reason to take the long way.
+/// Reads from the page cache without blocking. Returns `None` if the read must go to a lane
+/// instead, for example because it needs the disk.
 pub(crate) fn read_now(file: &OwnedFd, at: u64, len: usize, buf: &mut Vec<u8>) -> Option<CallDone> {
     let before = buf.len();
     buf.resize(before + len, 0);
@@ -312,7 +315,7 @@ pub(crate) fn read_now(file: &OwnedFd, at: u64, len: usize, buf: &mut Vec<u8>) -
     })
 }
 
-/// Reading is the one way to be sure that it is there.
+/// Loads a range into the page cache by reading it, which is the only reliable way.
 fn warm(file: &OwnedFd, mut at: u64, len: u64) -> Result<(), Os> {
     let end = at + len;
     let mut scratch = vec![0; READ_PIECE];

@@ -1,4 +1,5 @@
-//! Files of the file system: short calls where the machine runs, the rest on two lanes per log directory.
+//! The file backend for the real file system. Short calls run on the machine's thread, and the rest
+//! run on the flush and bulk lanes of their log directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,7 +19,7 @@ use crate::log_dir::LogDir;
 use crate::perform::{Place, perform, read_now};
 use crate::trouble::Troubles;
 
-/// A read up to this size is made at once if it is in memory: it costs less than waking the lane.
+/// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -26,11 +27,11 @@ struct Root {
     dir: Arc<LogDir>,
     flush: LaneThread,
     bulk: LaneThread,
-    /// For files that find no descriptor and wait for one, in nobody's way.
+    /// A separate lane for opens that wait for a descriptor, so that they block no other calls.
     wait: LaneThread,
 }
 
-/// Files below paths.
+/// A file backend that stores its files in real directories.
 #[derive(Debug)]
 pub struct RealFiles {
     roots: BTreeMap<Dir, Root>,
@@ -38,15 +39,15 @@ pub struct RealFiles {
     tray: Arc<Tray>,
     made: Vec<Made>,
     troubles: Troubles,
-    /// One more was opened when there were few left.
+    /// Whether a file was opened while descriptors were scarce.
     are_scarce: bool,
-    /// Calls that wait for one.
+    /// The calls that are waiting for a descriptor.
     waiting: BTreeSet<CallId>,
 }
 
 impl RealFiles {
-    /// Opens the log directories, which must exist. Threads are named `<name>-flush<n>`, `<name>-bulk<n>` and `<name>-wait<n>`,
-    /// `n` being the directory's number.
+    /// Opens the log directories, which must exist. The threads are named `<name>-flush<n>`,
+    /// `<name>-bulk<n>` and `<name>-wait<n>`, where `n` is the directory's number.
     pub fn open(name: &str, dirs: Vec<(Dir, PathBuf)>) -> io::Result<RealFiles> {
         let tray = Arc::new(Tray::default());
         let mut roots = BTreeMap::new();
@@ -90,7 +91,7 @@ impl RealFiles {
         self.places[place] = Some(Arc::new(descriptor));
     }
 
-    /// The descriptor a call needs; a closing call takes it out of its place.
+    /// The descriptor that a call needs. For a close, also removes it from its slot.
     fn file_of(&mut self, call: &FileCall) -> Option<Arc<OwnedFd>> {
         let place = self.places.get_mut(call.file()?.0 as usize)?;
         match call {

@@ -1,7 +1,9 @@
-//! Real files with a memory: beside every call that succeeded, the same is done on a pure disk, so that at any
-//! moment a copy can be written of what a power cut would leave there. For tests of durability; it holds all bytes.
+//! A file backend for durability tests. It uses real files and mirrors every successful call on an
+//! in-memory disk. At any time, a test can export the state that a power failure would leave. The
+//! mirror holds all data in memory.
 //!
-//! G1: the pure disk calls durable only what a sync covered when it began, and not before that sync has ended.
+//! G1: the mirror treats data as durable only if it was written before a sync started, and only
+//! once that sync has ended.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +19,7 @@ use crate::files::{Files, Finished, Range, Threads};
 use crate::memory::{Held, Surface};
 use crate::real::RealFiles;
 
-/// Far more than any test writes.
+/// The capacity of the mirror, which is far more than any test writes.
 const CAPACITY: u64 = 1 << 50;
 
 #[derive(Debug)]
@@ -25,11 +27,11 @@ struct Mirror {
     media: Media,
     roots: BTreeMap<Dir, String>,
     places: Vec<Option<Held>>,
-    /// The disk after every call that has changed it, once that is wanted.
+    /// A snapshot of the disk after each call that changed it, if enabled.
     steps: Option<Vec<Media>>,
 }
 
-/// What a call will mean for the mirror when it has succeeded.
+/// The change to apply to the mirror once a call succeeds.
 #[derive(Debug)]
 enum Meaning {
     Same(FileCall),
@@ -37,13 +39,13 @@ enum Meaning {
     SyncedDir(String, CoveredNames),
 }
 
-/// Where to ask what a power cut would leave.
+/// A handle for querying what a power failure would leave on disk.
 #[derive(Clone, Debug)]
 pub struct Recording {
     mirror: Arc<Mutex<Mirror>>,
 }
 
-/// Real files that are recorded.
+/// A real file backend whose changes are recorded.
 #[derive(Debug)]
 pub struct RecordingFiles {
     real: Box<RealFiles>,
@@ -52,7 +54,7 @@ pub struct RecordingFiles {
 }
 
 impl RecordingFiles {
-    /// As [`RealFiles::open`]; what the directories hold already counts as durable.
+    /// Like [`RealFiles::open`]. The existing contents of the directories count as durable.
     pub fn open(name: &str, dirs: Vec<(Dir, PathBuf)>) -> io::Result<RecordingFiles> {
         let mut mirror = Mirror {
             media: Media::new(CAPACITY),
@@ -81,7 +83,7 @@ impl RecordingFiles {
         self.recording.clone()
     }
 
-    /// What a call means; `None` when it changes nothing on the media.
+    /// The change that a call makes to the mirror, or `None` if it makes none.
     fn meaning(&self, call: &FileCall) -> Option<Meaning> {
         let mut mirror = locked(&self.recording.mirror);
         match call {
@@ -193,23 +195,26 @@ impl Files for RecordingFiles {
 }
 
 impl Recording {
-    /// From now on the disk is kept as it is after every call that changes it.
+    /// Starts saving a snapshot of the disk after every call that changes it.
     pub fn keep_steps(&self) {
         locked(&self.mirror).steps.get_or_insert_default();
     }
 
-    /// How many such calls there were.
+    /// The number of snapshots saved.
     pub fn steps_kept(&self) -> usize {
         locked(&self.mirror).steps.as_ref().map_or(0, Vec::len)
     }
 
-    /// The disk after each of them. What no sync has covered is still to be decided: [`Media::power_cut`]. A log directory is a
-    /// directory of it, named by its number.
+    /// Takes the saved snapshots and stops saving more.
+    ///
+    /// Each snapshot still includes unsynced changes; apply [`Media::power_cut`] to decide their
+    /// fate. Each log directory appears as a directory named after its number.
     pub fn take_steps(&self) -> Vec<Media> {
         locked(&self.mirror).steps.take().unwrap_or_default()
     }
 
-    /// Writes what a power cut at this moment would leave of each directory, everything un-synced thrown away.
+    /// Exports each log directory as a power failure would leave it now, with all unsynced changes
+    /// lost.
     pub fn power_cut(&self, into: &[(Dir, PathBuf)]) -> io::Result<()> {
         let (media, roots) = {
             let mirror = locked(&self.mirror);
@@ -268,7 +273,7 @@ fn copy(call: &FileCall) -> Option<FileCall> {
     Some(copy)
 }
 
-/// What was truly written of a write.
+/// Trims a write to the bytes that were actually written.
 fn shortened(call: FileCall, written: Option<usize>) -> FileCall {
     match (call, written) {
         (FileCall::Pwritev { file, at, mut bufs }, Some(mut left)) => {
@@ -286,7 +291,7 @@ fn unlike(error: MediaError) -> io::Error {
     io::Error::other(format!("the recording: {error:?}"))
 }
 
-/// Copies a directory in, durable.
+/// Copies a real directory into the mirror and makes it durable.
 fn load(media: &mut Media, root: &str, path: &OsPath) -> io::Result<()> {
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
@@ -310,7 +315,7 @@ fn load(media: &mut Media, root: &str, path: &OsPath) -> io::Result<()> {
     media.sync_dir(root).map_err(unlike)
 }
 
-/// Copies a directory out.
+/// Copies a directory from the mirror to the real file system.
 fn unload(media: &Media, root: &str, path: &OsPath) -> io::Result<()> {
     std::fs::create_dir_all(path)?;
     for (name, status) in media.list(root, None, usize::MAX).map_err(unlike)? {

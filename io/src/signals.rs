@@ -1,9 +1,10 @@
-//! SIGPIPE, kept from our own threads. `sendfile` raises it when the peer is gone, and a program in another language
-//! may not ignore it. Only the calling thread's mask changes, and that of threads it starts.
+//! Blocks SIGPIPE in Ottla's own threads. `sendfile` raises the signal when the peer has
+//! disconnected, and a host program written in another language might not ignore it. The mask
+//! changes only for the calling thread and the threads that it starts.
 
 use std::io;
 
-/// Blocks SIGPIPE in this thread: the call that would raise it answers with an error all the same.
+/// Blocks SIGPIPE in this thread. A call that would raise the signal still returns an error.
 #[allow(unsafe_code, reason = "no safe crate offers a thread's signal mask")]
 pub(crate) fn block_pipe() -> io::Result<()> {
     // SAFETY: a signal set is plain data that `sigemptyset` makes valid before it is read.

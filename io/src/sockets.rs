@@ -1,4 +1,5 @@
-//! How a driver reaches sockets: a call goes in with its buffers, and comes back at once or by token.
+//! The driver's interface to sockets. A call is submitted with its buffers, and completes either
+//! immediately or later, identified by its ID.
 
 use std::io;
 use std::sync::Arc;
@@ -9,44 +10,47 @@ use ottla_machine::{Conn, Note};
 use crate::bell::Bell;
 use crate::files::{Files, Finished};
 
-/// Makes a machine's sockets, on the thread that will use them. They ring the bell when something is ready.
+/// Creates a machine's sockets on the thread that will use them. The sockets ring the bell when
+/// they become ready.
 pub type OpenSockets = Box<dyn FnOnce(Arc<Bell>) -> io::Result<Box<dyn Sockets>> + Send>;
 
-/// A connection that came in and has no name yet.
+/// An accepted connection that has no ID yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
-    /// Which listener.
+    /// The index of the listener that accepted it.
     pub listener: u16,
-    /// The other side's address.
+    /// The remote address.
     pub address: Box<str>,
-    /// What to say to [`Sockets::adopt`].
+    /// The token to pass to [`Sockets::adopt`].
     pub token: u64,
 }
 
-/// Sockets of some kind.
+/// A network backend.
 pub trait Sockets {
-    /// Makes a call: done at once, or found by [`Sockets::reap`] later. A closed connection's other calls never come back.
+    /// Submits a call. Returns its result if it completes immediately; otherwise [`Sockets::reap`]
+    /// returns it later. The outstanding calls of a closed connection never complete.
     fn submit(&mut self, id: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone>;
 
-    /// What came back since, until `bytes` were received or nothing more is ready.
+    /// Appends completed calls to `into`, until `bytes` bytes have been received or no more are
+    /// ready.
     fn reap(&mut self, files: &mut dyn Files, bytes: usize, into: &mut Vec<Finished>);
 
-    /// The next connection that came in.
+    /// The next accepted connection.
     fn accepted(&mut self) -> Option<Accepted>;
 
-    /// An accepted connection is called this from now on.
+    /// Assigns the ID `conn` to an accepted connection.
     fn adopt(&mut self, token: u64, conn: Conn);
 
-    /// The next word for the operator.
+    /// The next message for the operator's log.
     fn note(&mut self) -> Option<Note> {
         None
     }
 
-    /// Whether a connection found no descriptor since this was last asked.
+    /// Whether a connection has failed to get a descriptor since the last check.
     fn lacks_descriptors(&mut self) -> bool {
         false
     }
 
-    /// Whether [`Sockets::reap`] would find something.
+    /// Whether [`Sockets::reap`] has anything to return.
     fn is_ready(&self) -> bool;
 }

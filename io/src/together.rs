@@ -1,10 +1,13 @@
-//! Syncs that wait at the same time, as one call for their whole file system: fifty files that each got a few bytes, or fifty directories that
-//! each got a name, cost one commit of its journal so, not fifty.
+//! Combines concurrent syncs into one sync of the entire file system. Fifty small file writes, or
+//! fifty new directory entries, then cost one journal commit instead of fifty.
 //!
-//! T1: only where one call is known to say as much as one per file: [`system::can_sync_whole`].
-//! T2: one that fails says nothing of any file: each is then asked for itself.
-//! T3: only while it is cheaper of late. Others may write to the same file system, and it waits for their bytes, too; while it takes longer
-//!     than file by file, it is tried again every [`REST`] times only.
+//! - T1: syncs are combined only where one call is known to give the same guarantees as one call
+//!   per file; see [`system::can_sync_whole`].
+//! - T2: a failed combined sync says nothing about any one file, so each is then synced
+//!   individually.
+//! - T3: syncs are combined only while that has recently been faster. A combined sync also waits
+//!   for the data of other writers on the file system. While it is slower, it is retried only once
+//!   in every [`REST`] opportunities.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -15,21 +18,21 @@ use rustix::io::Errno as Os;
 use crate::log_dir::LogDir;
 use crate::system;
 
-/// Fewer files are synced one by one.
+/// The minimum number of syncs to combine.
 const LEAST: usize = 4;
-/// How often file by file while the whole takes longer.
+/// The number of opportunities to skip after a combined sync proves slower.
 const REST: u32 = 64;
-/// What is known of how long syncs take changes by an eighth with each.
+/// The smoothing factor of the latency averages: each sample has a weight of one eighth.
 const SLOWLY: u32 = 8;
 
-/// How the syncs of one log directory are made.
+/// Chooses between combined and individual syncs for one log directory.
 #[derive(Debug)]
 pub(crate) struct Together {
-    /// The log directory, if its file system can be synced whole.
+    /// The log directory, if its file system supports combined syncs.
     root: Option<Arc<LogDir>>,
-    /// What a file takes by itself, of late.
+    /// The recent average latency of an individual sync.
     alone: Duration,
-    /// What it takes among others.
+    /// The recent average latency per file of a combined sync.
     among: Duration,
     rest: u32,
 }
@@ -44,7 +47,8 @@ impl Together {
         }
     }
 
-    /// Syncs all at once if that is right and cheap. False: each is to be asked for itself.
+    /// Syncs the entire file system if that is safe and faster. If this returns `false`, the caller
+    /// must sync each file individually.
     pub(crate) fn whole(&mut self, files: usize) -> bool {
         let Some(root) = &self.root else {
             return false;
@@ -63,7 +67,7 @@ impl Together {
         done
     }
 
-    /// Syncs one.
+    /// Syncs one file and records the latency.
     pub(crate) fn one(&mut self, file: &OwnedFd) -> Result<(), Os> {
         let began = Instant::now();
         let done = system::sync_file(file);

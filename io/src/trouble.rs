@@ -1,4 +1,5 @@
-//! What the system said of a call that failed, for the operator: a machine hears only what it means for its operation.
+//! Logs the operating system's error for a failed call. The operator needs this detail because the
+//! machine sees only a coarse fault.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,10 +11,11 @@ use ottla_machine::{Level, Note};
 
 use crate::system;
 
-/// The same is not said again within this time: a disk that breaks does so everywhere at once, and whoever is refused tries again.
+/// The minimum interval between messages for the same error. A failing disk fails many calls at
+/// once, and rejected calls are retried.
 const REST: Duration = Duration::from_secs(10);
 
-/// A call that failed in a way that somebody should look at.
+/// A failed call that needs the operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trouble {
     errno: Errno,
@@ -21,7 +23,8 @@ pub(crate) struct Trouble {
 }
 
 impl Trouble {
-    /// `at`: an open file, or a log directory and the place below it.
+    /// Describes a failed call, if it needs attention. `at` is either an open file, or a log
+    /// directory and a path within it.
     pub(crate) fn of(done: &CallDone, at: (impl AsFd, Option<&Path>)) -> Option<Trouble> {
         let errno = done.errno()?;
         let why = match errno {
@@ -42,7 +45,7 @@ impl Trouble {
     }
 }
 
-/// What is still to be said.
+/// The rate-limited queue of pending log messages.
 #[derive(Debug, Default)]
 pub(crate) struct Troubles {
     notes: VecDeque<Note>,

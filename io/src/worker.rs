@@ -1,4 +1,5 @@
-//! One thread for CPU work, started by its first job, shared by the machines of a host.
+//! The worker thread for CPU-bound jobs, shared by all machines on a host. It starts with the first
+//! job.
 
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
@@ -19,7 +20,7 @@ impl Worker {
         }
     }
 
-    /// Hands a task over; without a thread it is done here and now.
+    /// Submits a task. If the thread is unavailable, runs the task on the calling thread.
     pub(crate) fn hand(&mut self, task: Task) {
         if self.running.is_none() {
             let (sender, tasks) = channel::<Task>();
