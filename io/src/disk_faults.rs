@@ -1,7 +1,9 @@
-//! Files whose disk is slow or full whenever their owner wants that, so that programs can be tested.
+//! Fault injection for testing applications: makes a disk slow or full on demand.
 //!
-//! D1: calls of one lane of one log directory stay in order: behind one that is held back, all wait.
-//! D2: a full disk keeps its reserve: what is written without room set aside for it (names, small files), and one directory, still can be.
+//! - D1: calls in the same lane of a log directory stay in order, so a delayed call delays all
+//!   later ones.
+//! - D2: a full disk still has its reserve. Directory operations, writes to files without
+//!   preallocated space (small files), and all writes in one exempt directory still succeed.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,17 +16,18 @@ use ottla_machine::{Dir, Note};
 use crate::bell::Bell;
 use crate::files::{Files, Finished, Range, Threads};
 
-/// What is wrong with a disk; its owner changes it at any time.
+/// The faults injected into a disk. The owner can change them at any time.
 #[derive(Clone, Debug)]
 pub struct DiskFaults {
-    /// Below a log directory: what is in it always finds room.
+    /// The subdirectory of each log directory that is exempt from a full disk.
     favoured: &'static str,
     full: Arc<AtomicBool>,
     slow_us: Arc<AtomicU64>,
 }
 
 impl DiskFaults {
-    /// A disk that has none yet. What lies in the directory `favoured` of a log directory finds room on a full disk, too.
+    /// Creates a set with no active faults. The subdirectory `favoured` of each log directory stays
+    /// writable even when the disk is full.
     pub fn new(favoured: &'static str) -> DiskFaults {
         DiskFaults {
             favoured,
@@ -33,18 +36,18 @@ impl DiskFaults {
         }
     }
 
-    /// Whether there is room for data.
+    /// Sets whether the disk is full.
     pub fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::Release);
     }
 
-    /// How much longer a sync takes, and a read that needs the disk.
+    /// Sets the extra latency of syncs and reads.
     pub fn set_slow(&self, by: Duration) {
         let us = u64::try_from(by.as_micros()).unwrap_or(u64::MAX);
         self.slow_us.store(us, Ordering::Release);
     }
 
-    /// Files with these faults.
+    /// Wraps `files` so that these faults apply to them.
     pub fn on(&self, files: Box<dyn Files + Send>) -> Box<dyn Files + Send> {
         Box::new(FaultyFiles {
             files,
@@ -81,16 +84,16 @@ struct Held {
 struct FaultyFiles {
     files: Box<dyn Files + Send>,
     faults: DiskFaults,
-    /// Files that find room whatever happens.
+    /// Files that are exempt from a full disk.
     favoured: BTreeSet<Fd>,
-    /// Files for whose data room was set aside.
+    /// Files for which preallocation was requested.
     granted: BTreeSet<Fd>,
     held: VecDeque<Held>,
     bell: Option<Arc<Bell>>,
 }
 
 impl FaultyFiles {
-    /// D2: the answer of a full disk.
+    /// Returns the error that a full disk gives for `call` (D2), or hands the call back in `Err`.
     fn refuse(&mut self, call: FileCall) -> Result<CallDone, FileCall> {
         let full = self.faults.full.load(Ordering::Acquire);
         match &call {
@@ -125,7 +128,7 @@ impl FaultyFiles {
         Err(call)
     }
 
-    /// D1: until when a call waits, if it does.
+    /// The time until which a call is delayed, if it is (D1).
     fn waits(&self, lane: Lane, root: Dir, call: &FileCall) -> Option<Instant> {
         if lane == Lane::Inline {
             return None;

@@ -1,76 +1,78 @@
-//! The verbs of a connection: input is asked for ([`Want`]), output is counted (`Event::Sent`).
+//! Types for network I/O. A machine requests input explicitly with a [`Want`], and tracks the
+//! progress of its output through `Event::Sent`.
 
 use bytes::Bytes;
 
 use crate::{Fault, File};
 
-/// What a machine asks to be given from a connection.
+/// A request for input from a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Want {
-    /// Bytes received earlier that come first in what is delivered.
+    /// Previously received bytes to prepend to the delivered buffer.
     pub carry: Bytes,
-    /// Deliver when this many bytes are there, `carry` included.
+    /// The minimum number of bytes to deliver, including `carry`.
     pub least: usize,
-    /// Never deliver more than this many, `carry` included.
+    /// The maximum number of bytes to deliver, including `carry`.
     pub most: usize,
 }
 
-/// Where a connection came from.
+/// The origin of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Which listener accepted it: an index into those of the machine's start.
+    /// The listener that accepted the connection, as an index into the listeners that the machine
+    /// was started with.
     pub listener: u16,
-    /// The other side's address, for people.
+    /// The remote address, for display.
     pub address: Box<str>,
 }
 
-/// Where a connection is to go.
+/// The destination of an outbound connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    /// Name or address.
+    /// The host name or IP address.
     pub host: Box<str>,
     /// TCP port.
     pub port: u16,
 }
 
-/// How to close.
+/// How to close a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum How {
-    /// After everything queued was handed to the kernel.
+    /// Closes after all queued data has been handed to the kernel.
     Drained,
-    /// At once; what is queued is dropped before any later effect.
+    /// Closes immediately. Queued data is dropped before any later effect is performed.
     Now,
 }
 
-/// Why a connection is closed. Exactly one `Closed` per connection.
+/// The reason a connection closed. Each connection gets exactly one `Closed` event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// The peer has finished.
+    /// The peer closed its side of the connection.
     Eof,
-    /// The peer or the network broke it.
+    /// The peer or the network reset the connection.
     Reset,
-    /// Nobody listens there.
+    /// Nothing is listening at the endpoint.
     Refused,
-    /// It was not established in time.
+    /// The connection attempt timed out.
     TimedOut,
     /// A queued file range could not be read.
     Disk(File, Fault),
-    /// The machine asked for it.
+    /// The machine requested the close.
     Asked,
 }
 
-/// One piece of an answer.
+/// One part of an outgoing message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range of a file, read at any time until `Sent` covers it.
+    /// A range of a file. The driver may read it at any time until a `Sent` event covers it.
     File {
         /// The file.
         file: File,
-        /// Where the range starts.
+        /// The byte position at which the range starts.
         position: u64,
-        /// Its length in bytes.
+        /// The length of the range in bytes.
         length: u32,
     },
 }
@@ -84,13 +86,14 @@ impl Part {
         }
     }
 
-    /// Whether there is nothing in it.
+    /// Whether the part is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// An answer in pieces: header bytes, then bytes and file ranges. The core decides, the kernel moves.
+/// An outgoing message: header bytes, followed by byte buffers and file ranges. The core only
+/// selects the file ranges; the kernel transfers their contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parts(pub Vec<Part>);
 
@@ -100,12 +103,12 @@ impl Parts {
         self.0.iter().map(Part::len).sum()
     }
 
-    /// Whether there is nothing in it.
+    /// Whether the message is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Adds a piece; empty ones are left out.
+    /// Appends a part, unless it is empty.
     pub fn push(&mut self, part: Part) {
         if !part.is_empty() {
             self.0.push(part);

@@ -1,14 +1,17 @@
-//! The end of the log that carries the state, as the runtime sees it.
+//! The interface through which the runtime appends to a state machine's log.
 
 use ottla_machine::{Offset, ProducerId};
 
-/// Where decided records go. Appended is not committed: that is told by the high watermark.
+/// The writable end of a log. An appended record is committed only once the high watermark passes
+/// it.
 pub trait Tail<Record> {
-    /// Appends the records at consecutive offsets and answers the first. With `atomic` they are one batch, with a `producer` part of its
+    /// Appends the records at consecutive offsets and returns the first offset. If `atomic` is set,
+    /// the records form one batch. If `producer` is set, they are part of that producer's
     /// transaction.
     ///
-    /// Whatever can be judged (size, leadership, min ISR, room) is judged here; an append that was accepted and
-    /// fails later ends the leader term. Either all of the records are appended or none.
+    /// Either all of the records are appended or none are. The implementation must check everything
+    /// that it can up front (size, leadership, minimum ISR, capacity), because an accepted append
+    /// that fails later ends the leader term.
     fn append(
         &mut self,
         records: &[Record],
@@ -17,13 +20,13 @@ pub trait Tail<Record> {
     ) -> Result<Offset, Refused>;
 }
 
-/// Why nothing was appended. The state is as it was.
+/// The reason an append was rejected. Hard state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     /// The disk or the queue is full, or too few replicas are in sync. The caller may retry.
     Full,
-    /// The records do not fit one batch; trying again does not help.
+    /// The records do not fit in one batch. Retrying will not help.
     TooLarge,
-    /// The log is not led here any more.
+    /// This node is no longer the leader.
     NotLeader,
 }
