@@ -2,7 +2,7 @@
 //!
 //! The addresses are tried one after the other, each with a timeout, and those that failed recently
 //! go last. A connection counts as refused only if every address refused it, because a controller
-//! may conclude from a refusal that a broker is dead.
+//! may conclude from a refusal that a peer is dead.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -37,7 +37,7 @@ pub(crate) fn stop_listening(listener: &impl AsFd) {
     let _ = rustix::net::shutdown(listener, Shutdown::Read);
 }
 
-/// Makes the kernel end the connection when the peer's host has vanished, as Kafka does.
+/// Makes the kernel end the connection when the peer's host has vanished.
 pub(crate) fn keep_alive(stream: &TcpStream) {
     // This fails only on a broken socket, which the next read reports.
     let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);

@@ -83,7 +83,7 @@ struct Address {
     probe_at: Time,
     failures: u32,
     /// The current suspicion still needs a refusal from this address.
-    awaits_refusal: bool,
+    needs_refusal: bool,
 }
 
 impl FailureDetector {
@@ -144,7 +144,7 @@ impl FailureDetector {
                     broker: *id,
                     broker_epoch: monitored.epoch,
                     address: endpoint.clone(),
-                    suspicion: monitored.suspicion.filter(|_| address.awaits_refusal),
+                    suspicion: monitored.suspicion.filter(|_| address.needs_refusal),
                 });
             }
         }
@@ -182,7 +182,7 @@ impl Monitored {
                 trusted_until: Time::ZERO,
                 probe_at: now,
                 failures: 0,
-                awaits_refusal: false,
+                needs_refusal: false,
             };
             (endpoint, address)
         });
@@ -204,8 +204,8 @@ impl Monitored {
         let probe_at = self.alive_until().max(now);
         self.suspicion = Some(now);
         for address in self.addresses.values_mut() {
-            address.awaits_refusal = address.trusted_until > now;
-            if address.awaits_refusal {
+            address.needs_refusal = address.trusted_until > now;
+            if address.needs_refusal {
                 address.probe_at = probe_at;
             }
         }
@@ -222,9 +222,9 @@ impl Monitored {
         };
         match result {
             ProbeResult::Refused if confirms => {
-                address.awaits_refusal = false;
+                address.needs_refusal = false;
                 address.back_off(now);
-                return self.addresses.values().all(|it| !it.awaits_refusal);
+                return self.addresses.values().all(|it| !it.needs_refusal);
             }
             ProbeResult::Dropped if confirms => {
                 address.probe_at = now;
@@ -233,13 +233,13 @@ impl Monitored {
             ProbeResult::Reached => {
                 address.trusted_until = now.after_ms(TRUST_MS);
                 address.failures = 0;
-                if !address.awaits_refusal {
+                if !address.needs_refusal {
                     self.suspicion = None; // D2
                 }
             }
             ProbeResult::Stranger => drop(self.addresses.remove(&probe.address)),
             // A probe from before the suspicion must not move the one that is to confirm it (D3).
-            _ if self.suspicion.is_some() && address.awaits_refusal && !confirms => {}
+            _ if self.suspicion.is_some() && address.needs_refusal && !confirms => {}
             _ => address.back_off(now),
         }
         if confirms || result == ProbeResult::Stranger {
