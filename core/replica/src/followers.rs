@@ -1,13 +1,14 @@
-//! What a leader knows of the other replicas: how far each has promised, and since when it has not caught up.
+//! A leader's view of its followers: how far each has promised, and when it last caught up.
 //!
-//! A replica has caught up at the moment of a fetch when it had everything that was there at that moment. One that asks for the end of then later is known
-//! to have had it: whoever writes without a pause is otherwise never caught up with.
+//! A follower counts as caught up at the time of a fetch if it has everything the leader had then.
+//! A later fetch can prove this by reaching that earlier log end offset. Otherwise no follower
+//! would ever catch up with a continuously written partition.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::{NodeId, Offset, Time};
 
-/// The other replicas, by node.
+/// Follower progress, by node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followers {
     known: BTreeMap<NodeId, Progress>,
@@ -26,7 +27,7 @@ struct Progress {
     log_start: Offset,
 }
 
-/// Another replica, in a life of its broker.
+/// A follower replica in one incarnation of its broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Follower {
     /// The node.
@@ -36,7 +37,7 @@ pub struct Follower {
 }
 
 impl Followers {
-    /// A term begins: whoever is in sync is taken to have caught up now.
+    /// Starts a leader term. ISR members count as caught up now.
     pub fn begin(now: Time, isr: &[NodeId]) -> Followers {
         let follower = Progress {
             promised: Offset(-1),
@@ -50,8 +51,9 @@ impl Followers {
         }
     }
 
-    /// A replica asks for what lies at `from` and behind: it has promised everything below. The leader's log ends at `end`. Whether it keeps up: it has all
-    /// that was there when it asked before.
+    /// Records a fetch at `from`, which promises all lower offsets. The leader's log ends at `end`.
+    /// Returns whether the follower keeps up: it has everything the leader had at its previous
+    /// fetch.
     pub fn on_fetch(&mut self, now: Time, by: Follower, from: Offset, end: Offset) -> bool {
         let follower = self.known.entry(by.node).or_insert(Progress {
             promised: from,
@@ -72,42 +74,42 @@ impl Followers {
         keeps_up
     }
 
-    /// Its log begins there.
+    /// Records a follower's log start offset.
     pub fn on_start(&mut self, node: NodeId, log_start: Offset) {
         if let Some(follower) = self.known.get_mut(&node) {
             follower.log_start = log_start;
         }
     }
 
-    /// Where a replica's log begins; -1 when that is not known.
+    /// A follower's log start offset, or -1 if unknown.
     pub fn log_start(&self, node: NodeId) -> Offset {
         let follower = self.known.get(&node);
         follower.map_or(Offset(-1), |follower| follower.log_start)
     }
 
-    /// Only these are in sync now: what others had promised counts again when they ask again.
+    /// Forgets followers outside `isr`. Their promises count again after their next fetch.
     pub fn keep(&mut self, isr: &[NodeId]) {
         self.known.retain(|node, _| isr.contains(node));
     }
 
-    /// Nothing is known of it any more.
+    /// Forgets a follower.
     pub fn forget(&mut self, node: NodeId) {
         self.known.remove(&node);
     }
 
-    /// The replica in the life in which it was last heard of.
+    /// The follower with its last seen broker epoch.
     pub fn in_life(&self, node: NodeId) -> Follower {
         let epoch = self.known.get(&node).map_or(-1, |follower| follower.epoch);
         Follower { node, epoch }
     }
 
-    /// What a replica has promised in this term.
+    /// A follower's promised offset in this term.
     pub fn promised(&self, node: NodeId) -> Option<Offset> {
         let follower = self.known.get(&node)?;
         (follower.promised >= Offset(0)).then_some(follower.promised)
     }
 
-    /// Whether a replica has asked since then.
+    /// Whether a follower has fetched since `since`.
     pub fn has_asked_since(&self, node: NodeId, since: Time) -> bool {
         let follower = self.known.get(&node);
         follower.is_some_and(|follower| follower.asked.0 >= since)

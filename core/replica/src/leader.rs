@@ -1,24 +1,27 @@
-//! One leader term of a partition's leader: which epoch, who is in sync, what each of them has promised, and so the high watermark.
-//! The image brings epoch and ISR, the replica its own promises, the fetches of the others theirs; nothing is emitted here.
+//! The leader's state for one leader epoch: the ISR, each member's promised offset, and the
+//! resulting high watermark. The epoch and ISR come from the image, promises from the local replica
+//! and from follower fetches. This module emits no effects.
 //!
-//! | | on | becomes |
+//! | | event | next |
 //! |---|---|---|
-//! | (no leader term) | the image names this node in a new epoch | leader term, high watermark as checkpointed |
+//! | (no leader term) | the image makes this node leader in a new epoch | leader term, high watermark as checkpointed |
 //! | leader term | the image: same epoch, another ISR or `min.insync.replicas` | leader term |
-//! | leader term | a promise | leader term, the high watermark perhaps further on |
+//! | leader term | a promise | leader term, the high watermark may advance |
 //! | leader term | a member lags, or another replica has caught up | leader term, another ISR is proposed to the controller |
-//! | leader term | the controller's answer | leader term with that ISR, or with the old one |
-//! | leader term | the image: another epoch, another leader, or no such partition | (no leader term), waiters are refused |
+//! | leader term | the controller's response | leader term with that ISR, or with the old one |
+//! | leader term | the image: another epoch, another leader, or no such partition | (no leader term), waiters are rejected |
 //!
-//! R1: the high watermark never goes back in a leader term.
-//! R2: it is at most what every member of the maximal ISR has promised when it moves.
-//! R3: it does not move while the committed ISR is smaller than `min.insync.replicas`.
-//! R4: the leader is a member of its own ISR.
-//! R5: it waits a moment for a replica that keeps up and is not in sync yet: who is written to without a pause would never have it back.
+//! - R1: the high watermark never decreases within a leader term.
+//! - R2: it advances only to an offset that every member of the maximal ISR has promised.
+//! - R3: it does not advance while the committed ISR is smaller than `min.insync.replicas`.
+//! - R4: the leader is a member of its own ISR.
+//! - R5: it waits briefly for a replica that keeps up but is not yet in the ISR. Otherwise that
+//!   replica could never rejoin under continuous writes.
 //!
-//! The maximal ISR is the committed one together with members proposed to the controller and not refused yet: who is about to become a member
-//! may already be one for others (KIP-497). So are those of whom nobody knows what the controller said: they are proposed again, until it says something
-//! or the image shows that the partition has changed.
+//! The maximal ISR is the committed ISR plus the members proposed to the controller and not yet
+//! rejected, because other nodes may already see them as members (KIP-497). A proposal with an
+//! unknown outcome still counts. It is resent until the controller responds or the image shows that
+//! the partition has changed.
 
 use std::collections::BTreeMap;
 
@@ -31,31 +34,31 @@ use crate::followers::{Follower, Followers};
 /// `replica.fetch.wait.max.ms` (500).
 const JOINING_MS: i64 = 1_000;
 
-/// What a leader term begins with, and what the image may change in it.
+/// The parameters of a leader term, taken from the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderTerm {
     /// This node.
     pub node: NodeId,
     /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Counts the changes of the partition.
+    /// The partition epoch.
     pub partition_epoch: i32,
     /// The committed in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// All replicas of the partition: more than these cannot be demanded.
+    /// All assigned replicas. Their number caps `min.insync.replicas`.
     pub replicas: Vec<NodeId>,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
 }
 
-/// What became of an ISR that the controller was asked for.
+/// The outcome of an ISR proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
-    /// The members are these now, by the partition's change of this number.
+    /// Accepted, with the new ISR and partition epoch.
     Granted(Vec<NodeId>, i32),
-    /// It is the one of before, for certain.
+    /// Rejected: the ISR is certainly unchanged.
     Refused,
-    /// It may be either: the answer was lost, or speaks of a change that this node has not seen.
+    /// The response was lost, or refers to a change that this node has not seen.
     Unknown,
 }
 
@@ -81,7 +84,8 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// The leader term begins, with a log that ends at `end`. `high_watermark` is what the checkpoint said, brought between the log's start and end.
+    /// Starts a leader term with log end offset `end`. `high_watermark` is the checkpointed value,
+    /// clamped to the bounds of the log.
     pub fn begin(now: Time, term: LeaderTerm, high_watermark: Offset, end: Offset) -> Leader {
         let mut leader = Leader {
             followers: Followers::begin(now, &term.isr),
@@ -98,7 +102,7 @@ impl Leader {
         leader
     }
 
-    /// The image says something else about the same epoch. What members have promised is kept.
+    /// Applies a metadata change within the same leader epoch. Members keep their promises.
     pub fn update(&mut self, term: LeaderTerm) {
         assert!(
             term.epoch == self.term.epoch,
@@ -134,8 +138,8 @@ impl Leader {
         self.joining.retain(|node, _| !promised.contains_key(node));
     }
 
-    /// Another replica asks for what lies at `from` and behind, and has promised everything below; this log ends at `end`. Whether the high watermark
-    /// moved.
+    /// Records a follower fetch at `from`, which promises all lower offsets. The local log ends at
+    /// `end`. Returns whether the high watermark advanced.
     pub fn on_fetch(&mut self, now: Time, by: Follower, from: Offset, end: Offset) -> bool {
         if by.node == self.term.node || !self.term.replicas.contains(&by.node) {
             return false;
@@ -158,13 +162,14 @@ impl Leader {
         self.on_promise(by.node, from)
     }
 
-    /// Until when the high watermark waits for somebody who is not in sync yet (R5).
+    /// The time until which the high watermark waits for joining replicas (R5).
     pub fn waits_until(&self) -> Option<Time> {
         self.joining.values().map(|(_, until)| *until).max()
     }
 
-    /// The controller would not have it in the ISR: its broker is about to stop, or fenced. A wish that names it would be refused, and keep others out; and who
-    /// waits for it waits in vain. A member stays one until the controller says so.
+    /// Stops tracking a non-member whose broker is fenced or shutting down. The controller would
+    /// reject any proposal that includes it, which would keep other replicas out too. An ISR member
+    /// stays until the controller removes it.
     pub fn leave_out(&mut self, node: NodeId) {
         if !self.promised.contains_key(&node) {
             self.followers.forget(node);
@@ -172,18 +177,19 @@ impl Leader {
         }
     }
 
-    /// Nobody is waited for who should have asked again by now.
+    /// Stops waiting for joining replicas whose next fetch is overdue.
     pub fn stop_waiting(&mut self, now: Time) {
         self.joining.retain(|_, (_, until)| *until > now);
     }
 
-    /// Another replica's log begins there.
+    /// Records a follower's log start offset.
     pub fn on_start(&mut self, by: NodeId, log_start: Offset) {
         self.followers.on_start(by, log_start);
     }
 
-    /// What lies below is deleted in every other replica that is in sync, and these are enough. (Apache Kafka waits for those out of sync, too,
-    /// whose broker is there: one without its disk would be waited for in vain.)
+    /// The lowest log start offset of the in-sync followers, or -1 if the ISR is too small. Kafka
+    /// also waits for out-of-sync replicas on live brokers, but one that has lost its disk would
+    /// never advance.
     pub fn low_watermark(&self) -> Offset {
         if !self.has_enough_replicas() {
             return Offset(-1); // another one could lead that has it still
@@ -193,7 +199,7 @@ impl Leader {
         starts.min().unwrap_or(Offset(i64::MAX))
     }
 
-    /// The other members that have what lies at this offset, or wait for it, and how far each has promised.
+    /// The in-sync followers that can serve a fetch at `offset`, with their promised offsets.
     pub fn copies_of(&self, offset: Offset) -> impl Iterator<Item = (NodeId, Offset)> {
         let isr = self.term.isr.iter().copied();
         let others = isr.filter(|node| *node != self.term.node);
@@ -202,8 +208,9 @@ impl Leader {
             .filter(move |(node, to)| self.followers.log_start(*node) <= offset && offset <= *to)
     }
 
-    /// The ISR that the controller is to be asked for: without members that have not caught up since `since`, with those that have everything committed,
-    /// and nothing of what was deleted below `start`. `None`: the present one is right, or one was asked for already.
+    /// Computes the ISR to propose. Removes members that have not caught up since `since`, and adds
+    /// replicas that have all committed records and none of the deleted ones below `start`. Returns
+    /// `None` if the ISR is correct or a proposal is in flight.
     pub fn propose(&mut self, since: Time, start: Offset) -> Option<Vec<Follower>> {
         if self.asked {
             return None;
@@ -239,7 +246,7 @@ impl Leader {
         self.proposed.clone()
     }
 
-    /// The controller has said what became of the ISR that it was asked for, or nobody knows.
+    /// Applies the outcome of an ISR proposal.
     pub fn on_altered(&mut self, answer: IsrAnswer) {
         self.asked = false;
         match answer {
@@ -258,17 +265,18 @@ impl Leader {
         self.count_members();
     }
 
-    /// Whether somebody may be a member by now of whom this leader has not heard it.
+    /// Whether a proposal is unresolved, so the ISR may have changed without this leader knowing.
     pub fn proposes(&self) -> bool {
         self.proposed.is_some()
     }
 
-    /// How many changes of the partition this leader knows.
+    /// The latest partition epoch known to this leader.
     pub fn partition_epoch(&self) -> i32 {
         self.term.partition_epoch
     }
 
-    /// A member has promised everything below `to`. Whether the high watermark moved.
+    /// Records that a member has promised all offsets below `to`. Returns whether the high
+    /// watermark advanced.
     pub fn on_promise(&mut self, node: NodeId, to: Offset) -> bool {
         if let Some(promised) = self.promised.get_mut(&node) {
             *promised = to.max(*promised);
@@ -329,7 +337,8 @@ impl Leader {
         self.term.isr.len() >= demanded || planted!(self.switch, "committed-by-too-few")
     }
 
-    /// Whether somebody who knows `epoch` speaks of this leader term; [`LeaderEpoch::NONE`] is not checked (KIP-320).
+    /// Checks a client's leader epoch against this term. [`LeaderEpoch::NONE`] always passes
+    /// (KIP-320).
     pub fn validate_epoch(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         if epoch == LeaderEpoch::NONE || epoch == self.term.epoch {
             Ok(())

@@ -1,8 +1,9 @@
-//! This node's copy of one partition and its role. Inputs come from the shard that owns it (the image's word on who leads, appends,
-//! completions of its log); answers for waiting producers go back to it as [`Released`]. It emits only what its log emits.
+//! The local replica of one partition and its role. The owning shard supplies leadership changes
+//! from the image, appends and log completions, and receives the results for waiting producers as
+//! [`Released`]. The only effects are those of the log.
 //!
-//! [`Replica`] is the copy: a [`ottla_log::Log`] and who waits for it; [`Leader`] is the leader term of one leader epoch: ISR, promises,
-//! high watermark.
+//! [`Replica`] holds a [`ottla_log::Log`] and the producers waiting on it. [`Leader`] holds the
+//! state of one leader epoch: ISR, promises and high watermark.
 #![forbid(unsafe_code)]
 
 mod followers;

@@ -1,16 +1,18 @@
-//! A replica: this node's log of a partition, its role, and the producers who wait for it. The shard calls; what producers are to be
-//! told comes back as [`Released`]. What reaches the disk is the log's.
+//! A replica: the local log of a partition, its role, and the producers waiting on it. The shard
+//! calls it and receives produce results as [`Released`]. The log does all disk I/O.
 //!
-//! | role | on | becomes |
+//! | role | event | next |
 //! |---|---|---|
 //! | none | [`Replica::lead`] | leader of an epoch |
-//! | leader | [`Replica::lead`] with the same epoch | leader, ISR perhaps another |
-//! | leader | [`Replica::lead`] with another epoch | leader of that epoch; waiters are refused |
-//! | leader | [`Replica::follow`], [`Replica::resign`] | none; waiters are refused |
+//! | leader | [`Replica::lead`] with the same epoch | leader, possibly with a new ISR |
+//! | leader | [`Replica::lead`] with another epoch | leader of that epoch; waiters are rejected |
+//! | leader | [`Replica::follow`], [`Replica::resign`] | none; waiters are rejected |
 //!
-//! V1: assigned >= written >= flushed, and a leader's high watermark is at most what this node itself has promised.
-//! V2: acks=all is answered with success only when the high watermark has passed the batch, acks=1 (and 0, silently) when it is written.
-//! V3: nobody waits at a replica without a role.
+//! - V1: `assigned >= written >= flushed`, and a leader's high watermark is at most its own
+//!   promised offset.
+//! - V2: acks=all succeeds only after the high watermark has passed the batch. acks=1 (and acks=0,
+//!   without a response) succeeds once the batch is written.
+//! - V3: a replica without a role has no waiters.
 
 use bytes::Bytes;
 use ottla_log::{Appended, EndTransaction, Log, Origin, Ready, Refusal, RefusalKind};
@@ -21,36 +23,36 @@ use ottla_record::{Header, Malformed};
 use crate::waiters::Waiters;
 use crate::{Follower, Leader, LeaderTerm};
 
-/// What a producer waits for.
+/// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// Nothing (0).
+    /// No acknowledgement (0).
     None,
-    /// That the leader has written it (1).
+    /// The leader has written the batch (1).
     Leader,
-    /// That every in-sync replica has promised it (-1).
+    /// Every in-sync replica has promised the batch (-1).
     All,
 }
 
-/// What this node's promise to keep a record means (`log.flush.on.ack`).
+/// The durability of a record that this node has promised (`log.flush.on.ack`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
-    /// A power cut cannot take it.
+    /// The record survives a power failure.
     Flushed,
-    /// A killed process cannot take it: Kafka's promise.
+    /// The record survives a process crash, as in Kafka.
     Written,
 }
 
-/// A producer's answer.
+/// The result for a waiting producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Released {
-    /// Whose.
+    /// The producer's ticket.
     pub ticket: Ticket,
-    /// Where his batch lies, or why it does not.
+    /// The offsets of the batch, or the error.
     pub result: Result<Appended, ErrorCode>,
 }
 
-/// This node's copy of a partition.
+/// The local replica of a partition.
 #[derive(Clone, Debug)]
 pub struct Replica {
     log: Log,
@@ -70,7 +72,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica without a role. `high_watermark` is what `replication-offset-checkpoint` says.
+    /// Creates a replica without a role. `high_watermark` comes from
+    /// `replication-offset-checkpoint`.
     pub fn new(log: Log, promise: Promise, high_watermark: Offset) -> Replica {
         Replica {
             log,
@@ -91,7 +94,8 @@ impl Replica {
         &self.log
     }
 
-    /// The log, for what concerns bytes only: completions, settling, opening, retention, stopping.
+    /// The log, for storage operations only: completions, settling, opening, retention and
+    /// shutdown.
     pub fn log_mut(&mut self) -> &mut Log {
         &mut self.log
     }
@@ -101,7 +105,7 @@ impl Replica {
         self.leader.as_ref()
     }
 
-    /// The image names this node leader. The log must be open.
+    /// Makes this node the leader. The log must be open.
     pub fn lead(
         &mut self,
         now: Now,
@@ -138,8 +142,8 @@ impl Replica {
         self.log.set_high_watermark(bounded);
     }
 
-    /// Another replica asks for what lies at `from` and behind: it has promised everything below. Whoever waits for that is answered by
-    /// [`Replica::advance`].
+    /// Records a follower fetch at `from`, which promises all lower offsets. [`Replica::advance`]
+    /// releases the producers that this satisfies.
     pub fn on_fetch(&mut self, now: Now, by: Follower, from: Offset) {
         let end = self.log.assigned();
         if let Some(leader) = &mut self.leader
@@ -150,12 +154,13 @@ impl Replica {
         }
     }
 
-    /// The leader term, to change who is in sync.
+    /// The leader term, for ISR changes.
     pub fn leader_mut(&mut self) -> Option<&mut Leader> {
         self.leader.as_mut()
     }
 
-    /// The image names another leader in this epoch, or none. Within an epoch its high watermark is kept: a fetch session tells it only once (KIP-227).
+    /// Follows another leader, or none, in this epoch. The leader's high watermark is retained
+    /// within an epoch, because a fetch session sends it only once (KIP-227).
     pub fn follow(&mut self, epoch: LeaderEpoch, fx: &mut impl Emit, out: &mut Vec<Released>) {
         if epoch != self.followed || planted!(fx, "leaders-high-watermark-forgotten") {
             self.resign(fx, out);
@@ -163,7 +168,7 @@ impl Replica {
         }
     }
 
-    /// This node neither leads nor follows any more.
+    /// Stops leading and following.
     pub fn resign(&mut self, fx: &mut impl Emit, out: &mut Vec<Released>) {
         let waiting = self.all.len() + self.written.len();
         sometimes!(fx, "a leader resigned while producers waited", if waiting > 0);
@@ -176,12 +181,12 @@ impl Replica {
         self.refuse(ErrorCode::NotLeaderOrFollower, out);
     }
 
-    /// Every waiting producer is refused: the disk is not believed, or the topic is no more.
+    /// Fails every waiting producer, after a disk failure or topic deletion.
     pub fn refuse(&mut self, error: ErrorCode, out: &mut Vec<Released>) {
         self.refuse_from(Offset(-1), error, out);
     }
 
-    /// Appends from `from` on never happened.
+    /// Handles the rollback of all appends from offset `from` on.
     pub fn on_undone(&mut self, from: Offset, fx: &mut impl Emit, out: &mut Vec<Released>) {
         self.taken = self.taken.min(from);
         match &mut self.leader {
@@ -207,7 +212,7 @@ impl Replica {
         }));
     }
 
-    /// Whether an append may come in now.
+    /// Checks whether an append is allowed now.
     pub fn validate_append(&self, acks: Acks) -> Result<(), ErrorCode> {
         match &self.leader {
             None => Err(ErrorCode::NotLeaderOrFollower),
@@ -218,7 +223,7 @@ impl Replica {
         }
     }
 
-    /// Whether somebody who knows `epoch` asks the right leader.
+    /// Checks that this node is the leader and that the client's `epoch` is current.
     pub fn validate_epoch(&self, epoch: LeaderEpoch) -> Result<&Leader, ErrorCode> {
         let leader = self.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         if epoch < leader.epoch() && planted!(self.log.switch(), "old-leader-epoch-served") {
@@ -227,8 +232,8 @@ impl Replica {
         leader.validate_epoch(epoch).map(|()| leader)
     }
 
-    /// Appends a validated batch; [`Replica::validate_append`] has let it in. The ticket waits: also with acks=0, whose producer hears
-    /// nothing, for until it is written its request is charged.
+    /// Appends a validated batch that [`Replica::validate_append`] has admitted. The ticket waits
+    /// even with acks=0, because the request is charged until the batch is written.
     pub fn append(
         &mut self,
         now: Now,
@@ -258,7 +263,8 @@ impl Replica {
         Ok(appended)
     }
 
-    /// Appends a batch of this node's own, for whoever follows the high watermark by himself; [`Replica::validate_append`] has let it in.
+    /// Appends an internal batch that [`Replica::validate_append`] has admitted. The caller tracks
+    /// the high watermark itself.
     pub fn append_own(&mut self, now: Now, batch: Bytes) -> Result<Appended, Refusal> {
         let epoch = self
             .leader
@@ -268,7 +274,7 @@ impl Replica {
         self.log.append(now, batch, epoch, Origin::Node)
     }
 
-    /// Appends the end of a transaction; the ticket waits until every in-sync replica has promised it.
+    /// Appends a transaction marker. The ticket waits until every in-sync replica has promised it.
     pub fn end_transaction(
         &mut self,
         now: Now,
@@ -285,7 +291,8 @@ impl Replica {
         Ok(appended)
     }
 
-    /// The log has moved on: promises, high watermark, and whoever waited for them. Whether the high watermark moved.
+    /// Updates promises and the high watermark after log progress, and releases satisfied waiters.
+    /// Returns whether the high watermark advanced.
     pub fn advance(&mut self, fx: &mut impl Emit, out: &mut Vec<Released>) -> bool {
         let promised = self.promised();
         let Some(leader) = &mut self.leader else {
@@ -357,7 +364,7 @@ impl Replica {
         moved
     }
 
-    /// What this node has promised to keep.
+    /// The offset below which this node has promised all records.
     pub fn promised(&self) -> Offset {
         match self.promise {
             Promise::Flushed if !planted!(self.log.switch(), "high-watermark-over-written") => {
@@ -367,27 +374,27 @@ impl Replica {
         }
     }
 
-    /// What the word "promised" means here.
+    /// The durability of this node's promises.
     pub fn promise(&self) -> Promise {
         self.promise
     }
 
-    /// What every reader may see.
+    /// The high watermark, which bounds consumer reads.
     pub fn high_watermark(&self) -> Offset {
         self.leader
             .as_ref()
             .map_or(self.high_watermark, Leader::high_watermark)
     }
 
-    /// What a reader of committed transactions may see.
+    /// The last stable offset, which bounds `read_committed` reads.
     pub fn last_stable_offset(&self) -> Offset {
         let high_watermark = self.high_watermark();
         let unstable = self.log.first_unstable_offset();
         unstable.map_or(high_watermark, |first| first.min(high_watermark))
     }
 
-    /// The end of what producers believe to be there, whatever is promised: of the last batch of this leader term with acks 0 or 1, or of
-    /// all that was there before.
+    /// The end of the records that producers may assume to exist, promised or not: the end of this
+    /// term's last acks=0 or acks=1 batch, or else the log end offset when the term started.
     pub fn taken(&self) -> Offset {
         self.taken
     }
@@ -397,7 +404,9 @@ impl Replica {
         self.all.furthest()
     }
 
-    /// Where a reader's log, whose last record before `from` has the epoch `last`, parts from this one. `Err`: `last` is unknown here.
+    /// Finds where a fetcher's log diverges from this one, given the epoch `last` of its last
+    /// record before `from`. Fails if `last` is unknown here or `from` is below the log start
+    /// offset.
     pub fn divergence(
         &self,
         last: LeaderEpoch,

@@ -1,7 +1,8 @@
-//! Producers that wait for a cursor to pass the end of their batch. A waiter is data: a ticket and what it will be answered.
+//! Producers waiting for a cursor to pass the end of their batch. A waiter is plain data: a ticket
+//! and its result.
 //!
-//! A1: whoever is released by a cursor has his whole batch below it.
-//! A2: they stand in the order of their batches' ends; those with the same end in the order in which they came (duplicates share ends).
+//! - A1: a waiter is released only when its entire batch is below the cursor.
+//! - A2: waiters are ordered by batch end offset, then by arrival (duplicates share an end offset).
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    /// Somebody waits.
+    /// Adds a waiter.
     pub fn push(&mut self, ticket: Ticket, appended: Appended) {
         // Only a duplicate stands before others.
         let place = match self.waiting.back() {
@@ -31,13 +32,13 @@ impl Waiters {
         self.waiting.partition_point(below)
     }
 
-    /// Takes one waiter whose batch lies below `cursor`.
+    /// Removes one waiter whose batch is below `cursor`.
     pub fn pop(&mut self, cursor: Offset) -> Option<(Ticket, Appended)> {
         self.waiting
             .pop_front_if(|(_, appended)| appended.next <= cursor)
     }
 
-    /// Takes all whose batch reaches beyond `from`.
+    /// Removes all waiters whose batch extends beyond `from`.
     pub fn split(&mut self, from: Offset) -> Vec<Ticket> {
         let gone = self.waiting.split_off(self.up_to(from));
         gone.into_iter().map(|(ticket, _)| ticket).collect()
@@ -48,7 +49,7 @@ impl Waiters {
         self.waiting.back().map(|(_, appended)| appended.next)
     }
 
-    /// How many wait.
+    /// The number of waiters.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
