@@ -1,53 +1,53 @@
-//! What is asked of another node, and what becomes of it.
+//! A request to another node, and its outcome.
 
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ottla_protocol::{ApiKey, EncodeError, Reader, Writer};
 
-/// A request, as its sender knows it. Its bytes are made when the version is known.
+/// An outgoing request. It is encoded once the API version has been negotiated.
 pub trait Call {
-    /// Which API.
+    /// The API key.
     fn key(&self) -> ApiKey;
-    /// The versions in which it can be said, and its answer be read.
+    /// The versions in which the request can be encoded and its response decoded.
     fn versions(&self) -> RangeInclusive<i16>;
-    /// Writes its body.
+    /// Encodes the request body.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
     /// The timeout, counted from the call. On a channel that is not pipelined, it starts again when
     /// the request is sent.
     fn patience_ms(&self) -> i64;
 }
 
-/// A call that is over.
+/// A completed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended<C> {
     /// The call.
     pub call: C,
-    /// The answer's version and its body.
+    /// The version and body of the response.
     pub result: Result<(i16, Bytes), Failure>,
 }
 
-/// Why there is no answer.
+/// The reason a call got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Nobody listens there: the node is not running.
+    /// The connection was refused: the node is not running.
     Refused,
-    /// There is no connection, or it broke: the request may have been served.
+    /// The connection failed or broke. The request may have been processed.
     Lost,
-    /// It took too long: the request may have been served.
+    /// The call timed out. The request may have been processed.
     Late,
     /// No version that the node supports can carry the request. It was not sent.
     Unsupported {
         /// The node's lowest and highest version of the API, if it has the API.
         offered: Option<(i16, i16)>,
     },
-    /// The node answers what was not asked, or nothing that can be read.
+    /// The response was unexpected or could not be decoded.
     Garbled,
-    /// Too much waits already.
+    /// Too many calls are pending.
     Full,
 }
 
-/// Reads an answer to its last byte.
+/// Decodes a response, and rejects trailing bytes.
 pub fn read_all<'a, T>(
     body: &'a [u8],
     decode: impl FnOnce(&mut Reader<'a>) -> Result<T, ottla_protocol::DecodeError>,

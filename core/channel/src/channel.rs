@@ -1,4 +1,4 @@
-//! The channel itself. The table of its states is in the crate's header.
+//! The channel's state machine. The crate documentation lists its states.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::{Call, Connections, Ended, Failure, Versions, limits};
 /// The version in which a node is asked for its versions, and that which every node has.
 const GREETINGS: [i16; 2] = [3, 0];
 
-/// Who asks, and whom.
+/// The target node and the client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Where the node listens.
+    /// The node's address.
     pub to: Endpoint,
-    /// What it is told that its client is called.
+    /// The client id sent in request headers.
     pub client_id: Arc<str>,
     /// The client's version.
     pub software_version: Arc<str>,
@@ -52,7 +52,7 @@ struct Waiting<C> {
     until: Time,
 }
 
-/// One outgoing connection, again and again.
+/// An outgoing connection that reconnects on demand.
 #[derive(Clone, Debug)]
 pub struct Channel<C> {
     settings: Settings,
@@ -87,12 +87,12 @@ impl<C: Call> Channel<C> {
         }
     }
 
-    /// Where it leads.
+    /// The target endpoint.
     pub fn to(&self) -> &Endpoint {
         &self.settings.to
     }
 
-    /// Its connection, while there is one or is to be.
+    /// The connection, if one is open or being opened.
     pub fn conn(&self) -> Option<Conn> {
         match &self.state {
             State::Resting(_) => None,
@@ -123,17 +123,18 @@ impl<C: Call> Channel<C> {
         }
     }
 
-    /// Calls that are not over.
+    /// The number of pending calls.
     pub fn len(&self) -> usize {
         self.waiting.len() + self.sent.len()
     }
 
-    /// Whether nobody waits for anything.
+    /// Whether no call is pending.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Asks. It is sent by the next [`Channel::work`], or when the node can be reached.
+    /// Queues a call. The next [`Channel::work`] sends it, or a later one once the node is
+    /// reachable.
     pub fn call(&mut self, now: Now, call: C, ended: &mut Vec<Ended<C>>) {
         if self.len() >= limits::CALLS {
             let result = Err(Failure::Full);
@@ -148,7 +149,7 @@ impl<C: Call> Channel<C> {
         self.waiting.push_back(Waiting { call, until });
     }
 
-    /// The connection is there.
+    /// Handles an established connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn) {
         if let State::Connecting(asked, _) = self.state
             && asked == conn
@@ -158,7 +159,7 @@ impl<C: Call> Channel<C> {
         }
     }
 
-    /// Bytes have come.
+    /// Handles received bytes.
     pub fn on_received<M: Machine>(
         &mut self,
         now: Now,
@@ -186,7 +187,7 @@ impl<C: Call> Channel<C> {
         }
     }
 
-    /// The connection is no more, or has never been.
+    /// Handles a closed connection or a failed connection attempt.
     pub fn on_closed(&mut self, now: Now, conn: Conn, why: Why, ended: &mut Vec<Ended<C>>) {
         if self.conn() != Some(conn) {
             return; // it was given up
@@ -198,7 +199,8 @@ impl<C: Call> Channel<C> {
         self.rest(now, failure, ended);
     }
 
-    /// Ends what is late, connects when somebody waits, and sends what can be sent. It is called at the end of every turn.
+    /// Expires overdue calls, connects if calls are queued, and sends what it can. The owner calls
+    /// this at the end of every turn.
     pub fn work<M: Machine>(
         &mut self,
         now: Now,

@@ -1,21 +1,23 @@
-//! An outgoing connection to a node that speaks Kafka's protocol: it connects when there is something to ask, finds out which versions the node
-//! has, and asks many things at a time. A broker has channels to the other nodes.
+//! An outgoing Kafka protocol connection. It connects on demand, negotiates API versions, and can
+//! pipeline requests. A broker uses channels to reach other nodes.
 //!
-//! Inputs: [`Call`]s of its owner, the driver's events of its connection. Effects: that connection. What became of a call is told as [`Ended`].
+//! The inputs are the owner's [`Call`]s and the driver's connection events. All effects concern
+//! that connection. The outcome of each call is returned as [`Ended`].
 //!
-//! | state | on | becomes |
+//! | state | event | next |
 //! |---|---|---|
-//! | Resting | a call waits, and the pause after a failure is over | Connecting |
-//! | Connecting | opened | Greeting (ApiVersions is asked) |
-//! | Greeting | its answer | Open (what waits is sent) |
-//! | Greeting, Open | a call is late, an answer cannot be read | Resting, and the connection is closed |
+//! | Resting | a call is queued and the backoff has elapsed | Connecting |
+//! | Connecting | opened | Greeting (ApiVersions is sent) |
+//! | Greeting | the ApiVersions response | Open (queued calls are sent) |
+//! | Greeting, Open | a call times out, or a response is malformed | Resting, and the connection is closed |
 //! | any | the connection is closed | Resting |
 //!
-//! H1: every call ends once: answered, or failed.
-//! H2: answers come in the order of the requests; another one ends the connection.
-//! H3: a call that is late ends the connection with all that is in flight: what stands behind it would be late as well.
-//! H4: a length is judged before room for the answer is asked for.
-//! H5: a channel that is not pipelined has at most one request in flight.
+//! - H1: every call ends exactly once, with a response or a failure.
+//! - H2: responses arrive in request order. Any other response closes the connection.
+//! - H3: an in-flight call that times out closes the connection and fails all calls, because those
+//!   behind it would time out too.
+//! - H4: a response's length is validated before buffer space is requested for it.
+//! - H5: a channel that is not pipelined has at most one request in flight.
 #![forbid(unsafe_code)]
 
 mod call;
@@ -29,20 +31,21 @@ pub use versions::Versions;
 
 use ottla_machine::Conn;
 
-/// Names for the connections that a machine asks for itself: odd numbers, so that they are none that its driver has accepted.
+/// Allocates ids for outgoing connections. They are odd, so they never collide with the ids of
+/// connections that the driver accepts.
 #[derive(Clone, Debug, Default)]
 pub struct Connections {
     named: u64,
 }
 
 impl Connections {
-    /// A name that was never used before.
+    /// Returns a new connection id.
     pub fn name(&mut self) -> Conn {
         self.named += 1;
         Conn(2 * self.named - 1)
     }
 
-    /// Whether this connection was asked for, and not accepted.
+    /// Whether the connection is outgoing.
     pub fn is_own(conn: Conn) -> bool {
         conn.0 % 2 == 1
     }

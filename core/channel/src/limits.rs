@@ -1,16 +1,19 @@
-//! The bounds of a channel.
+//! Channel limits.
 
-/// The largest answer that is read. Kafka's own bound of what one node fetches from another is below it, but for a single larger batch.
+/// The maximum response size. Kafka's limit on replica fetch responses is lower, except for a
+/// single oversized batch.
 pub const ANSWER_BYTES: i32 = 256 << 20;
 
-/// Calls that wait or are in flight: who asks for more is told at once.
+/// The maximum number of queued and in-flight calls. Further calls fail immediately.
 pub const CALLS: usize = 10_000;
 
-/// The pause after a failure (`reconnect.backoff.ms`), doubled by each that follows up to [`MOST_PAUSE_MS`].
+/// The backoff after a failure (`reconnect.backoff.ms`). It doubles with each further failure, up
+/// to [`MOST_PAUSE_MS`].
 pub const PAUSE_MS: i64 = 50;
 
 /// `reconnect.backoff.max.ms`.
 pub const MOST_PAUSE_MS: i64 = 1000;
 
-/// How long a node may take to accept a connection and to say which versions it has (`socket.connection.setup.timeout.ms`).
+/// The timeout for connecting, and for the ApiVersions response
+/// (`socket.connection.setup.timeout.ms`).
 pub const SETUP_MS: i64 = 10_000;

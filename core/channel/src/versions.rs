@@ -1,4 +1,4 @@
-//! Which versions of which API a node has.
+//! The API versions that a node supports.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::ApiVersionsResponse;
 
-/// What a node has said of itself.
+/// The version ranges that a node has advertised.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
     ranges: BTreeMap<i16, (i16, i16)>,
 }
 
 impl Versions {
-    /// Takes its answer to ApiVersions.
+    /// Reads an ApiVersions response.
     pub fn new(response: &ApiVersionsResponse<'_>) -> Versions {
         let keys = response.api_keys.iter();
         Versions {
@@ -28,7 +28,7 @@ impl Versions {
         self.ranges.get(&key.code()).copied()
     }
 
-    /// The newest version that it has in common with `ours`.
+    /// The highest version that the node has in common with `ours`.
     pub fn newest(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Option<i16> {
         let (first, last) = self.offered(key)?;
         let newest = last.min(*ours.end());
