@@ -1,8 +1,9 @@
-//! Coordinators: state whose truth is a partition of an internal topic, decided in `ottla_replicated::Runtime`. [`Groups`] is one
-//! partition's share of the groups (`__consumer_offsets`), [`transaction::Transactions`] one of the transactions (`__transaction_state`).
+//! Coordinators: state machines backed by a partition of an internal topic and driven by
+//! `ottla_replicated::Runtime`. [`Groups`] holds the groups of one `__consumer_offsets` partition,
+//! and [`transaction::Transactions`] the transactions of one `__transaction_state` partition.
 //!
-//! What is asked comes in as a request with a ticket and leaves as a response; what is decided is written as Kafka's own records. Knows no
-//! log: the shard reads and writes it.
+//! Each request carries a ticket and gets a response. Decisions are written as records in Kafka's
+//! format. This crate does not access the log: the shard reads and writes it.
 #![forbid(unsafe_code)]
 
 mod group;

@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe: a group of consumers (KIP-848) as its records say. Another broker wrote them; here nobody joins such a group, and
-//! nobody is missed in it.
+//! ConsumerGroupDescribe: describes a KIP-848 consumer group from records that another broker
+//! wrote. Members cannot join such a group here, and its sessions do not expire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! DeleteGroups: an empty group goes, with its commits.
+//! DeleteGroups: deletes an empty group and its committed offsets.
 
 use std::sync::Arc;
 

@@ -1,8 +1,10 @@
-//! The groups of one partition of `__consumer_offsets`, as replicated state: a fold of its log, and who decides what.
+//! The groups of one `__consumer_offsets` partition as replicated state: log replay and request
+//! dispatch.
 //!
-//! G1: hard state is what the records say, nothing else: a commit of a transaction waits for its marker.
-//! G2: of two commits of one partition the one that was written later holds, be it in a transaction or not.
-//! G3: a commit makes a classic group, be it in an open transaction; with its last commit it is still there, and nobody in it.
+//! - G1: hard state comes only from records. A transactional commit takes effect at its marker.
+//! - G2: of two commits for one partition, the one written later wins, transactional or not.
+//! - G3: a commit creates a classic group, even in an open transaction. The group remains, without
+//!   members, after its last commit is removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

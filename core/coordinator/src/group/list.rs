@@ -1,5 +1,5 @@
-//! ListGroups: the groups of every kind that are known here, a bounded number of them at a time. Each that is there all the while is in
-//! the list once.
+//! ListGroups: lists groups of every type in bounded slices. A group that exists throughout the
+//! listing appears exactly once.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What groups are asked and what they answer. All of it is owned: a question may wait for others, an answer for the high watermark.
+//! Group requests and responses. They own their data, because a request may wait for other
+//! requests, and a response for the high watermark.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::record::Kind;
 use crate::transaction::Producer;
 
-/// Who speaks: a member of a generation, or nobody in particular.
+/// The sender of a request: a member of a generation, or a non-member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The group.
@@ -21,7 +22,7 @@ pub struct Identity {
     pub instance: Option<Arc<str>>,
 }
 
-/// What groups are asked.
+/// A request to the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Be a member of the next generation.
@@ -43,9 +44,9 @@ pub enum Request {
     FetchOffsets {
         /// The group.
         group: Arc<str>,
-        /// Which; `None` is all there are.
+        /// The partitions to fetch; `None` means all.
         topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
-        /// Whether what a transaction has left open is an error.
+        /// Whether a pending transactional commit is an error.
         require_stable: bool,
     },
     /// Forget committed offsets.
@@ -89,7 +90,7 @@ pub struct Join {
     pub rebalance_timeout_ms: i32,
     /// `consumer`, `connect`, ..
     pub protocol_type: Arc<str>,
-    /// What it can do, the best first, each with what it has to say about it.
+    /// The supported protocols with their metadata, in order of preference.
     pub protocols: Vec<(Arc<str>, Bytes)>,
     /// Whether a new member must come again with the id it is given (version 4).
     pub requires_member_id: bool,
@@ -100,7 +101,7 @@ pub struct Join {
 /// SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sync {
-    /// Who.
+    /// The sender.
     pub identity: Identity,
     /// The protocol type that it believes in.
     pub protocol_type: Option<Arc<str>>,
@@ -113,24 +114,24 @@ pub struct Sync {
 /// OffsetCommit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitOffsets {
-    /// Who.
+    /// The sender.
     pub identity: Identity,
     /// Whether the client knows GROUP_ID_NOT_FOUND (version 9).
     pub knows_group_not_found: bool,
-    /// How long they are kept, milliseconds; -1: as the broker says.
+    /// The retention in milliseconds; -1 uses the broker's setting.
     pub retention_ms: i64,
-    /// What.
+    /// The offsets to commit.
     pub commits: Vec<NewCommit>,
-    /// With which transaction it counts, or not at all, and whose that is.
+    /// The transaction that the commit belongs to, and its producer.
     pub transaction: Option<(Transactional, Producer)>,
 }
 
-/// What a producer says of the transaction in which it writes.
+/// A producer's description of its transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transactional {
     /// The transactional id.
     pub id: Arc<str>,
-    /// The client has told the coordinator of the partition (until `transaction.version` 2); otherwise the partition does.
+    /// Whether the client has added the partition itself (before `transaction.version` 2).
     pub verify_only: bool,
 }
 
@@ -151,7 +152,7 @@ pub struct NewCommit {
     pub metadata: Box<str>,
 }
 
-/// What groups answer: to each request the variant of its name, or `Refused`.
+/// A group coordinator response: the variant named after the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
     /// Of `Join`.
@@ -176,16 +177,17 @@ pub enum Response {
     Listed(Vec<Listed>),
     /// Of `Delete`.
     Deleted(Result<(), ErrorCode>),
-    /// Nothing was done about the whole request.
+    /// The entire request was rejected.
     Refused(ErrorCode),
 }
 
-/// What became of one partition: it bears its name, for whoever asked may know other topics by now.
+/// The result for one partition. It includes the topic name, because the caller's metadata may have
+/// changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
     /// The topic.
     pub topic: Arc<str>,
-    /// Its id, as far as it was asked for.
+    /// The topic id, if the request had one.
     pub topic_id: Uuid,
     /// The partition.
     pub partition: i32,
@@ -193,7 +195,7 @@ pub struct Said {
     pub error: ErrorCode,
 }
 
-/// JoinGroup's answer.
+/// The JoinGroup response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Joined {
     /// NONE, or why not.
@@ -204,28 +206,28 @@ pub struct Joined {
     pub protocol_type: Option<Arc<str>>,
     /// The protocol that all have.
     pub protocol: Option<Arc<str>>,
-    /// Who assigns; empty with an error.
+    /// The group leader; empty on error.
     pub leader: Arc<str>,
     /// The leader need not assign: the assignment stands.
     pub skip_assignment: bool,
     /// The member's id.
     pub member: Arc<str>,
-    /// For the leader: every member, its static id, and what it has said.
+    /// For the leader: each member with its group instance id and metadata.
     pub members: Vec<(Arc<str>, Option<Arc<str>>, Bytes)>,
 }
 
-/// SyncGroup's answer.
+/// The SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synced {
     /// The type of all members.
     pub protocol_type: Option<Arc<str>>,
     /// The protocol that all have.
     pub protocol: Option<Arc<str>>,
-    /// What is the member's.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
-/// A topic of OffsetFetch's answer.
+/// One topic of an OffsetFetch response.
 pub type FetchedTopic = (Arc<str>, Vec<(i32, Result<Fetched, ErrorCode>)>);
 
 /// A committed offset.
@@ -253,9 +255,9 @@ impl Fetched {
 /// Where a group is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// Nobody is here.
+    /// The group has no members.
     Empty,
-    /// Members are asked to join again.
+    /// Members must rejoin.
     PreparingRebalance,
     /// All have joined; the leader's assignment is not stored yet.
     CompletingRebalance,
@@ -264,7 +266,7 @@ pub enum State {
 }
 
 impl State {
-    /// Kafka's word.
+    /// Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -278,7 +280,7 @@ impl State {
 /// Why a group is not described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undescribed {
-    /// There is none of that name.
+    /// The group does not exist.
     NotFound,
     /// It is of another kind.
     OtherKind,
@@ -293,7 +295,7 @@ pub struct Described {
     pub protocol_type: Arc<str>,
     /// The protocol of a stable group.
     pub protocol: Arc<str>,
-    /// Who is here.
+    /// The members.
     pub members: Vec<DescribedMember>,
 }
 
@@ -308,9 +310,9 @@ pub struct DescribedMember {
     pub client_id: Arc<str>,
     /// Where it is.
     pub client_host: Arc<str>,
-    /// What it has said; only of a stable group.
+    /// The member's metadata; set only in a stable group.
     pub metadata: Bytes,
-    /// What is its own; only of a stable group.
+    /// The member's assignment; set only in a stable group.
     pub assignment: Bytes,
 }
 
@@ -330,18 +332,18 @@ pub struct Listed {
 /// Where a group of consumers is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Nobody is here.
+    /// The group has no members.
     Empty,
     /// It has changed since it was last assigned.
     Assigning,
-    /// Not all members have taken up what they were assigned.
+    /// Some members have not reached their target assignment.
     Reconciling,
     /// All have.
     Stable,
 }
 
 impl Progress {
-    /// Kafka's word.
+    /// Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Progress::Empty => "Empty",
@@ -361,9 +363,9 @@ pub struct Consumers {
     pub epoch: i32,
     /// Of which epoch its assignment is.
     pub assignment_epoch: i32,
-    /// The assignor that most members want; `None`: nobody has said.
+    /// The assignor that most members prefer, if any has a preference.
     pub assignor: Option<Arc<str>>,
-    /// Who is in it.
+    /// The members.
     pub members: Vec<Consumer>,
 }
 
@@ -374,7 +376,7 @@ pub struct Consumer {
     pub id: Arc<str>,
     /// Its static id.
     pub instance: Option<Arc<str>>,
-    /// Where it is, as it says.
+    /// The member's rack.
     pub rack: Option<Arc<str>>,
     /// Which assignment it has taken up.
     pub epoch: i32,

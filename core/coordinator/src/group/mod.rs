@@ -1,8 +1,8 @@
-//! Groups: who consumes together, and how far they are.
+//! The group coordinator: membership and committed offsets.
 //!
-//! `groups` is the replicated state and says who decides what; `stored` is what the log says of a group, `classic` who is here now and how a
-//! rebalance goes on, `consumers` the groups of the newer protocol as far as their records tell, `offsets` the commits. One file per
-//! request.
+//! `groups` is the replicated state and dispatches requests. `stored` is a group's state in the
+//! log, `classic` handles live membership and rebalances, `consumers` describes KIP-848 groups from
+//! their records, and `offsets` handles commits. Each request type has its own file.
 
 mod classic;
 mod consumers;
@@ -26,7 +26,8 @@ pub use soft::Soft;
 pub use stored::Stored;
 pub use view::{Settings, Timer, View};
 
-/// Which partition of `__consumer_offsets` has a group, of so many: Java's hash of the name, made positive.
+/// The `__consumer_offsets` partition of a group: Java's hash of the name, made positive, modulo
+/// `partitions`.
 pub fn partition_of(group: &str, partitions: i32) -> i32 {
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))

@@ -1,5 +1,5 @@
-//! The records of `__consumer_offsets`, owned. In and out: Kafka's keys and values (types 0 to 2 are a classic group's and everybody's
-//! commits; the others are kept for whoever understands them).
+//! Owned records of `__consumer_offsets`, converted from and to Kafka's keys and values. Types 0 to
+//! 2 are offset commits and classic group metadata. Other types are retained unparsed.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Kafka's word.
+    /// Kafka's name for the group type.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Classic => "classic",
@@ -45,14 +45,14 @@ pub enum Record {
         topic: Arc<str>,
         /// The partition.
         partition: i32,
-        /// What was committed.
+        /// The committed offset.
         commit: Option<Commit>,
     },
     /// Type 2: a classic group as it is now, or is no more.
     Group {
         /// The group.
         group: Arc<str>,
-        /// What is known of it.
+        /// The group metadata.
         metadata: Option<Arc<Metadata>>,
     },
     /// A record of a group of another kind, kept as it is.
@@ -61,18 +61,18 @@ pub enum Record {
         group: Arc<str>,
         /// Of which kind.
         kind: Kind,
-        /// What it is about.
+        /// The record's subject.
         about: About,
         /// Its key.
         key: Bytes,
-        /// What it says, if it is there still; of the kinds that nobody asks about only that it is there.
+        /// The value, unless deleted. For types that are never queried, it only marks presence.
         value: Option<Bytes>,
     },
-    /// A type that nobody here knows.
+    /// An unknown record type.
     Unknown,
 }
 
-/// What a kept record is about. Apache Kafka does not load a log in which the end of one comes before that of a later one here.
+/// The subject of a retained record. Kafka does not load a log whose tombstones violate this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum About {
     /// The group itself.
@@ -81,7 +81,7 @@ pub enum About {
     Member,
     /// Something else.
     Other,
-    /// What a member reads, or is to read.
+    /// A member's current or target assignment.
     Assignment,
 }
 
@@ -96,7 +96,7 @@ pub struct Commit {
     pub metadata: Box<str>,
     /// When it was committed, wall time in milliseconds.
     pub commit_timestamp: i64,
-    /// When it expires; -1: as the broker says.
+    /// The expiration time; -1 uses the broker's retention.
     pub expire_timestamp: i64,
     /// The topic's id; zero unknown.
     pub topic_id: Uuid,
@@ -104,7 +104,7 @@ pub struct Commit {
     pub at: Offset,
 }
 
-/// A classic group, as its record says.
+/// The stored metadata of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
     /// `consumer`, ..; empty when no member was ever here.
@@ -113,7 +113,7 @@ pub struct Metadata {
     pub generation: i32,
     /// The protocol that all members have.
     pub protocol: Option<Arc<str>>,
-    /// Who assigned.
+    /// The leader that computed the assignment.
     pub leader: Option<Arc<str>>,
     /// Since when it is in its state, wall time in milliseconds; -1 unknown.
     pub since: i64,
@@ -121,7 +121,7 @@ pub struct Metadata {
     pub members: Vec<StoredMember>,
 }
 
-/// A member, as the group's record says.
+/// A member as stored in the group's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredMember {
     /// Its id.
@@ -136,14 +136,14 @@ pub struct StoredMember {
     pub rebalance_timeout_ms: i32,
     /// How long it may be silent, milliseconds.
     pub session_timeout_ms: i32,
-    /// What it has said about the group's protocol.
+    /// The member's metadata for the group's protocol.
     pub subscription: Bytes,
-    /// What is its own.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
 impl Metadata {
-    /// Whether nobody has assigned this generation: it was told, and another one followed.
+    /// Whether this generation was announced but superseded before it got an assignment.
     pub fn is_unassigned(&self) -> bool {
         self.leader.is_none() && !self.members.is_empty()
     }

@@ -1,4 +1,4 @@
-//! What a leader term knows of groups that no record says. It dies with the leader term.
+//! Group state that is not in the log. It is discarded when the leader term ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::messages::State;
 use super::stored::Stored;
 use super::turn::Turn;
 
-/// What a leader term knows beside the log.
+/// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
 pub struct Soft {
     /// Who is here, of the groups in which anybody is or waits, or whose generation the log does not know.

@@ -1,4 +1,4 @@
-//! What the log says of one group: its own record, its commits, and that there are records of another kind.
+//! One group's state in the log: its metadata, its offsets, and any records of other types.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,24 +14,25 @@ pub type Topics = BTreeMap<Arc<str>, BTreeMap<i32, Commit>>;
 /// One group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stored {
-    /// There is a classic group: its own record or a commit has made it, and the end of its record alone unmakes it.
+    /// Whether a classic group exists. Its record or a commit creates it, and only its record's
+    /// tombstone removes it.
     pub is_classic: bool,
     /// The classic group's record.
     pub metadata: Option<Arc<Metadata>>,
     /// Its commits.
     pub topics: Topics,
-    /// Where the last record is that said anything of it.
+    /// The offset of the group's latest record.
     pub changed: Offset,
     /// The records of a group of another kind.
     pub kept: Option<Box<Kept>>,
 }
 
-/// A group of another kind: what is needed to list and to delete it, and to describe one of consumers.
+/// A non-classic group: the data needed to list and delete it, and to describe a consumer group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Kept {
     /// Which.
     pub kind: Kind,
-    /// Its records: what each is about and its key, and what it says.
+    /// The record values, by subject and key.
     pub records: BTreeMap<(About, Bytes), Bytes>,
 }
 

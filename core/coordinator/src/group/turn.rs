@@ -1,4 +1,4 @@
-//! One decision in the making: what it looks at, and what has come of it so far.
+//! The context of one group decision: its inputs and its output so far.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use super::view::{Timer, View};
 pub(super) struct Turn<'a, E> {
     /// When.
     pub now: Now,
-    /// What it looks at besides the groups.
+    /// The external inputs.
     pub view: &'a View,
     /// The groups as the log has them.
     pub hard: &'a Groups,
-    /// What has come of it.
+    /// The output so far.
     pub decision: Decision<Groups>,
-    /// What is counted.
+    /// The effect sink.
     pub fx: &'a mut E,
 }
 
@@ -35,12 +35,12 @@ impl<'a, E> Turn<'a, E> {
         }
     }
 
-    /// What the log has of a group.
+    /// A group's stored state.
     pub fn stored(&self, group: &str) -> Option<&'a Stored> {
         self.hard.group(group)
     }
 
-    /// What the log has of a classic group.
+    /// A classic group's stored metadata.
     pub fn metadata(&self, group: &str) -> Option<&'a Metadata> {
         self.stored(group)?.metadata.as_deref()
     }
@@ -62,7 +62,7 @@ impl<'a, E> Turn<'a, E> {
         self.set_at(timer, self.now.mono.after_ms(after_ms));
     }
 
-    /// What was begun goes on when it is this machine's turn again: a deadline that has come already would be met at once.
+    /// Continues the work in the next turn. A deadline that is already due would fire in this one.
     pub fn go_on(&mut self, timer: Timer) {
         self.set_at(timer, Time(self.now.mono.0 + 1));
     }
@@ -75,19 +75,19 @@ impl<'a, E> Turn<'a, E> {
         self.decision.timers.push((timer, None));
     }
 
-    /// Answers at once: nothing that is not committed is told.
+    /// Responds immediately. The response must not expose uncommitted state.
     pub fn answer(&mut self, ticket: Ticket, response: Response) {
         self.decision.replies.push((ticket, response, Release::Now));
     }
 
-    /// Answers when the records of this decision are committed; without any, when all that there are are.
+    /// Responds once this decision's records are committed, or all earlier records if it has none.
     pub fn answer_with_records(&mut self, ticket: Ticket, response: Response) {
         self.decision
             .replies
             .push((ticket, response, Release::WithRecords));
     }
 
-    /// Answers when the records of this decision are committed; at once when there are none.
+    /// Responds once this decision's records are committed, or immediately if it has none.
     pub fn answer_with_own_records(&mut self, ticket: Ticket, response: Response) {
         if self.decision.records.is_empty() {
             self.answer(ticket, response);
@@ -96,8 +96,8 @@ impl<'a, E> Turn<'a, E> {
         }
     }
 
-    /// Answers what was deleted of a group: when the records of this decision are committed; without any, when those are by which it was
-    /// gone already. Nobody else may wait for them.
+    /// Responds to a deletion once this decision's records are committed. If it has none, waits for
+    /// the records that already deleted the data, which may have no other waiter.
     pub fn answer_gone(&mut self, group: &str, ticket: Ticket, response: Response) {
         if self.decision.records.is_empty() {
             self.answer_of(group, ticket, response);
@@ -106,7 +106,7 @@ impl<'a, E> Turn<'a, E> {
         }
     }
 
-    /// Answers what the log says of a group, when that is committed.
+    /// Responds with a group's stored state once that is committed.
     pub fn answer_of(&mut self, group: &str, ticket: Ticket, response: Response) {
         let last = self
             .stored(group)

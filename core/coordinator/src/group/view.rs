@@ -1,4 +1,4 @@
-//! What a decision about groups looks at besides them: the metadata, the node's settings; and what its deadlines are named by.
+//! The external inputs of group decisions (metadata and node settings), and their timer keys.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use ottla_machine::{Rng, Switch, Ticket};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
-/// What groups look at besides themselves.
+/// The external inputs of group decisions.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The committed metadata.
     pub image: Arc<Image>,
     /// The node's settings.
     pub settings: Arc<Settings>,
-    /// Where member ids are drawn from; another stream for each life and partition.
+    /// Generates member ids. Each incarnation and partition has its own stream.
     pub rng: Rng,
     /// Which planted mistake is switched on, and the bounds.
     pub switch: Switch,
@@ -61,7 +61,7 @@ impl Settings {
     }
 }
 
-/// What the deadlines of groups are named by.
+/// The keys of group deadlines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// A member of a group has been silent for too long, or has not come again with its id.
@@ -70,14 +70,14 @@ pub enum Timer {
     Join(Arc<str>),
     /// A group waits no longer for members to fetch their assignment.
     Sync(Arc<str>),
-    /// What has expired is looked for.
+    /// The next expiration check.
     Expiry,
     /// Commits of topics that are no more are looked for.
     Deletion,
     /// The members that the log knows are taken up.
     Revival,
-    /// The members of a group of consumers, whom nobody can hear of here.
+    /// The session timeout of a consumer group's members, which cannot send heartbeats here.
     Absent(Arc<str>),
-    /// A long list goes on.
+    /// Continues a long listing.
     List(Ticket),
 }

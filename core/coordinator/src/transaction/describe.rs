@@ -1,4 +1,4 @@
-//! DescribeTransactions and ListTransactions. A long list is looked through a slice at a time.
+//! DescribeTransactions and ListTransactions. Long lists are scanned in slices.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Transactional ids that nobody has used for `transactional.id.expiration.ms` are forgotten; and a transaction whose time is up by the date is aborted,
-//! though its own deadline, which no new date moves, has not come.
+//! Removes transactional ids unused for `transactional.id.expiration.ms`. Also aborts transactions
+//! that have timed out by the wall clock, even if their monotonic deadline has not been reached.
 
 use std::ops::Bound;
 

@@ -1,4 +1,5 @@
-//! InitProducerId: a producer takes a transactional id. Whoever had it may not go on, and what that one had open is aborted first.
+//! InitProducerId: a producer acquires a transactional id. The previous holder is fenced, and its
+//! open transaction is aborted first.
 
 use ottla_machine::{Emit, Ticket, planted, sometimes};
 use ottla_protocol::ErrorCode;

@@ -1,4 +1,4 @@
-//! What transactions are asked, what they answer, and what they want done elsewhere.
+//! Transaction requests, responses, and the marker writes that the coordinator requests.
 
 use std::sync::Arc;
 
@@ -10,25 +10,25 @@ use super::state::{Partitions, Transaction};
 /// A producer as it calls itself: id and epoch.
 pub type Producer = (ProducerId, i16);
 
-/// What transactions are asked. `id` is the transactional id.
+/// A request to the transaction coordinator. `id` is the transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// A producer takes the id; whoever had it may not go on.
+    /// A producer acquires the id and fences its previous holder.
     InitProducerId {
         /// Which.
         id: Arc<str>,
         /// How long its transactions may last, milliseconds.
         timeout_ms: i32,
-        /// With what it has gone on until now (KIP-360); `None`: it is new.
+        /// The producer's current id and epoch (KIP-360); `None` for a new producer.
         known: Option<Producer>,
-        /// A producer id that nobody has, in case one is needed.
+        /// An unused producer id, in case one is needed.
         fresh: ProducerId,
     },
-    /// A transaction is about to write to partitions. In order they are answered.
+    /// Adds partitions to a transaction. Results are in request order.
     AddPartitions {
         /// Which.
         id: Arc<str>,
-        /// Whose.
+        /// The producer.
         producer: Producer,
         /// To which.
         partitions: Partitions,
@@ -39,7 +39,7 @@ pub enum Request {
     Verify {
         /// Which.
         id: Arc<str>,
-        /// Whose.
+        /// The producer.
         producer: Producer,
         /// Which.
         partitions: Partitions,
@@ -48,13 +48,13 @@ pub enum Request {
     End {
         /// Which.
         id: Arc<str>,
-        /// Whose.
+        /// The producer.
         producer: Producer,
         /// Committed, or aborted.
         commit: bool,
         /// By which `transaction.version` the client works.
         version: i16,
-        /// A producer id that nobody has, in case the epochs of this one are used up.
+        /// An unused producer id, in case the current one's epochs are exhausted.
         fresh: Option<ProducerId>,
     },
     /// One transaction.
@@ -74,10 +74,10 @@ pub struct Filter {
     pub duration_ms: i64,
 }
 
-/// What transactions answer: to each request the variant of its name, or `Refused`.
+/// A transaction coordinator response: the variant for the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// With what the producer goes on: of `InitProducerId` and `End`.
+    /// The id and epoch to continue with, for `InitProducerId` and `End`.
     Producer(Producer),
     /// The partitions are in the transaction.
     Added,
@@ -85,7 +85,7 @@ pub enum Response {
     Verified(Vec<(Arc<str>, i32, bool)>),
     /// As it is.
     Described(Arc<Transaction>),
-    /// Those that were asked for, by their ids.
+    /// The requested transactions, by transactional id.
     Listed(Vec<(Arc<str>, Arc<Transaction>)>),
     /// Why not.
     Refused(ErrorCode),
@@ -98,7 +98,7 @@ pub struct Markers {
     pub id: Arc<str>,
     /// Where the decision is.
     pub at: Offset,
-    /// Whose transaction it was.
+    /// The transaction's producer.
     pub producer: Producer,
     /// Committed, or aborted.
     pub commit: bool,

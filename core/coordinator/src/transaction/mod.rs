@@ -1,8 +1,8 @@
-//! Transactions: who writes to several partitions at once, and how that ends (KIP-98, KIP-360, KIP-890).
+//! The transaction coordinator: atomic writes to multiple partitions (KIP-98, KIP-360, KIP-890).
 //!
-//! `transactions` is the replicated state and says who decides what; `state` is one transactional id and where it can go from there, `record`
-//! how the log says it. One file per kind of request: `init_producer_id`, `partitions`, `end`, `describe`; `expiry` forgets ids that
-//! nobody uses.
+//! `transactions` is the replicated state and dispatches requests. `state` holds one transactional
+//! id and its transitions, and `record` its log format. Each kind of request has its own file:
+//! `init_producer_id`, `partitions`, `end`, `describe`. `expiry` removes unused ids.
 
 mod describe;
 mod end;

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn, and the question whether a partition is in a transaction (KIP-890).
+//! AddPartitionsToTxn, and verification that a partition is in a transaction (KIP-890).
 
 use std::sync::Arc;
 

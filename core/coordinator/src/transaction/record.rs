@@ -1,4 +1,4 @@
-//! The records of `__transaction_state`, owned. In and out: Kafka's keys and values.
+//! Owned records of `__transaction_state`, converted from and to Kafka's keys and values.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use super::state::{Partitions, Status, Transaction};
 /// One record: a transactional id as it is now, or is no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The transactional id; `None` for a type of record that nobody here knows.
+    /// The transactional id; `None` for an unknown record type.
     pub id: Option<Arc<str>>,
-    /// What is known of it.
+    /// The transaction's state.
     pub transaction: Option<Arc<Transaction>>,
     /// In which version it is written: 0 until `transaction.version` is 1.
     pub version: i16,

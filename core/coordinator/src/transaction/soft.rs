@@ -1,4 +1,4 @@
-//! What a leader term knows of transactions that no record says. It dies with the leader term.
+//! Transaction state that is not in the log. It is discarded when the leader term ends.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use ottla_machine::{LeaderEpoch, Offset, Ticket};
 use super::describe::Listing;
 use super::messages::{Producer, Request};
 
-/// What a leader term knows beside the log.
+/// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
 pub struct Soft {
     /// The epoch of this leader term.

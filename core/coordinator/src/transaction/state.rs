@@ -1,20 +1,20 @@
-//! One transactional id: its producer, and where its transaction is.
+//! One transactional id: its producer and the status of its transaction.
 //!
-//! | status | on | becomes |
+//! | status | event | next |
 //! |---|---|---|
 //! | (none) | InitProducerId | Empty |
-//! | Empty, CompleteCommit, CompleteAbort | InitProducerId | Empty, of the next epoch |
+//! | Empty, CompleteCommit, CompleteAbort | InitProducerId | Empty, with the next epoch |
 //! | Empty, CompleteCommit, CompleteAbort | a partition is added | Ongoing |
 //! | Ongoing | a partition is added | Ongoing |
-//! | Ongoing | EndTxn | PrepareCommit or PrepareAbort: it is decided |
-//! | Ongoing | its time is up, or another producer takes the id | PrepareAbort, of the next epoch |
+//! | Ongoing | EndTxn | PrepareCommit or PrepareAbort: the outcome is final |
+//! | Ongoing | it times out, or another producer takes the id | PrepareAbort, with the next epoch |
 //! | PrepareCommit, PrepareAbort | every partition has its marker | CompleteCommit, CompleteAbort |
-//! | Empty, CompleteCommit, CompleteAbort | nobody has used it for `transactional.id.expiration.ms` | (none) |
+//! | Empty, CompleteCommit, CompleteAbort | unused for `transactional.id.expiration.ms` | (none) |
 //!
-//! T1: what is prepared is never decided otherwise.
-//! T2: an epoch never goes back, and no two producers get the same id and epoch.
-//! T5: no producer gets an epoch above [`LAST_EPOCH`]. Only markers use epoch 32767; the next
-//! request that needs an epoch moves the transactional id to a new producer id.
+//! - T1: the outcome of a prepared transaction never changes.
+//! - T2: an epoch never decreases, and no two producers get the same id and epoch.
+//! - T5: no producer gets an epoch above [`LAST_EPOCH`]. Only markers use epoch 32767; the next
+//!   request that needs an epoch moves the transactional id to a new producer id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// All that a log can say, by Kafka's numbers.
+    /// All statuses that a log can contain, indexed by Kafka's numbers.
     pub const ALL: [Status; 6] = [
         Status::Empty,
         Status::Ongoing,
@@ -58,7 +58,7 @@ impl Status {
         Status::CompleteAbort,
     ];
 
-    /// Kafka's word.
+    /// Kafka's name for the status.
     pub fn name(self) -> &'static str {
         match self {
             Status::Empty => "Empty",
@@ -84,14 +84,14 @@ impl Status {
     }
 }
 
-/// What the log says of a transactional id.
+/// The stored state of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
     /// Its producer.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub epoch: i16,
-    /// The producer before this one; -1 when there was none.
+    /// The previous producer id, or -1.
     pub previous_producer_id: ProducerId,
     /// The producer after this one, when the epochs of this one are used up; -1 otherwise.
     pub next_producer_id: ProducerId,
@@ -99,7 +99,7 @@ pub struct Transaction {
     pub timeout_ms: i32,
     /// Where it is.
     pub status: Status,
-    /// What it has written to, or may have.
+    /// The partitions that the transaction may have written to.
     pub partitions: Partitions,
     /// When it began, wall time in milliseconds; -1 when it has not.
     pub started_ms: i64,

@@ -1,7 +1,10 @@
-//! The transactions of one partition of `__transaction_state`, as replicated state: a fold of its log, and who decides what.
+//! The transactions of one `__transaction_state` partition as replicated state: log replay and
+//! request dispatch.
 //!
-//! T3: markers are asked for once a decision is committed, and again by every leader term that finds it undone.
-//! T4: a transaction is over when every partition has its marker; until then nobody begins another with its id.
+//! - T3: markers are requested once a decision is committed, and again by every leader term that
+//!   finds the transaction incomplete.
+//! - T4: a transaction is complete when every partition has its marker. Until then its
+//!   transactional id cannot start another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

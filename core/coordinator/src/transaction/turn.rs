@@ -1,4 +1,4 @@
-//! One decision in the making: what it looks at, and what has come of it so far.
+//! The context of one transaction decision: its inputs and its output so far.
 
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ use super::view::{Timer, View};
 pub(super) struct Turn<'a, E> {
     /// When.
     pub now: Now,
-    /// What it looks at besides the transactions.
+    /// The external inputs.
     pub view: &'a View,
     /// The transactions as the log has them.
     pub hard: &'a Transactions,
-    /// What has come of it.
+    /// The output so far.
     pub decision: Decision<Transactions>,
-    /// What is counted.
+    /// The effect sink.
     pub fx: &'a mut E,
 }
 
@@ -62,21 +62,21 @@ impl<E> Turn<'_, E> {
         });
     }
 
-    /// Answers when the records of this decision are committed.
+    /// Responds once this decision's records are committed.
     pub fn answer(&mut self, ticket: Ticket, response: Response) {
         self.decision
             .replies
             .push((ticket, response, Release::WithRecords));
     }
 
-    /// Answers what a record says, when that is committed.
+    /// Responds once the record at `at` is committed.
     pub fn answer_after(&mut self, ticket: Ticket, at: Offset, response: Response) {
         self.decision
             .replies
             .push((ticket, response, Release::After(at)));
     }
 
-    /// Answers at once: nothing that is not committed is told.
+    /// Rejects the request immediately, which exposes no uncommitted state.
     pub fn refuse(&mut self, ticket: Ticket, error: ErrorCode) {
         let response = Response::Refused(error);
         self.decision.replies.push((ticket, response, Release::Now));
@@ -87,13 +87,13 @@ impl<E> Turn<'_, E> {
         self.decision.timers.push((timer, Some(at)));
     }
 
-    /// What was begun goes on when it is this machine's turn again.
+    /// Continues the work in the next turn.
     pub fn go_on(&mut self, timer: Timer) {
         let at = Time(self.now.mono.0 + 1);
         self.decision.timers.push((timer, Some(at)));
     }
 
-    /// A transaction is decided and not over: who wants the next one waits for that.
+    /// Parks a request until the prepared transaction completes.
     pub fn wait(&mut self, soft: &mut Soft, id: &Arc<str>, ticket: Ticket, request: Request) {
         let waiting = soft.waiting.entry(Arc::clone(id)).or_default();
         if waiting.is_empty() {

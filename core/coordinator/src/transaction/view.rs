@@ -1,4 +1,4 @@
-//! What a decision about transactions looks at besides them, and what its deadlines are named by.
+//! The external inputs of transaction decisions, and their timer keys.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::levels::TRANSACTION_VERSION;
 
-/// What transactions look at besides themselves.
+/// The external inputs of transaction decisions.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The committed metadata.
@@ -51,19 +51,19 @@ impl Settings {
     }
 }
 
-/// What the deadlines of transactions are named by.
+/// The keys of transaction deadlines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// A transaction lasts too long.
     Timeout(Arc<str>),
-    /// What every partition knows is to be written.
+    /// Writes the completion once every partition has its marker.
     Completion(Arc<str>),
-    /// Who waited for a transaction's end goes on.
+    /// Resumes requests that waited for a transaction to complete.
     Resume(Arc<str>),
-    /// Who waits for a transaction's end has waited for long.
+    /// Times out requests that wait for a transaction to complete.
     Patience(Arc<str>),
-    /// Ids that nobody uses are looked for.
+    /// The next check for unused ids.
     Expiry,
-    /// A long list goes on.
+    /// Continues a long listing.
     List(Ticket),
 }

@@ -1,4 +1,4 @@
-//! Heartbeat: a member is still here, and hears whether it has to join again. Never waits.
+//! Heartbeat: keeps a member's session alive and tells it whether to rejoin. Never waits.
 
 use ottla_machine::{Emit, Ticket, planted};
 use ottla_protocol::ErrorCode;

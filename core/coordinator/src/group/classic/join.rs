@@ -1,4 +1,4 @@
-//! JoinGroup: a member wants to be in the next generation. Its answer waits for the others.
+//! JoinGroup: a member joins the next generation. The response waits for the other members.
 
 use std::sync::Arc;
 

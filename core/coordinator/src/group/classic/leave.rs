@@ -1,4 +1,4 @@
-//! LeaveGroup: members go, by themselves or by an operator's hand (by their static ids).
+//! LeaveGroup: members leave, or an operator removes them by group instance id.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Who is here: the members of one group, what each can do, and which protocol all of them have.
+//! The members of one group, the protocols each supports, and the protocol they share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,11 +49,11 @@ pub(super) enum Phase {
 /// The wait of the first members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Initial {
-    /// What is waited now, milliseconds.
+    /// The current delay, in milliseconds.
     pub delay: i64,
-    /// What may be waited after it.
+    /// The further delay allowed after it.
     pub remaining: i64,
-    /// Somebody has come meanwhile.
+    /// Whether a member has joined during the delay.
     pub added: bool,
 }
 

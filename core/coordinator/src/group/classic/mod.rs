@@ -1,21 +1,21 @@
-//! Classic groups: who is here, and how a rebalance goes on. [`Membership`] is soft state; what the log says of the same group is its
-//! [`Metadata`](super::record::Metadata).
+//! Classic groups: membership and rebalancing. [`Membership`] is soft state. The group's stored
+//! state is its [`Metadata`](super::record::Metadata).
 //!
-//! | phase | on | becomes |
+//! | phase | event | next |
 //! |---|---|---|
 //! | Empty | a member joins | Preparing, with the initial delay |
-//! | Preparing, initial | the delay is over, nobody has come meanwhile | as below |
-//! | Preparing | all have joined, or the rebalance timeout | Joined in the next generation; Empty when nobody is left |
-//! | Joined | a member joins with something new, leaves, is silent for too long, fetches no assignment in time; the leader joins | Preparing |
+//! | Preparing, initial | the delay elapses with no new member | as below |
+//! | Preparing | all have joined, or the rebalance timeout | Joined in the next generation; Empty when no member remains |
+//! | Joined | a member joins with changes, leaves, times out, or does not sync in time; the leader joins | Preparing |
 //!
-//! Joined is CompletingRebalance until the log has this generation, then Stable: that the assignment is stored is read from the log, never
-//! believed.
+//! Joined is reported as CompletingRebalance until the log has this generation, then as Stable.
+//! Only the log determines whether the assignment is stored.
 //!
-//! M1: no member of an earlier generation is heard as one of this generation.
-//! M2: no generation is told to anybody that is more than one above the log's: one that was told never comes back after a crash, but as
-//!     itself.
-//! M3: a static id has one member; who had it before is fenced at once.
-//! M4: the leader is a member.
+//! - M1: a member of an earlier generation is never accepted as a member of the current one.
+//! - M2: clients never see a generation more than one above the stored one. A generation number
+//!   that a client has seen is never reused for a different generation after a crash.
+//! - M3: a group instance id maps to one member. Its previous holder is fenced immediately.
+//! - M4: the leader is a member.
 
 mod heartbeat;
 mod join;

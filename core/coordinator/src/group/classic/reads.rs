@@ -1,4 +1,4 @@
-//! What the members of a group read: what consumers have said of it when they joined, of all of them together.
+//! The topics that a group subscribes to: the union of the subscriptions its consumers joined with.
 
 use std::collections::BTreeSet;
 

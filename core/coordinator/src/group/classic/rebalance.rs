@@ -1,4 +1,4 @@
-//! How a rebalance goes on: it is prepared, waits, and ends in the next generation.
+//! The steps of a rebalance: prepare, wait for the members, and start the next generation.
 
 use std::sync::Arc;
 

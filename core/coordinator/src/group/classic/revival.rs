@@ -1,5 +1,5 @@
-//! Taking up what the log says: the members of each group are here still, until their sessions say otherwise. A bounded number of groups at a
-//! time; a group that is asked for before its turn is taken up at once.
+//! Restores membership from the log. Stored members count as alive until their sessions expire.
+//! Groups are restored in bounded slices, or immediately when a request needs one.
 
 use std::ops::Bound;
 use std::sync::Arc;

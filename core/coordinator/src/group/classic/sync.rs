@@ -1,4 +1,5 @@
-//! SyncGroup: the leader hands the assignment in, everybody fetches his own. It is told when it is stored.
+//! SyncGroup: the leader submits the assignment, and each member receives its part once it is
+//! stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What happens when somebody is waited for no longer.
+//! Handles session, join and sync timeouts.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! OffsetCommit: a member of the current generation says how far it is; or anybody, while the group is empty.
+//! OffsetCommit: accepts offsets from a member of the current generation, or from any client while
+//! the group is empty.
 
 use ottla_machine::{Emit, Offset, Ticket, planted};
 use ottla_protocol::ErrorCode;

@@ -1,4 +1,4 @@
-//! OffsetDelete: commits of topics that nobody in the group reads are forgotten.
+//! OffsetDelete: deletes committed offsets of topics that the group does not subscribe to.
 
 use std::sync::Arc;
 

@@ -1,9 +1,14 @@
-//! What has expired is forgotten (KIP-211): the commits of a group that has been empty for `offsets.retention.minutes`; of a stable group of
-//! consumers those of topics that it does not read; of a group without members those that are as old as that; and at last the group
-//! itself. The commits of a topic that is no more go at once, whoever is in the group. Each is a walk over all commits, a bounded number
-//! of them at a time.
+//! Offset and group expiration (KIP-211). After `offsets.retention.minutes`, these expire:
 //!
-//! X1: nothing of a group expires while it rebalances, nor is forgotten what an open transaction has committed anew.
+//! - the offsets of a group that has been empty for that long;
+//! - a stable consumer group's offsets for topics that it does not subscribe to;
+//! - offsets of that age in a group that does not use membership.
+//!
+//! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
+//! of membership. Each pass scans all offsets in bounded slices.
+//!
+//! - X1: nothing in a group expires during a rebalance, and an offset that an open transaction has
+//!   committed again is not removed.
 
 use std::ops::Bound;
 use std::sync::Arc;

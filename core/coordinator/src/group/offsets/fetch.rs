@@ -1,4 +1,4 @@
-//! OffsetFetch: what was committed. A commit of a topic that is no more, or that was made anew, is not shown.
+//! OffsetFetch: returns committed offsets, except those of deleted or recreated topics.
 
 use std::sync::Arc;
 

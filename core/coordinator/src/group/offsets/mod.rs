@@ -1,4 +1,4 @@
-//! How far a group is: commits, written, read, forgotten, expired.
+//! Committed offsets: commit, fetch, deletion and expiration.
 
 mod commit;
 mod delete;
