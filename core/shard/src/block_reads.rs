@@ -1,14 +1,15 @@
-//! Blocks of old data that questions lack: one `Read` per block whoever waits for it, perhaps a job that looks into it, then everybody asks
-//! again. What was read stays in [`ottla_log::Blocks`], bounded.
+//! Reads the blocks of old data that queries need. Each block takes one `Read` and possibly a job
+//! that inspects it; then all waiting queries are retried. Blocks stay in the bounded
+//! [`ottla_log::Blocks`] cache.
 //!
-//! | a block is | on | becomes |
+//! | a block is | event | next |
 //! |---|---|---|
-//! | absent | a question lacks it | reading |
-//! | reading | read | held, or looked into |
-//! | looked into | its times | held |
-//! | reading, looked into | a fault, a batch that is none | absent; who waited is told |
+//! | absent | a query needs it | reading |
+//! | reading | read | cached, or being inspected |
+//! | being inspected | its timestamps are known | cached |
+//! | reading, being inspected | a fault, an invalid batch | absent; waiters get an error |
 //!
-//! B2: a block is read once for all that wait for it.
+//! - B2: a block is read once for all its waiters.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +25,9 @@ use crate::question::Asked;
 pub(crate) struct Lacking {
     /// The replica's slot.
     pub slot: u32,
-    /// Which life of the slot.
+    /// The slot's generation.
     pub generation: u32,
-    /// The question.
+    /// The query.
     pub asked: Asked,
 }
 
@@ -71,12 +72,12 @@ impl BlockReads {
         }
     }
 
-    /// What questions read from.
+    /// The block cache.
     pub fn held(&self) -> &Blocks {
         &self.held
     }
 
-    /// A question lacks a block. `number` is for the operation, if there must be one.
+    /// Requests a block for a query. `number` identifies the operation, if one is needed.
     pub fn want(&mut self, key: BlockKey, lacking: Lacking, number: u64) -> Next {
         let waiting = self.lacking.entry(key).or_default();
         waiting.push(lacking);
@@ -88,7 +89,7 @@ impl BlockReads {
         Next::Read(number, DiskOp::Read { file, at, len })
     }
 
-    /// A block was read. `number` is for the job, if there must be one.
+    /// Handles a completed block read. `number` identifies the job, if one is needed.
     pub fn on_read(&mut self, of: u64, result: Result<DiskOutput, Fault>, number: u64) -> Next {
         let Some(key) = self.coming.remove(&of) else {
             return Next::Wait;

@@ -1,15 +1,16 @@
-//! A log directory's offset checkpoints: `recovery-point-`, `replication-`, `log-start-` and `cleaner-offset-checkpoint`. Read once at start, rewritten
-//! (`.tmp`, sync, rename) when due and something moved, and at stop.
+//! A log directory's offset checkpoints: `recovery-point-`, `replication-`, `log-start-` and
+//! `cleaner-offset-checkpoint`. They are read once at startup. They are rewritten (`.tmp`, sync,
+//! rename) when due if an offset has changed, and at shutdown.
 //!
-//! | state | on | becomes |
+//! | state | event | next |
 //! |---|---|---|
-//! | resting | due, and something moved | saving the first file that changed |
-//! | saving | replaced and durable | saving the next, or resting |
-//! | saving | a fault that may pass | resting, still changed: tried again when due |
+//! | idle | due, and an offset changed | saving the first file that changed |
+//! | saving | replaced and durable | saving the next, or idle |
+//! | saving | a transient fault | idle, still changed: retried when due |
 //!
-//! H2: a recovery point is written only after the Sync of everything below it is done: it is what the log says of itself.
-//! Y1: an entry of a topic that is gone counts as on the disk until a save that began later is durable; until then no partition of the
-//! same name is opened, which would take it for its own.
+//! - H2: a recovery point is written only after everything below it is synced. The log reports it.
+//! - Y1: a deleted topic's entry counts as on disk until a later save is durable. Until then no
+//!   partition of the same name is opened, because it would inherit the entry.
 
 use std::collections::BTreeMap;
 
@@ -44,9 +45,9 @@ pub(crate) struct Known {
     pub recovery_point: Offset,
     /// Everything below was promised by all.
     pub high_watermark: Offset,
-    /// What lies below was deleted.
+    /// The log start offset.
     pub log_start: Offset,
-    /// What lies below was compacted.
+    /// The offset below which the log is compacted.
     pub cleaned: Offset,
 }
 
@@ -64,12 +65,12 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Takes what one of the files said.
+    /// Loads the offsets of one file.
     pub fn load(&mut self, file: usize, offsets: Offsets) {
         self.offsets[file] = offsets;
     }
 
-    /// What is said of a partition.
+    /// A partition's checkpointed offsets.
     pub fn known(&self, key: &Key) -> Known {
         let of = |file: usize| Offset(self.offsets[file].get(key).copied().unwrap_or(0).max(0));
         Known {
@@ -90,12 +91,13 @@ impl Checkpoints {
         }
     }
 
-    /// The metadata log is durable below `to`. (It keeps no other offset here, and Apache Kafka leaves this one alone.)
+    /// Records that the metadata log is durable below `to`. It has no other offset here, and Kafka
+    /// leaves this one alone.
     pub fn put_metadata(&mut self, to: Offset) {
         self.set(RECOVERY, &(METADATA_TOPIC.to_owned(), 0), Some(to.0));
     }
 
-    /// The partition is gone. Y1 holds from now on.
+    /// Removes a partition. Y1 applies from now on.
     pub fn forget(&mut self, key: &Key) {
         if self.offsets.iter().any(|offsets| offsets.contains_key(key)) {
             self.stale.insert(key.clone(), self.begun);
@@ -116,7 +118,7 @@ impl Checkpoints {
         }
     }
 
-    /// Whether the disk still says something of a namesake (Y1).
+    /// Whether an entry of an earlier partition with this name may still be on disk (Y1).
     pub fn is_stale(&self, key: &Key) -> bool {
         self.stale.contains_key(key)
     }
@@ -136,7 +138,8 @@ impl Checkpoints {
         self.changed.contains(&true)
     }
 
-    /// Begins to replace what changed, from file `from` on. `number` is the first of six for its operations.
+    /// Starts replacing the changed files, from file `from` on. `number` is the first of six
+    /// operation numbers.
     pub fn save(
         &mut self,
         from: usize,
@@ -202,7 +205,7 @@ impl Checkpoints {
         self.ended
     }
 
-    /// Whether that save is durable, or needed no more: an earlier one took along what it was for.
+    /// Whether that save is durable, or unnecessary because an earlier one covered it.
     pub fn has_saved(&self, save: u64) -> bool {
         save <= self.ended || self.next_save().is_none()
     }

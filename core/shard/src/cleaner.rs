@@ -1,15 +1,17 @@
-//! Compaction: every `log.cleaner.backoff.ms` all compacted logs are asked, a slice per settle, how dirty they are; the dirtiest is compacted,
-//! then they are asked again at once. What may be compacted, and how, is the log's to say.
+//! The log cleaner. Every `log.cleaner.backoff.ms` it checks how dirty each compacted log is, one
+//! slice per settle. It compacts the dirtiest, then immediately checks again. The log decides what
+//! to compact and how.
 //!
-//! | state | on | becomes |
+//! | state | event | next |
 //! |---|---|---|
-//! | Resting | the time has come, and there are compacted topics | Asking from the first slot on |
-//! | Asking | all were asked, none is dirty enough | Resting |
-//! | Asking | all were asked | Compacting the dirtiest |
-//! | Compacting | it is over | Asking; Resting when it was given up |
+//! | Resting | the backoff has elapsed, and there are compacted topics | Asking from the first slot on |
+//! | Asking | all were checked, none is dirty enough | Resting |
+//! | Asking | all were checked | Compacting the dirtiest |
+//! | Compacting | compaction ends | Asking; Resting if it was aborted |
 //!
-//! J1: one log is compacted at a time: one map, one chunk.
-//! J2: tombstones and transaction markers are removed only while every assigned replica is in sync.
+//! - J1: one log is compacted at a time, with one map and one chunk in memory.
+//! - J2: tombstones and transaction markers are removed only while every assigned replica is in
+//!   sync.
 
 use ottla_log::{Deletions, LogProduct};
 use ottla_machine::{Effects, Emit, Now, Offset, Spend};

@@ -1,18 +1,20 @@
-//! The life of a coordinator. Requests come in with a ticket; what is decided is appended to the partition's own log; answers leave when its
-//! high watermark has passed what they depend on, and so does what a decision demands of others ([`crate::Call`]).
+//! The coordinator lifecycle. Requests carry a ticket, and decisions are appended to the
+//! partition's log. Responses and outgoing calls ([`crate::Call`]) are released once the high
+//! watermark has passed the records they depend on.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
 //! | (none) | this node leads the partition | Loading |
 //! | Loading | its log is read to the end | Active |
 //! | Loading | its log cannot be read | Failed |
-//! | Active | an append never happened (the disk was full) | Loading, from the start |
-//! | any | this node leads no more, the topic goes, the directory goes offline, the shard stops | (none) |
+//! | Active | an append was rolled back (the disk was full) | Loading, from the start |
+//! | any | this node loses leadership, the topic is deleted, the directory goes offline, the shard stops | (none) |
 //!
-//! O1: every request gets one answer; whoever waits when the coordinator ends is told NOT_COORDINATOR.
-//! O2: what an active coordinator has decided on is all of its log: whatever else is appended to it (the end of a transaction) it is told in
-//! the same step.
-//! O3: only an active coordinator is asked.
+//! - O1: every request gets one response. Requests pending when the coordinator ends get
+//!   NOT_COORDINATOR.
+//! - O2: an active coordinator has seen its entire log. It is notified of any other append (a
+//!   transaction marker) in the same step.
+//! - O3: only an active coordinator receives requests.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,11 +33,11 @@ use crate::{Answer, PartitionId, Shard, ShardReply, Timer, limits};
 /// What concerns all of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Coordinators {
-    /// Whose log is to be read on.
+    /// Slots whose log is being loaded.
     pub loading: VecDeque<u32>,
     /// The slot of each disk read in flight, by the read's number.
     pub reads: BTreeMap<u64, u32>,
-    /// Whose deadline has come.
+    /// Slots whose deadline is due.
     pub due: VecDeque<u32>,
     /// A topic was deleted.
     pub topics_gone: bool,
@@ -364,7 +366,7 @@ impl Shard {
         self.coordinator_committed(slot, fx);
     }
 
-    /// The groups of every partition that is led here, with their partition and the end of what was replayed; not of those being loaded.
+    /// The groups of each loaded partition that this node leads, with the end offset of the replay.
     pub fn groups(&self) -> impl Iterator<Item = (PartitionId, &Groups, Offset)> {
         self.active().filter_map(|(id, hosted)| {
             let groups = hosted.groups()?;

@@ -1,7 +1,9 @@
-//! DeleteRecords: the log starts higher, at once for readers; whoever asked is answered when `log-start-offset-checkpoint` says so durably, and every copy that
-//! is in sync starts there, too: they hear of it by their fetches. The segments go with the next look of retention.
+//! DeleteRecords: raises the log start offset, immediately for readers. The response waits until
+//! the offset is durable in `log-start-offset-checkpoint` and every in-sync replica has adopted it
+//! through a fetch. The next retention check deletes the segments.
 //!
-//! I1: a deletion is answered after a save of the checkpoints that began later is durable: no crash brings the records back.
+//! - I1: the response is sent after a checkpoint save that started later is durable, so a crash
+//!   cannot bring the records back.
 
 use ottla_machine::{Effects, Now, Offset, planted, sometimes};
 

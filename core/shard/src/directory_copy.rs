@@ -1,12 +1,14 @@
-//! A partition's directory, made like another one file by file: in passes while its log is written to, and in a last one when that is closed. One operation is
-//! under way at a time; whoever owns the copy performs it, and gives back how it ended.
+//! Copies a partition directory file by file: in passes while the log is written to, and in a final
+//! pass after it is closed. One operation is in flight at a time. The owner performs it and reports
+//! the result.
 //!
-//! | pass | takes |
+//! | pass | copies |
 //! |---|---|
-//! | while the log is open | segments, as far as they have come; of all but the two newest their indexes, too |
-//! | when it is closed | what is missing, and every small file anew; what the log has no more goes |
+//! | while the log is open | segments, up to their current size, and the indexes of all but the two newest |
+//! | when it is closed | missing data, and every small file again; files the log has deleted are removed |
 //!
-//! K1: what was taken while the log was open is taken for right only where it cannot have changed since, but for growing.
+//! - K1: data copied while the log was open is trusted only if its file can have changed only by
+//!   growing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -71,7 +73,7 @@ pub(crate) struct DirectoryCopy {
 }
 
 impl DirectoryCopy {
-    /// A copy of one directory as another, which is not there yet; and what to begin with.
+    /// Starts a copy to a new directory, and returns its first operation.
     pub fn begin(from: (Dir, Name), to: (Dir, Name), names: &mut Names) -> (DirectoryCopy, DiskOp) {
         let (source, target) = (names.dir(), names.dir());
         let make = DiskOp::MakeDir {
@@ -94,12 +96,12 @@ impl DirectoryCopy {
         (copy, make)
     }
 
-    /// What has been copied so far, bytes.
+    /// The bytes copied so far.
     pub fn size(&self) -> u64 {
         self.copied.values().sum()
     }
 
-    /// Where the copy is made: a log directory, and the name in it.
+    /// The target log directory and name.
     pub fn place(&self) -> &(Dir, Name) {
         &self.to
     }

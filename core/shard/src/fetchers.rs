@@ -1,16 +1,18 @@
-//! Replicas of partitions that other nodes lead. For each leader there is one fetch at a time, which asks for all that follows it here; what it brings is
-//! written, synced, and only then asked on for, because whoever asks for more promises to keep what he has.
+//! Replica fetchers. Each leader has at most one fetch in flight, which covers all local replicas
+//! that follow it. Fetched records are written and synced before the next fetch, because a fetch
+//! offset promises all records below it.
 //!
-//! | a leader's fetcher | on | becomes |
+//! | a leader's fetcher | event | next |
 //! |---|---|---|
-//! | idle | a partition follows, all that was brought is promised | asked |
-//! | asked | the answer | idle (what it brought is written); whose partition was refused rests a while |
-//! | asked | no answer | idle after a pause |
+//! | idle | a partition follows, all fetched records are promised | fetching |
+//! | fetching | a response | idle (records are written); partitions with errors back off |
+//! | fetching | no response | idle after a backoff |
 //!
-//! J1: a fetch offset is never above what this node has promised of the log.
-//! J2: what comes for a partition that follows another leader, or in another epoch, by now is dropped; so is what comes for one whose log takes no more
-//! (the node stops, or the disk is broken).
-//! J3: a round names only the partitions that have settled, begun or ceased to follow since the one before: its cost does not grow with idle ones.
+//! - J1: a fetch offset never exceeds this node's promised offset.
+//! - J2: fetched data is dropped if the partition's leader or epoch has changed, or if its log no
+//!   longer accepts writes (shutdown or disk failure).
+//! - J3: a round lists only partitions that have settled, or started or stopped following, since
+//!   the previous round. Idle partitions add no cost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +104,7 @@ impl Fetchers {
         self.following.remove(&slot);
     }
 
-    /// Nobody rests any more.
+    /// Ends all backoffs.
     pub fn rouse(&mut self) {
         let fetchers = self.by_leader.values_mut();
         fetchers.for_each(|it| it.end_rests(Time::NEVER));
@@ -365,7 +367,7 @@ fn parts_at(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
     }
 }
 
-/// Whether a leader has nothing at the offset that was asked for; it may have moved it to another store (KIP-405).
+/// Whether the leader has no data at the fetch offset, possibly because it was tiered (KIP-405).
 pub fn is_out_of_range(error: ErrorCode) -> bool {
     matches!(
         error,

@@ -1,7 +1,9 @@
-//! Files that their logs read no more: retention took the segment, it is one too many to be kept open, the topic was deleted, or the log is cut.
+//! Defers closing files that a log has released because of retention, the open file limit, topic
+//! deletion or truncation.
 //!
-//! A fetch over several partitions holds ranges that it found early while it waits for the rest, and they lie in nobody's output yet. So
-//! a file is not closed at once: whoever pending requests answers says since when the oldest read is part of one ([`ShardCommand::ReadsSince`]).
+//! A multi-partition fetch holds file ranges while it waits for its other partitions, before they
+//! are in any output buffer. So a file stays open until the owner reports that all pending reads
+//! started after its release ([`ShardCommand::ReadsSince`]).
 //!
 //! [`ShardCommand::ReadsSince`]: crate::ShardCommand::ReadsSince
 

@@ -1,8 +1,9 @@
-//! Following the metadata: replicas come, lead, and go as the image says, a slice of changed topics per settle. Somebody who asks for a
-//! partition before its slice has its change applied at once.
+//! Applies metadata changes: creates replicas, changes their roles and removes them, one slice of
+//! changed topics per settle. A request for a partition applies its pending change immediately.
 //!
-//! G1: what is applied is always the newest image; changes are remembered by topic, not by image.
-//! H5: only the log of a partition that the metadata has taken from this node is removed.
+//! - G1: the newest image is always the one applied. Pending changes are tracked by topic, not by
+//!   image.
+//! - H5: a log is removed only if the metadata has taken its partition away from this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

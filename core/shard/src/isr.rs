@@ -1,8 +1,10 @@
-//! Who is in sync with the partitions that this node leads. Other replicas read by [`Isolation::Replica`](crate::Isolation), which promises everything below;
-//! what the leader makes of it is asked of the controller, one change of a partition at a time.
+//! ISR maintenance for the partitions that this node leads. Followers read with
+//! [`Isolation::Replica`](crate::Isolation), which promises all lower offsets. The leader proposes
+//! ISR changes to the controller, one per partition at a time.
 //!
-//! S1: a change is told to the shard's owner once, and answered by one [`ShardCommand::Altered`](crate::ShardCommand).
-//! S2: a replica's promise counts only for what it has in common with this log.
+//! - S1: each change is sent to the shard's owner once and gets one
+//!   [`ShardCommand::Altered`](crate::ShardCommand).
+//! - S2: a follower's promise counts only for the prefix that it shares with this log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,28 +1,33 @@
-//! The partitions of one core as one machine: their logs and roles, who waits for them, and when what they wrote is made durable.
+//! The partitions of one CPU core as one machine: their logs, roles, waiters and flushing.
 //!
-//! In come [`ShardCommand`]s from the owner and completions of disk operations and jobs; out go [`ShardReply`]s and effects. A partition's own
-//! path is in `partition`: `open`, `append`, `sync` and `read` follow it from top to bottom. The shard finds partitions (`image` says which there
-//! are) and knows whose turn it is.
+//! The inputs are [`ShardCommand`]s from the owner and completions of disk operations and jobs. The
+//! outputs are [`ShardReply`]s and effects. The per-partition code is in `partition`: read `open`,
+//! `append`, `sync` and `read` in that order. The shard looks up partitions (`image` determines
+//! which exist) and schedules them.
 //!
-//! Its methods are of four kinds, and a turn calls them in this order:
-//! - `on_..`: something came in: a command, the end of an operation, an event of a log. What it changes is marked dirty.
-//! - `.._some`: a bounded slice of work on many partitions: metadata, opening, retention, compaction, checkpoints, stopping.
-//! - `settle_..`: each dirty partition once: it writes, syncs and answers.
-//! - `.._goes_on`, `can_..`: whether there is more to do at once. They change nothing.
+//! A turn calls four kinds of methods, in this order:
+//! - `on_..` handles a command, a completion or a log event, and marks what it changes as dirty.
+//! - `.._some` does a bounded slice of work on many partitions: metadata, opening, retention,
+//!   compaction, checkpoints or shutdown.
+//! - `settle_..` visits each dirty partition once to write, sync and respond.
+//! - `.._goes_on` and `can_..` report whether more work is ready. They change nothing.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
 //! | Idle | `Start` | Reading (log directories and their checkpoints) |
-//! | Reading | all are read, or offline | Running, `Started` is told |
+//! | Reading | all are read, or offline | Running, replies `Started` |
 //! | Idle, Reading, Running | `Stop` | Stopping |
-//! | Stopping | logs are closed, checkpoints are durable | Stopped, told |
+//! | Stopping | logs are closed, checkpoints are durable | Stopped, replies `Stopped` |
 //!
-//! H1: acks=all is answered after the Sync that covers its bytes is done (with `log.flush.on.ack`), acks=1 after their write.
-//! H2: a checkpoint never claims what is not durable (`checkpoints`).
-//! H3: a failed Sync is never repeated: the log directory goes offline (`partition/sync`, `offline`).
-//! H4: a settle looks only at partitions that are dirty, and at a bounded number of them.
-//! H5: a directory that is not certainly a deleted topic's is never removed.
-//! H6: a file is closed when no read that began before its log let it go is still part of an answer in work (`files_to_close`).
+//! - H1: acks=all is acknowledged after the Sync that covers its bytes completes (with
+//!   `log.flush.on.ack`), and acks=1 after the write.
+//! - H2: a checkpoint never claims data that is not durable (`checkpoints`).
+//! - H3: a failed Sync is never retried: the log directory goes offline (`partition/sync`,
+//!   `offline`).
+//! - H4: a settle visits only dirty partitions, and a bounded number of them.
+//! - H5: a directory is never removed unless it certainly belongs to a deleted topic.
+//! - H6: a file is closed only when no pending response uses a read that started before the log
+//!   released the file (`files_to_close`).
 #![forbid(unsafe_code)]
 
 mod block_reads;

@@ -1,14 +1,15 @@
-//! A log directory at start: its entries and its checkpoints are read. What partition directories there are is remembered until their
-//! replicas are opened; the metadata says which of them are anybody's.
+//! Reads a log directory's entries and checkpoints at startup. Partition directories are remembered
+//! until their replicas are opened. The metadata determines which of them are assigned.
 //!
-//! | reading | on | becomes |
+//! | reading | event | next |
 //! |---|---|---|
 //! | Listing | a full page | Listing |
 //! | Listing | the last page | Loading the first checkpoint |
 //! | Loading | read, or absent | Loading the next, or done |
 //! | any | a fault | (the directory goes offline) |
 //!
-//! Kafka removes directories named `-delete` (their topic's deletion is committed) and leaves those named `-stray` alone; so do we.
+//! As in Kafka, `-delete` directories are removed (the topic's deletion is committed) and `-stray`
+//! directories are left alone.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,11 +43,11 @@ pub(crate) struct LogDir {
     pub dir: Dir,
     /// Its id in the metadata.
     pub id: Uuid,
-    /// What it is called in settings.
+    /// The directory's name in the settings.
     pub name: Arc<str>,
     /// It is not used any more.
     pub offline: bool,
-    /// `cordoned.log.dirs`: no new partition comes to it, while there is another one.
+    /// `cordoned.log.dirs`: it gets no new partitions while another directory is available.
     pub cordoned: bool,
     /// Its checkpoints could not be written when the shard stopped.
     pub unsaved: bool,
@@ -54,7 +55,7 @@ pub(crate) struct LogDir {
     pub saved_by_stop: bool,
     /// Its checkpoints.
     pub checkpoints: Checkpoints,
-    /// Why appends are refused, while they are for want of room.
+    /// Set while appends are rejected for lack of disk space.
     pub full: Option<Full>,
     /// How many replicas are in it.
     pub replicas: usize,
@@ -133,7 +134,7 @@ fn meaning(entry: &DirEntry) -> Meaning {
     }
 }
 
-/// What a directory of a log directory is, by its name.
+/// The kind of a subdirectory, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryName<'a> {
     /// A partition's: topic and index.
@@ -151,7 +152,7 @@ pub enum DirectoryName<'a> {
 }
 
 impl DirectoryName<'_> {
-    /// Judges a name.
+    /// Classifies a name.
     pub fn of(name: &str) -> DirectoryName<'_> {
         if name == METADATA {
             return DirectoryName::Metadata;

@@ -1,9 +1,10 @@
-//! The words between a shard and its owner: what it is asked ([`ShardCommand`]) and what it tells ([`ShardReply`]).
+//! The messages between a shard and its owner: [`ShardCommand`] and [`ShardReply`].
 //!
-//! W1: every `Append`, `Read`, `Question`, `Coordinate`, `Transact` and `EndTransaction` gets exactly one `Answer` with its ticket, perhaps in the same call,
-//! unless it was forgotten first.
-//! W3: every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
-//! W2: a watch is told at most once; the next `Read` with the same key arms it again.
+//! - W1: every `Append`, `Read`, `Question`, `Coordinate`, `Transact` and `EndTransaction` gets
+//!   exactly one `Answer` with its ticket, possibly in the same call, unless it was forgotten
+//!   first.
+//! - W3: every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
+//! - W2: a watch fires at most once. The next `Read` with the same key rearms it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,10 +27,10 @@ pub struct PartitionId {
     pub index: i32,
 }
 
-/// What a shard is asked.
+/// A command to a shard.
 #[derive(Clone, Debug)]
 pub enum ShardCommand {
-    /// Take these log directories. Said once, first.
+    /// Starts with these log directories. Sent once, first.
     Start(Box<Start>),
     /// The committed metadata is this now. Replicas are opened, led, deleted by it.
     Image(Arc<Image>),
@@ -37,9 +38,9 @@ pub enum ShardCommand {
     Append(Ticket, Append),
     /// Read from an offset.
     Read(Ticket, Read),
-    /// A question about a partition.
+    /// A query about a partition.
     Question(Ticket, PartitionId, Question),
-    /// How much room is on the disk of a log directory?
+    /// Queries the disk space of a log directory.
     Room(Ticket, Dir),
     /// A request about groups, to the partition of `__consumer_offsets` that has them.
     Coordinate(Ticket, PartitionId, group::Request),
@@ -47,25 +48,26 @@ pub enum ShardCommand {
     Transact(Ticket, PartitionId, transaction::Request),
     /// A transaction ends in this partition.
     EndTransaction(Ticket, PartitionId, EndTransaction),
-    /// What a call was for is done, or why not.
+    /// The result of a call.
     Called(CallId, Result<(), ErrorCode>),
-    /// The leader of partitions that are replicated here has answered the fetch of this number, or cannot be reached.
+    /// The leader's response to the fetch with this number, or `None` if it is unreachable.
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
-    /// What became of the ISR that was wanted in this leader epoch.
+    /// The outcome of the ISR proposal made in this leader epoch.
     Altered(PartitionId, LeaderEpoch, IsrAnswer),
     /// A fetch response has carried records to a consumer. Only metrics depend on this.
     Delivered(Delivered),
     /// The watch is given up.
     Unwatch(WatchKey, PartitionId),
-    /// Nobody waits for this answer any more.
+    /// Cancels the wait for this ticket.
     Forget(Ticket),
-    /// No read that was asked before this moment is part of an answer in work: what logs let go before it can be closed.
+    /// No pending response uses a read from before this time, so files released earlier can be
+    /// closed.
     ReadsSince(Time),
-    /// Do now what retention and the expiry of commits would do at their next look.
+    /// Runs retention and offset expiration now.
     Upkeep,
-    /// The node stops: who waits for other members of a group is sent away, for they will not come.
+    /// Fails requests that wait for other group members, because the node is shutting down.
     Dissolve,
-    /// Flush, write what a clean start needs, tell `Stopped`.
+    /// Flushes, writes the state for a clean start, and replies `Stopped`.
     Stop,
 }
 
@@ -82,14 +84,14 @@ pub struct Delivered {
     pub next: Offset,
 }
 
-/// What a shard begins with.
+/// A shard's startup parameters.
 #[derive(Clone, Debug)]
 pub struct Start {
     /// This node.
     pub node: NodeId,
     /// Each log directory with its directory id.
     pub dirs: Vec<(Dir, Uuid)>,
-    /// What each of them is called in `cordoned.log.dirs`.
+    /// Each directory's name in `cordoned.log.dirs`.
     pub dir_names: Vec<Arc<str>>,
     /// Whether the node has no other log directory, that cannot be used.
     pub has_all_dirs: bool,
@@ -109,11 +111,12 @@ pub struct Start {
     pub cleaner_enable: bool,
     /// `log.cleaner.backoff.ms`: how long the cleaner rests when nothing is dirty, milliseconds.
     pub cleaner_backoff_ms: i64,
-    /// `log.cleaner.dedupe.buffer.size`: what the keys of one compaction may take, bytes.
+    /// `log.cleaner.dedupe.buffer.size`: the memory for one compaction's keys, in bytes.
     pub cleaner_bytes: usize,
-    /// Static broker settings by Kafka's names: the defaults of topic settings (`log.segment.bytes`, ..).
+    /// Static broker configs by Kafka name, which supply topic defaults such as
+    /// `log.segment.bytes`.
     pub static_config: Arc<std::collections::BTreeMap<String, String>>,
-    /// Where ids are drawn from; another stream for each life.
+    /// Generates ids. Each incarnation has its own stream.
     pub rng: Rng,
 }
 
@@ -122,13 +125,15 @@ pub struct Start {
 pub struct Append {
     /// Where to.
     pub partition: PartitionId,
-    /// The field `records` of the request: exactly one batch is accepted. Charged: it pins its frame.
+    /// The request's `records` field, which must be exactly one batch. It is charged, because it
+    /// pins its frame.
     pub records: Bytes,
-    /// The size of the buffer that `records` keeps alive, whatever else lies in it; 0 when nothing is known.
+    /// The size of the entire buffer that `records` keeps alive, or 0 if unknown.
     pub pins: usize,
-    /// 0 and 1: answered when written; -1: when the high watermark has passed it.
+    /// 0 and 1 complete when the batch is written, -1 when the high watermark has passed it.
     pub acks: i16,
-    /// Whether clients may not write here (internal topics) was validated by the caller; this is the producer's claim of a transaction.
+    /// The transaction that the producer claims. The caller has already rejected client writes to
+    /// internal topics.
     pub transaction: Option<Transactional>,
 }
 
@@ -138,16 +143,16 @@ pub use group::Transactional;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
-/// What a partition wants done elsewhere, perhaps on another node.
+/// A partition's request to another component, possibly on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
     /// A transaction is decided: every partition of it is to get its marker. Done when all have it.
     WriteMarkers(transaction::Markers),
-    /// A transaction is about to begin in a partition: its coordinator is to know of it. Done when it does.
+    /// Ensures that the coordinator knows of the partition before a transaction starts in it.
     AddPartition(AddPartition),
 }
 
-/// AddPartitionsToTxn, as a partition's leader asks for it (KIP-890).
+/// AddPartitionsToTxn as sent by a partition leader (KIP-890).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddPartition {
     /// The transactional id.
@@ -160,35 +165,37 @@ pub struct AddPartition {
     pub topic: Arc<str>,
     /// The partition's index.
     pub partition: i32,
-    /// The client has told the coordinator itself; whether it did is the question.
+    /// Whether to only verify that the client has added the partition.
     pub verify_only: bool,
 }
 
-/// What a reader may see.
+/// The records visible to a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Up to the high watermark.
     ReadUncommitted,
     /// Up to the last stable offset.
     ReadCommitted,
-    /// All that is written: this node replicates the partition, and has promised to keep everything below what it asks for.
+    /// All written records. The reader is a follower, and has promised everything below its fetch
+    /// offset.
     Replica(Follower),
 }
 
-/// What is asked of one leader at a time.
+/// One fetch from one leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRound {
     /// The leader.
     pub leader: NodeId,
-    /// By which the answer is known.
+    /// Identifies the response.
     pub number: u64,
-    /// Partitions that are new, or may want something else than in the round before. The others are asked for as they were.
+    /// Partitions that are new or may have changed since the previous round. The others are fetched
+    /// as before.
     pub wanted: Vec<Wanted>,
-    /// Partitions that are asked for no more. One that is wanted as well has begun to follow anew.
+    /// Partitions to stop fetching. One that is also in `wanted` has started following again.
     pub forgotten: BTreeSet<PartitionId>,
 }
 
-/// What a replica lacks.
+/// A follower's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
     /// Of which partition.
@@ -197,20 +204,20 @@ pub struct Wanted {
     pub leader_epoch: LeaderEpoch,
     /// From here on: everything below is promised.
     pub from: Offset,
-    /// The epoch of the record before it; `NONE` when there is none.
+    /// The epoch of the preceding record, or `NONE`.
     pub last_epoch: LeaderEpoch,
     /// Where this replica begins.
     pub log_start: Offset,
 }
 
-/// What a leader has given.
+/// A leader's fetch response for one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched {
     /// Of which partition.
     pub partition: PartitionId,
-    /// In which epoch it was asked.
+    /// The leader epoch of the request.
     pub leader_epoch: LeaderEpoch,
-    /// Why there is nothing.
+    /// The error, if any.
     pub error: Option<ErrorCode>,
     /// The replica's log has parted from the leader's: epoch and end offset to go back to.
     pub diverging: Option<(LeaderEpoch, Offset)>,
@@ -218,9 +225,9 @@ pub struct Fetched {
     pub high_watermark: Offset,
     /// Where the leader's log begins.
     pub log_start: Offset,
-    /// Where it ends, when it has nothing at the offset that was asked for; else -1.
+    /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,
-    /// Whole batches, perhaps a torn one at the end.
+    /// Record batches. The last one may be incomplete.
     pub records: Bytes,
 }
 
@@ -237,12 +244,12 @@ pub struct IsrWish {
     pub isr: Vec<Follower>,
 }
 
-/// Whose copy a reader wants.
+/// The replica that a reader accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// The leader's.
     Leader,
-    /// Any (KIP-392). The leader names a nearer one, if there is one in the rack of this node.
+    /// Any replica (KIP-392). The leader suggests a nearer one if this node's rack has one.
     Nearest(Option<NodeId>),
 }
 
@@ -259,15 +266,15 @@ pub struct Read {
     pub last_fetched_epoch: LeaderEpoch,
     /// Where the log of a replica begins that reads; -1 of others.
     pub log_start: Offset,
-    /// At most this many bytes of whole batches ..
+    /// The size limit for complete batches, in bytes.
     pub max_bytes: usize,
     /// .. but the first batch in any case.
     pub at_least_one: bool,
-    /// What may be seen.
+    /// The isolation level.
     pub isolation: Isolation,
-    /// Who may answer.
+    /// The replicas that may serve the read.
     pub source: Source,
-    /// Tell `Ready` with this key once when there is more to see than now, or another state.
+    /// Requests one `Ready` with this key when more data is visible or the state changes.
     pub watch: Option<WatchKey>,
 }
 
@@ -276,65 +283,66 @@ pub struct Read {
 pub struct WatchKey {
     /// Which session or pending request.
     pub session: u32,
-    /// Which life of it.
+    /// The session's generation.
     pub generation: u32,
     /// Which of its partitions.
     pub slot: u32,
 }
 
-/// A question about one partition.
+/// A query about one partition.
 #[derive(Clone, Copy, Debug)]
 pub enum Question {
-    /// ListOffsets. `timestamp`: -1 latest, -2 earliest, -3 of the newest timestamp, -4 earliest local, -5 latest tiered, else a time.
+    /// ListOffsets. `timestamp` is a time, or -1 latest, -2 earliest, -3 maximum timestamp, -4
+    /// earliest local, -5 latest tiered.
     ListOffset {
-        /// The leader epoch the asker knows; `NONE` is not checked.
+        /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,
         /// Which offset.
         timestamp: i64,
-        /// What may be seen.
+        /// The isolation level.
         isolation: Isolation,
         /// Which replicas may respond.
         source: Source,
     },
     /// OffsetForLeaderEpoch: where did this epoch end?
     EpochEnd {
-        /// The leader epoch the asker knows; `NONE` is not checked.
+        /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,
-        /// The epoch asked about.
+        /// The epoch to look up.
         leader_epoch: LeaderEpoch,
     },
-    /// DeleteRecords: give up everything below an offset. Answered when no crash brings it back.
+    /// DeleteRecords: deletes all records below an offset. Completes once that is durable.
     DeleteRecords {
         /// The first offset that stays; -1: the high watermark.
         before: i64,
     },
-    /// DescribeProducers: who has written here lately, and whose transaction is open.
+    /// DescribeProducers: recent producers and their open transactions.
     Producers,
-    /// In which log directory does it lie, and how large is it?
+    /// The partition's log directory and size.
     Place,
-    /// AlterReplicaLogDirs: it is to lie in this log directory. One that is not here yet will begin there.
+    /// AlterReplicaLogDirs: moves the replica to this log directory, or creates it there later.
     Relocate(Dir),
 }
 
-/// What a shard tells.
+/// A message from a shard to its owner.
 #[derive(Clone, Debug)]
 pub enum ShardReply {
-    /// The answer to a ticket.
+    /// The result for a ticket.
     Answer(Ticket, Answer),
-    /// There is more to see.
+    /// A watch has fired.
     Ready(WatchKey),
-    /// Another node leads partitions that are replicated here: it is asked for what follows.
+    /// Requests a fetch from the leader of partitions that this node follows.
     Fetch(FetchRound),
-    /// A leader term has begun here for a partition with other replicas: they are about to ask for it.
+    /// This node has become leader of a replicated partition, so its followers will fetch soon.
     Elected,
-    /// The controller is to be asked for this.
+    /// An ISR proposal for the controller.
     Alter(IsrWish),
     /// This is to be done elsewhere.
     Call(CallId, Call),
     /// The directories are read; replicas of the next image will be opened from them.
     Started,
-    /// These lie in log directories in which the metadata do not place them, each with its directory's id; or are lost
-    /// ([`LOST`](ottla_metadata::Partition::LOST)). Told again until the metadata say so.
+    /// Replicas whose log directory differs from the metadata, each with its directory id or
+    /// [`LOST`](ottla_metadata::Partition::LOST). Repeated until the metadata matches.
     Placed(Vec<(PartitionId, Uuid)>),
     /// A log directory is no longer used, and why, for people.
     Offline(Dir, String),
@@ -345,7 +353,7 @@ pub enum ShardReply {
     },
 }
 
-/// An answer.
+/// The result of a command.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// Of `Append`.
@@ -363,7 +371,7 @@ pub enum Answer {
     },
     /// Of `Question::EpochEnd`.
     EpochEnd {
-        /// The largest epoch at or below the one asked for; -1 when there is none.
+        /// The largest epoch at or below the requested one, or -1.
         leader_epoch: LeaderEpoch,
         /// Its end; -1 when there is none.
         end_offset: Offset,
@@ -377,11 +385,11 @@ pub enum Answer {
     Producers(Vec<ProducerEntry>),
     /// Of `Question::Place`.
     Place(Place),
-    /// Of `Question::Relocate`: it is there, or on its way.
+    /// Of `Question::Relocate`: the move is done or in progress.
     Relocating,
     /// Of `Room`; bytes.
     Room {
-        /// What can still be written.
+        /// The free space.
         free: u64,
         /// The size of the disk.
         total: u64,
@@ -394,7 +402,7 @@ pub enum Answer {
     Refused(Refused),
 }
 
-/// Where a partition lies.
+/// A partition's location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Its topic's name.
@@ -405,22 +413,22 @@ pub struct Place {
     pub dir: Dir,
     /// The bytes of its segments.
     pub size: u64,
-    /// The log directory that it moves to, and how many bytes are there.
+    /// The target log directory of a move, and the bytes copied.
     pub future: Option<(Dir, u64)>,
 }
 
-/// Where a batch lies.
+/// The position of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The first record's offset.
     pub base_offset: Offset,
-    /// -1 for CreateTime (a duplicate answers its batch's timestamp, as Kafka does).
+    /// -1 for CreateTime. As in Kafka, a duplicate returns its batch's timestamp.
     pub log_append_time_ms: i64,
     /// The log's start.
     pub log_start_offset: Offset,
 }
 
-/// What was read.
+/// The result of a read.
 #[derive(Clone, Debug)]
 pub struct ReadAnswer {
     /// The high watermark.
@@ -433,13 +441,14 @@ pub struct ReadAnswer {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// For `ReadCommitted`: producer id and first offset of aborted transactions in range.
     pub aborted: Option<Vec<(i64, i64)>>,
-    /// A nearer copy has it, on this node: nothing was read.
+    /// The node of a preferred read replica. If set, nothing was read.
     pub preferred: Option<NodeId>,
-    /// For a replica: it is in the ISR and has everything, and all of that is committed. Until its watch fires, reading again shows only that it is alive.
+    /// Whether the follower is in the ISR and has all records, all of them committed. Until its
+    /// watch fires, another read only shows that it is alive.
     pub caught_up: bool,
-    /// The offset behind what was read.
+    /// The offset after the returned records.
     pub next: Offset,
-    /// Whole batches, perhaps a torn one at the end.
+    /// Record batches. The last one may be incomplete.
     pub records: Parts,
 }
 
@@ -448,10 +457,10 @@ pub struct ReadAnswer {
 pub struct Refused {
     /// Kafka's code.
     pub error: ErrorCode,
-    /// A sentence, where Kafka gives one.
+    /// The error message, where Kafka sends one.
     pub message: Option<String>,
     /// Which records of a batch, with their sentences (batch index).
     pub record_errors: Vec<(i32, Option<String>)>,
-    /// The log's start, or -1 when refused before the log.
+    /// The log start offset, or -1 if the request was rejected before it reached the log.
     pub log_start_offset: Offset,
 }

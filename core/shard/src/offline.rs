@@ -1,6 +1,7 @@
-//! A log directory that is not believed any more: at the first `Broken` of anything in it, or at a Sync that failed for whatever reason.
+//! Takes a log directory offline after the first `Broken` fault in it, or after any failed Sync.
 //!
-//! H3: nothing is emitted for it again; in particular the failed Sync is not.
+//! - H3: no further operation is emitted for the directory. In particular, the failed Sync is not
+//!   retried.
 
 use ottla_machine::{Effects, sometimes};
 

@@ -1,7 +1,7 @@
-//! Operations of the shard's own: what each is for, and which partition it was begun for. (Those of a partition's log carry its slot and
-//! generation themselves: [`crate::LOGS`].)
+//! The shard's own in-flight operations, with the purpose and partition of each. Log operations
+//! carry their slot and generation themselves ([`crate::LOGS`]).
 //!
-//! X1: every operation ends once.
+//! - X1: every operation completes exactly once.
 
 use std::collections::BTreeMap;
 
@@ -87,10 +87,10 @@ impl OpKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BegunFor {
     kind: OpKind,
-    /// The partition's slot, and which life of it.
+    /// The partition's slot.
     pub slot: u32,
     pub generation: u32,
-    /// Its log directory, which answers for a failure whatever became of the partition.
+    /// The log directory, which a failure is attributed to even if the partition is gone.
     pub dir: usize,
 }
 

@@ -1,5 +1,6 @@
-//! Partition directories that no topic of the cluster claims: counted once, after the first image is applied, and named to the operator.
-//! They are left as they are; Kafka would rename them and serve them no more either.
+//! Partition directories that belong to no topic. They are counted once, after the first image is
+//! applied, and reported to the operator. They are left in place; Kafka would rename them and would
+//! not serve them either.
 
 use std::ops::Bound;
 

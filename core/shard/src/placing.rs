@@ -1,5 +1,6 @@
-//! Where the copies of this node lie, told to the controller until the metadata say so (KIP-858): in another log directory than they say, or nowhere, when a copy
-//! is lost. What is lost is neither in sync nor eligible from then on, and another copy leads.
+//! Reports replica directory assignments to the controller until the metadata reflects them
+//! (KIP-858). A replica may be in a different log directory than recorded, or lost. A lost replica
+//! leaves the ISR and ELR, and another replica leads.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub(crate) struct Placing {
 }
 
 impl Placing {
-    /// Nobody may have heard of them.
+    /// Schedules a resend, because the controller may not have received the assignments.
     pub fn again(&mut self) {
         self.due = true;
     }

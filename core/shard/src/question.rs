@@ -1,4 +1,4 @@
-//! A question as it was asked. It is all that is kept while it waits: never a half-built answer.
+//! A query in its original form. Only this is retained while it waits, never a partial response.
 
 use ottla_log::Absent;
 use ottla_machine::{Offset, Ticket};
@@ -30,17 +30,18 @@ pub(crate) enum What {
 /// A question as it was asked, and how often it lacked something.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asked {
-    /// Who asks.
+    /// The sender.
     pub asker: Asker,
-    /// What.
+    /// The query.
     pub what: What,
     /// Blocks it lacked.
     pub faults: u8,
     /// The segment that it last waited for.
     pub warmed: Option<Offset>,
-    /// What had been taken when it first asked for the end, which is flushed now, or undone.
+    /// The accepted end offset when the query first ran, now flushed or rolled back.
     pub end: Option<Offset>,
-    /// Where the log began after the deletion that was asked for, which is durable now: others may have moved it since.
+    /// The log start offset after the requested deletion, now durable. Other requests may have
+    /// raised it since.
     pub start: Option<Offset>,
 }
 

@@ -1,5 +1,9 @@
-//! Retention: every `log.retention.check.interval.ms` all logs are asked, a slice per settle, to drop what may go; once more a little later where
-//! some of it waits for something, and at once when a topic's settings have changed. What may go is the log's to say: never anything at or above the high watermark, and nothing for its age or size in a topic that is only compacted.
+//! Retention. Every `log.retention.check.interval.ms`, all logs are checked for expired segments,
+//! one slice per settle. The check repeats shortly afterwards if a deletion had to wait, and runs
+//! immediately when a topic's configuration changes.
+//!
+//! The log decides what to delete: never data at or above the high watermark, and nothing by age or
+//! size in a compact-only topic.
 
 use ottla_machine::{Effects, Emit, Now, Spend, planted};
 use ottla_replica::Promise;

@@ -1,9 +1,10 @@
-//! A disk without room for records: the operator is told when it begins and when it ends, not of every append that is refused.
+//! Reports a full disk to the operator once when it fills and once when it recovers, rather than
+//! for each rejected append.
 //!
-//! | a log directory | on | becomes |
+//! | a log directory | event | next |
 //! |---|---|---|
-//! | (has room) | appends were undone for want of it | full: told |
-//! | full | nothing was refused for a while, and there is room for what was | (has room): told |
+//! | (has space) | appends were rolled back for lack of space | full: logged |
+//! | full | no recent rejection, and the rejected appends would fit | (has space): logged |
 
 use ottla_machine::{
     Dir, DiskOp, DiskOutput, Effects, Emit, Fault, Level, Now, Ticket, Time, sometimes,
@@ -29,7 +30,7 @@ pub(crate) struct Full {
 }
 
 impl Shard {
-    /// Whether a log directory refuses appends for want of room.
+    /// Whether any log directory rejects appends for lack of space.
     pub fn is_full(&self) -> bool {
         self.dirs.iter().any(|dir| dir.full.is_some())
     }

@@ -1,5 +1,6 @@
-//! When checkpoints are made: every `log.flush.offset.checkpoint.interval.ms`, when a name has to become free, and at stop. Replicas that
-//! moved are asked, a slice per settle; then each directory rewrites the files that changed.
+//! Schedules checkpoints: every `log.flush.offset.checkpoint.interval.ms`, when a directory name
+//! must be freed, and at shutdown. Changed offsets are collected one slice per settle. Then each
+//! log directory rewrites the files that changed.
 
 use ottla_log::Rewrite;
 use ottla_machine::{DiskOutput, Effects, Emit, Fault, Level, Now, Spend, planted, sometimes};

@@ -1,4 +1,5 @@
-//! Whose turn it is: who has changed since the last settle, what is due at which time, and how far the passes over all partitions are.
+//! Scheduling state: partitions changed since the last settle, deadlines, and the progress of
+//! passes over all partitions.
 
 use std::collections::VecDeque;
 
@@ -11,11 +12,11 @@ use crate::Timer;
 pub(crate) struct Schedule {
     /// Partitions that the next settle looks at (H4).
     pub dirty: VecDeque<u32>,
-    /// At whom the last settle looked.
+    /// The slots that the last settle visited.
     pub settled: Vec<u32>,
-    /// Partitions of which the checkpoints do not say what is true now.
+    /// Partitions whose checkpointed offsets are out of date.
     pub offsets_changed: VecDeque<u32>,
-    /// Logs that are cut once the checkpoints say so and nobody reads them any more.
+    /// Logs to truncate once the checkpoints are saved and no read uses them.
     pub cuts: Vec<u32>,
     pub timers: Timers<Timer>,
     /// Where the pass over all replicas for retention is.

@@ -1,5 +1,6 @@
-//! A topic's settings as a shard needs them: what its logs are told, when flushing is forced, how many replicas acks=all demands. Made
-//! from the image's layers once per change and shared by the topic's partitions.
+//! A topic's resolved configuration: log settings, forced flushes and the minimum ISR size for
+//! acks=all. It is built from the image's layers once per change and shared by the topic's
+//! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +47,8 @@ pub(crate) enum Throttled {
 }
 
 impl Throttled {
-    /// What `leader.replication.throttled.replicas` or its follower's says of this node: `*`, or pairs of partition and broker.
+    /// Resolves `leader.replication.throttled.replicas` or its follower equivalent for this node:
+    /// `*`, or pairs of partition and broker.
     pub fn resolve(layers: &Layers<'_>, name: &str, node: NodeId) -> Throttled {
         let value = layers.text(name).unwrap_or_default();
         let here = |pair: &str| {

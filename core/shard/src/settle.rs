@@ -1,6 +1,7 @@
-//! Who is due: deadlines that have come, and the partitions that a turn has changed, each of which settles once when it ends.
+//! Handles expired deadlines, and settles each changed partition once at the end of the turn.
 //!
-//! H4: a settle looks at no more than [`limits::VISITS`] partitions; the others have their turn in the next one, at once.
+//! - H4: a settle visits at most [`limits::VISITS`] partitions. The rest are handled by the next
+//!   settle, which follows immediately.
 
 use ottla_machine::{Effects, Emit, Now, Spend, planted};
 use ottla_protocol::ErrorCode;

@@ -1,5 +1,5 @@
-//! What the operator should know of the partitions that the node started with: said once of each kind, when all of them are open. In come opened
-//! logs and partitions that are none; out go notes.
+//! Summarizes the partitions found at startup for the operator. It collects opened logs and
+//! unusable partitions, and emits one note of each kind once all are open.
 
 use ottla_machine::{Effects, Emit, LeaderEpoch, Level};
 use ottla_metadata::Partition as Metadata;

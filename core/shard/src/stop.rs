@@ -1,8 +1,9 @@
-//! Stopping: a bounded number of logs at a time is closed, which makes everything they hold durable and answers whoever waited for that;
-//! then the checkpoints say so; then `Stopped` is told, with whether the next start may believe the logs.
+//! Shutdown. Logs are closed with bounded concurrency, which flushes them and releases their
+//! waiters. Then the checkpoints are saved, and `Stopped` reports whether the shutdown was clean.
 //!
-//! P1: `clean` is told only if every log that this life has dirty was closed without a fault, every log that an unclean stop before it
-//! left was recovered, and the checkpoints are durable. When in doubt it is not: an unclean stop costs a scan, a false marker costs data.
+//! - P1: `clean` is reported only if every log touched in this run closed without a fault, every
+//!   log left by an earlier unclean shutdown was recovered, and the checkpoints are durable. In
+//!   doubt the shutdown is unclean: that costs a scan, whereas a false marker loses data.
 
 use std::collections::{BTreeSet, VecDeque};
 

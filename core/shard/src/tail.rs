@@ -1,6 +1,8 @@
-//! The recent batches that all logs hold in memory together: bounded, and the logs that were not appended to for longest are trimmed first.
+//! Bounds the memory that all logs use to cache recent batches. The least recently appended logs
+//! are trimmed first.
 //!
-//! T1: after a settle at most [`limits::TAIL_BYTES`] are held, as counted when each partition last settled.
+//! - T1: after a settle, at most [`limits::TAIL_BYTES`] are held, as counted when each partition
+//!   last settled.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,10 @@
-//! Copies on their way leave room for producers and consumers (KIP-73): what replicas that are not in sync may fetch a second, here as a leader
-//! (`leader.replication.throttled.rate`) and from others (`follower.replication.throttled.rate`), of the partitions that a topic names.
+//! Replication quotas (KIP-73) preserve bandwidth for clients. They limit the fetch rate of
+//! out-of-sync replicas of the partitions that a topic lists, on the leader
+//! (`leader.replication.throttled.rate`) and on the follower
+//! (`follower.replication.throttled.rate`).
 //!
-//! Z1: who is in sync is never held up; what he fetches does not count either, so that a busy partition can still move.
+//! - Z1: in-sync replicas are never throttled. Their traffic does not count against the quota
+//!   either, so a busy partition can still be moved.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! The tickets that wait here, so that each is answered once and a forgotten one never.
+//! Tracks pending tickets, so that each gets one response and a forgotten one gets none.
 //!
-//! K1: a claim is redeemed at most once, and not after its ticket was forgotten or asked with again.
+//! - K1: a claim is redeemed at most once, and never after its ticket was forgotten or reused.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) struct Tickets {
 }
 
 impl Tickets {
-    /// The ticket's answer will come later.
+    /// Registers a ticket whose result comes later.
     pub fn park(&mut self, ticket: Ticket) -> Claim {
         self.given += 1;
         self.waiting.insert(ticket, self.given);
@@ -31,7 +31,7 @@ impl Tickets {
         }
     }
 
-    /// The answer is here: the ticket to give it to, unless nobody waits any more.
+    /// Redeems a claim. Returns the ticket if it still waits.
     pub fn take_claimed(&mut self, claim: Claim) -> Option<Ticket> {
         if self.waits(claim) {
             self.waiting.remove(&claim.ticket);
@@ -41,17 +41,17 @@ impl Tickets {
         }
     }
 
-    /// An append's answer is here: whether somebody still waits for it. An append's ticket is never asked with again.
+    /// Completes an append's ticket, which is never reused. Returns whether it still waited.
     pub fn take(&mut self, ticket: Ticket) -> bool {
         self.waiting.remove(&ticket).is_some()
     }
 
-    /// Whether somebody still waits for this answer.
+    /// Whether this claim still waits.
     pub fn waits(&self, claim: Claim) -> bool {
         self.waiting.get(&claim.ticket) == Some(&claim.number)
     }
 
-    /// Nobody waits any more.
+    /// Cancels a ticket.
     pub fn forget(&mut self, ticket: Ticket) {
         self.waiting.remove(&ticket);
     }

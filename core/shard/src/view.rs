@@ -1,5 +1,5 @@
-//! What somebody who looks at a shard from outside sees of its replicas: where each stands, and which the last step or settle has dirty.
-//! Changes nothing.
+//! A read-only view of a shard's replicas: the state of each, and which ones the last step or
+//! settle touched.
 
 use ottla_log::{Log, Phase, ProducerView};
 use ottla_machine::{LeaderEpoch, Offset};
@@ -16,15 +16,15 @@ pub struct Held<'a> {
     pub topic: &'a str,
     /// The topic is deleted; the replica is on its way out.
     pub leaving: bool,
-    /// It is not served until somebody has looked at its files.
+    /// Whether the replica is unavailable until an operator inspects its files.
     pub damaged: bool,
-    /// Where its log is in its life; `None` when it has none yet.
+    /// The log's phase; `None` if it has no log yet.
     pub phase: Option<Phase>,
     /// The epoch in which this node leads it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What every reader may see.
+    /// The high watermark.
     pub high_watermark: Offset,
-    /// What a reader of committed transactions may see.
+    /// The last stable offset.
     pub last_stable_offset: Offset,
     /// The first offset that may be read.
     pub log_start: Offset,
@@ -60,7 +60,7 @@ impl<'a> Held<'a> {
         }
     }
 
-    /// Whether its log is open: before that, and when the disk is not believed any more, its offsets mean nothing.
+    /// Whether the log is open. Its offsets are meaningless before that and after a disk failure.
     pub fn is_open(&self) -> bool {
         self.phase == Some(Phase::Open)
     }
@@ -100,7 +100,7 @@ impl Shard {
         visited.chain(&self.schedule.dirty).copied()
     }
 
-    /// Panics when an invariant of what was dirty last does not hold ([`Shard::touched`]).
+    /// Panics if a recently touched replica violates an invariant ([`Shard::touched`]).
     pub fn check_touched(&self) {
         for slot in self.dirty_slots() {
             if let Some(partition) = self.partitions.get(slot) {

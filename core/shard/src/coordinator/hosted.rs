@@ -1,4 +1,5 @@
-//! Groups or transactions, as one type for the shard: each call goes to the runtime of whichever lives in the partition.
+//! One type for both kinds of coordinator. It forwards each call to the group or transaction
+//! runtime of the partition.
 
 use ottla_coordinator as group;
 use ottla_coordinator::transaction::{self, Markers, Transactions};
@@ -20,7 +21,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// That there is no answer.
+    /// The error response for this request.
     pub fn refusal(&self, error: ErrorCode) -> Answer {
         match self {
             Request::Group(_) => Groups::refusal(error),
@@ -60,7 +61,7 @@ macro_rules! each {
 }
 
 impl Hosted {
-    /// The coordinator that lives in the partitions of a topic, its log read to `start`.
+    /// Creates the coordinator for a topic's partition, positioned at `start`.
     pub fn of_topic(topic: &str, start: Offset) -> Option<Hosted> {
         match topic {
             GROUPS_TOPIC => Some(Hosted::Groups(Box::new(Host::new(Groups::new(), start)))),
@@ -104,13 +105,13 @@ impl Hosted {
         each!(self, host => host.runtime.check());
     }
 
-    /// Whether a batch that is damaged costs its own records only. A commit that is forgotten is made again; a transaction of which half is
-    /// known would end otherwise than it was decided.
+    /// Whether a corrupt batch loses only its own records. A lost offset is committed again, but a
+    /// partly known transaction could end with the wrong outcome.
     pub fn bears_damage(&self) -> bool {
         matches!(self, Hosted::Groups(_))
     }
 
-    /// That there is no answer.
+    /// The error response for this kind of coordinator.
     pub fn refusal(&self, error: ErrorCode) -> Answer {
         match self {
             Hosted::Groups(_) => Groups::refusal(error),
@@ -144,12 +145,12 @@ impl Hosted {
         each!(self, host => host.begin(now, begin))
     }
 
-    /// It does no more. Whoever waits is nobody's.
+    /// Stops the coordinator and returns the waiting tickets.
     pub fn end(&mut self) -> Vec<Ticket> {
         each!(self, host => host.runtime.end())
     }
 
-    /// Somebody asks.
+    /// Handles a request.
     pub fn on_request(
         &mut self,
         now: Now,
@@ -182,7 +183,7 @@ impl Hosted {
         each!(self, host => host.on_time(now, log, fx))
     }
 
-    /// A topic is gone.
+    /// Handles a topic deletion.
     pub fn on_topic_deleted(
         &mut self,
         now: Now,
@@ -192,7 +193,7 @@ impl Hosted {
         each!(self, host => host.step(now, Cause::ViewChanged, log, fx))
     }
 
-    /// What has expired is looked for now.
+    /// Runs the expiration check now.
     pub fn expire(
         &mut self,
         now: Now,
@@ -226,7 +227,7 @@ impl Hosted {
         each!(self, host => passed(host.runtime.on_high_watermark(high_watermark)))
     }
 
-    /// A planted mistake: what was undone behind `from` is believed still.
+    /// A planted bug: retains the state of records rolled back from `from` on.
     pub fn keep_undone(&mut self, undone: &Hosted, from: Offset) {
         if let (Hosted::Groups(host), Some(groups)) = (self, undone.groups()) {
             host.runtime.restart(groups.clone(), from);

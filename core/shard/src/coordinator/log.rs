@@ -17,7 +17,7 @@ use crate::coordinator::tenant::Stored;
 pub(crate) struct CoordinatorLog<'a> {
     pub replica: &'a mut Replica,
     pub now: Now,
-    /// What a batch may take, bytes.
+    /// The maximum batch size, in bytes.
     pub max_bytes: usize,
     pub compression: Compression,
     /// The newest metadata.

@@ -1,7 +1,9 @@
-//! Coordinators that live here: one in each partition of `__consumer_offsets` and `__transaction_state` that this node leads.
+//! Hosted coordinators: one per `__consumer_offsets` or `__transaction_state` partition that this
+//! node leads.
 //!
-//! `tenant` says what is different for groups and transactions, `hosted` gives both to the shard as one type, `log` writes their logs. What
-//! brings them requests, deadlines and the high watermark is in `coordinators`, what reads their logs in `loading`.
+//! `tenant` defines how groups and transactions differ, `hosted` wraps both in one type, and `log`
+//! writes their logs. `coordinators` delivers requests, deadlines and the high watermark to them,
+//! and `loading` reads their logs.
 
 mod hosted;
 mod log;

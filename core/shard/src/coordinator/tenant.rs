@@ -1,4 +1,4 @@
-//! What a shard must know of those whose coordinators it hosts: where they live, how their records are written, what their answers are.
+//! The shard's interface to each kind of coordinator: its topic, record encoding and responses.
 
 use std::sync::Arc;
 

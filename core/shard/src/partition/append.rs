@@ -1,15 +1,16 @@
-//! The path of an append, as it is walked.
+//! The append path, in order.
 //!
-//! | step | here | leaves when |
+//! | step | code | ends when |
 //! |---|---|---|
-//! | validate | [`Shard::on_append`], `validate_appends` | the log is open; a job has validated it, if it is much work |
-//! | append | `append_validated` | at once: it has its offsets |
-//! | write | `settle_partition` | the turn ends; all that was appended in it is one write |
-//! | sync | `sync` (its own file) | it is written, and somebody needs it durable |
-//! | answer | `advance` | the cursor that its producer waits for has passed it |
+//! | validate | [`Shard::on_append`], `validate_appends` | the log is open; a job has validated it, if it is expensive |
+//! | append | `append_validated` | immediately: it has its offsets |
+//! | write | `settle_partition` | the turn ends; its appends form one write |
+//! | sync | `sync` (its own file) | it is written, and a waiter needs it durable |
+//! | respond | `advance` | the cursor that its producer waits for has passed it |
 //!
-//! A1: an answer's offsets are those the log gave; it is released by `Replica::advance`.
-//! A2: whoever stands at the front of the queue and was validated has a replica to append to.
+//! - A1: a response carries the offsets that the log assigned, and is released by
+//!   `Replica::advance`.
+//! - A2: a validated append at the front of the queue has a replica to append to.
 
 use ottla_log::{BeginTransaction, LogJob, Origin, Prepared, Ready, Refusal, RefusalKind};
 use ottla_machine::{DiskOutput, Effects, Fault, Now, Offset, Owner, Ticket, planted, sometimes};

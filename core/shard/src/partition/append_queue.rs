@@ -1,16 +1,17 @@
-//! The appends of one partition that wait, in the order in which they came. The front may wait for its log to open or for its job; all behind
-//! it wait too, so that a producer's batches are validated in its order.
+//! One partition's pending appends, in arrival order. The first may wait for the log to open or for
+//! its validation job. Later appends wait behind it, so a producer's batches are validated in
+//! order.
 //!
-//! | the queue is | on | becomes |
+//! | the queue is | event | next |
 //! |---|---|---|
 //! | empty | an append that needs nothing | empty |
 //! | any | an append | waiting |
 //! | waiting | the log is open | empty, or validating when the front needs a job |
-//! | validating | the job's product | waiting, or empty |
-//! | any | another leader, deletion, a disk fault, stop | empty, all refused |
+//! | validating | the job's result | waiting, or empty |
+//! | any | another leader, deletion, a disk fault, stop | empty, all rejected |
 //!
-//! L1: offsets are given in the order of the queue; the job is that of its front.
-//! L2: at most [`crate::limits::APPENDS`] wait.
+//! - L1: offsets are assigned in queue order, and the job belongs to the first entry.
+//! - L2: at most [`crate::limits::APPENDS`] appends wait.
 
 use std::collections::VecDeque;
 
@@ -44,7 +45,7 @@ impl AppendQueue {
         }
     }
 
-    /// Whether nobody waits.
+    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -79,7 +80,7 @@ impl AppendQueue {
         self.validating == Some(job)
     }
 
-    /// Takes everybody out: they will be refused.
+    /// Removes all entries, for the caller to reject.
     pub fn clear(&mut self) -> Vec<Ticket> {
         self.validating = None;
         self.waiting.drain(..).map(|(ticket, _)| ticket).collect()

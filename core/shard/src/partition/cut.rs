@@ -1,17 +1,20 @@
-//! Cutting a follower's log where its leader's is another one, and beginning it anew where the leader's begins later. The log is closed, the checkpoints say
-//! so, and it is opened again as any other, through recovery.
+//! Truncates a follower's log where it diverges from the leader's, or restarts it at the leader's
+//! higher log start offset. The log is closed, the checkpoints are updated, and the log is reopened
+//! through normal recovery.
 //!
-//! | | on | becomes |
+//! | | event | next |
 //! |---|---|---|
-//! | follows | the leader's log parts from this one | closing |
-//! | closing | closed | saving (the recovery point is lowered: without that, a crash would make damage of it) |
-//! | saving | saved, and no answer in work names its files any more | queued for opening, with its new end |
-//! | queued | its turn | opening: from here on its files are neither as they were nor as they will be |
-//! | opening | open | follows again |
+//! | following | the leader's log diverges from this one | closing |
+//! | closing | closed | saving (the recovery point is lowered: otherwise the log would look corrupt after a crash) |
+//! | saving | saved, and no pending response uses its files | queued for opening, with its new end |
+//! | queued | its turn | opening: from here on its files are in an intermediate state |
+//! | opening | open | following again |
 //!
-//! An answer in work may hold what this node had when it led, while it waits for other partitions: it waits for none that is being cut.
+//! A pending response may hold data from when this node was leader while it waits for other
+//! partitions. It never waits for a partition that is being truncated.
 //!
-//! A stop waits for one that is opening, and leaves all others as they were: the next life finds again that they have to be cut.
+//! Shutdown waits for a log that is opening and leaves the others unchanged. The next run detects
+//! again that they need truncation.
 
 use ottla_log::Phase;
 use ottla_machine::{Effects, Emit, Level, Now, Offset, Time, sometimes};

@@ -1,20 +1,21 @@
-//! Whose directory is it? Before a partition's directory is opened, its `partition.metadata` is read: the directory of an earlier topic
-//! of the same name is renamed to `<name>.<32 hex>-stray`, as Kafka does, and never dirty again.
+//! Checks a partition directory's `partition.metadata` before it is opened. As in Kafka, the
+//! directory of an earlier topic with the same name is renamed to `<name>.<32 hex>-stray` and never
+//! touched again.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
 //! | Naming | the directory is named | Reading |
 //! | Reading | this topic's id | (ours) |
 //! | Reading | another topic's id | Renaming |
 //! | Reading | there is no such file | Listing |
-//! | Reading | junk, or this topic's id but for a character | (damaged) |
-//! | Listing | there is no segment with bytes in it: it was just being made | (ours) |
-//! | Listing | there is one: the file was lost since, and whose records they are nobody knows | (damaged) |
+//! | Reading | invalid content, or this topic's id with one wrong character | (damaged) |
+//! | Listing | no segment has data: the directory was being created | (ours) |
+//! | Listing | a segment has data: the file was lost, so the topic is unknown | (damaged) |
 //! | Renaming | done | Settling |
 //! | Settling | durable | (absent: the name is free) |
 //! | any | a fault | (failed) |
 //!
-//! B1: a directory is renamed only when it certainly is not this partition's.
+//! - B1: a directory is renamed only if it certainly does not belong to this partition.
 
 use ottla_log::checkpoint::parse_partition_metadata;
 use ottla_log::files::aside_name;

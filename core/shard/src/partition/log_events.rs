@@ -1,4 +1,4 @@
-//! What the log of a partition tells, and what follows from it for those who wait and for the partition itself.
+//! Handles log events and their consequences for the partition and its waiters.
 
 use ottla_log::{LogEvent, Phase};
 use ottla_machine::{Effects, Fault, Now, sometimes};

@@ -1,13 +1,14 @@
-//! A copy that cannot be used, of a partition that other nodes keep, too: damaged where it had been durable, or gone with its disk. What it had promised must
-//! count no more before anything else happens; then it begins with nothing, and fetches all of it from the leader.
+//! Replaces an unusable replica of a replicated partition: its durable data is corrupt, or its disk
+//! is gone. Its earlier promises must stop counting first. Then it restarts empty and fetches
+//! everything from the leader.
 //!
-//! | a copy | on | becomes |
+//! | replica | event | next |
 //! |---|---|---|
-//! | Damaged, Refused | found | the same; the controller is told that it is lost ([`crate::placing`]) |
-//! | Damaged, Refused | the metadata say so, it is in no ISR or ELR, and another node leads | Looking (its directory gets another name), then Named |
-//! | Damaged, Refused | nobody else may lead | left as it is |
+//! | Damaged, Refused | detected | the same; the controller is notified that it is lost ([`crate::placing`]) |
+//! | Damaged, Refused | the metadata marks it lost, it is in no ISR or ELR, and another node leads | Looking (its directory is renamed), then Named |
+//! | Damaged, Refused | no other replica can lead | unchanged |
 //!
-//! Z1: a copy begins with nothing only while it counts for nothing.
+//! - Z1: a replica is reset only while it is in neither the ISR nor the ELR.
 
 use ottla_machine::{Effects, Emit, Level, Now, sometimes};
 
@@ -17,7 +18,7 @@ use crate::partition::sync::Unflushed;
 use crate::partition::{Partition, Stage};
 
 impl Partition {
-    /// Whether other nodes have copies.
+    /// Whether other nodes have replicas.
     pub fn others_keep_it(&self) -> bool {
         self.metadata.replicas.len() > 1
     }

@@ -1,23 +1,23 @@
-//! One replica's place in the shard: what the image says of it, how far it is opened, and everything that waits for it. Slots are used
-//! again; a generation tells a slot's lives apart.
+//! A replica's slot in the shard: its metadata, its lifecycle stage and its waiters. Slots are
+//! reused, and a generation distinguishes their occupants.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
 //! | (free slot) | the image assigns the partition to this node | Named |
-//! | Named | nobody else has the directory's name, on disk or in a checkpoint | Queued |
-//! | Queued | its turn, there is a directory | Looking (whose directory is it?) |
+//! | Named | no other partition has the directory's name, on disk or in a checkpoint | Queued |
+//! | Queued | its turn, there is a directory | Looking (checking the topic id) |
 //! | Queued | its turn, there is none; or Looking has ended | Held (its log opens, then is open) |
-//! | Queued | its turn, there is none, and records had been there | Damaged |
-//! | Looking | the directory cannot be believed | Damaged |
-//! | Held and opening | what its log had made durable is not as it was | Refused |
-//! | Refused, Damaged | other nodes have the partition, and this copy counts for nothing | Looking, then Named ([`lost`]) |
+//! | Queued | its turn, there is none, and it had records | Damaged |
+//! | Looking | the directory cannot be trusted | Damaged |
+//! | Held and opening | durable log data is corrupt | Refused |
+//! | Refused, Damaged | other nodes have the partition, and this replica is in no ISR or ELR | Looking, then Named ([`lost`]) |
 //! | Held, Refused | the topic is deleted | Held, leaving (its log removes itself), then (free slot) |
 //! | Named, Queued, Damaged | the topic is deleted, no directory of its own | (free slot) |
 //! | Queued, Looking, Held and opening | the topic is deleted | the same, leaving |
 //!
-//! E1: a completion of an earlier life of the slot is dropped.
-//! E2: two partitions never have the same directory name, unless all but one are Named.
-//! E3: who has just found a partition by its id, or by a slot and its generation, finds it in its slot.
+//! - E1: a completion for an earlier generation of the slot is dropped.
+//! - E2: partitions never share a directory name, unless all but one are Named.
+//! - E3: a partition just looked up by id, or by slot and generation, is present in its slot.
 
 pub(crate) mod append;
 pub(crate) mod append_queue;
@@ -100,7 +100,7 @@ pub(crate) struct Partition {
     pub stage: Stage,
     /// Names for its files; taken by its log when that opens.
     pub names: Names,
-    /// What the image says.
+    /// The partition's metadata.
     pub metadata: Arc<ottla_metadata::Partition>,
     /// Its topic's settings.
     pub settings: Arc<Settings>,
@@ -108,11 +108,11 @@ pub(crate) struct Partition {
     pub appends: AppendQueue,
     /// Transactions that are about to begin here.
     pub verifications: Verifications,
-    /// What is to be synced.
+    /// The data to sync.
     pub unflushed: Unflushed,
     /// Readers at the end.
     pub watches: Watches,
-    /// Questions that wait for this replica.
+    /// Queries that wait for this replica.
     pub parked: Vec<(Wait, Asked)>,
     /// The topic is deleted; it is on its way out.
     pub leaving: bool,
@@ -130,17 +130,17 @@ pub(crate) struct Partition {
     pub offsets_changed: bool,
     /// It counts among those being opened.
     pub opening: bool,
-    /// What it holds of recent batches, as last counted.
+    /// The bytes of cached recent batches, as last counted.
     pub cached: usize,
     /// When it was last appended to, by the count of appends.
     pub cached_at: u64,
     /// The same, when what it holds was counted.
     pub counted_at: u64,
-    /// The damage that the operator heard of last.
+    /// The corruption last reported to the operator.
     pub told: String,
     /// Whether a deadline of `flush.ms` runs.
     pub flush_timer: bool,
-    /// What clients have sent and read.
+    /// Client traffic.
     pub traffic: Traffic,
     /// The coordinator whose log this is, while this node leads it.
     pub coordinator: Option<Box<Coordinator>>,
@@ -163,12 +163,12 @@ impl Partition {
         }
     }
 
-    /// Where its log is in its life; `None` when there is none yet.
+    /// The log's phase; `None` if there is no log yet.
     pub fn phase(&self) -> Option<Phase> {
         self.replica().map(|replica| replica.log().phase())
     }
 
-    /// What lies at `from` and beyond never happened: who waits for its flush waits for the end that there is.
+    /// Caps flush waits at `from` after later records were rolled back.
     pub fn wait_no_further(&mut self, from: Offset) {
         for (wait, _) in &mut self.parked {
             if let Wait::Flushed(to) = wait {
@@ -177,18 +177,18 @@ impl Partition {
         }
     }
 
-    /// Whether its log takes appends and answers questions.
+    /// Whether the log accepts appends and queries.
     pub fn is_open(&self) -> bool {
         let open = |replica: &Replica| replica.log().phase() == Phase::Open;
         !self.opening && !self.leaving && self.replica().is_some_and(open)
     }
 
-    /// It is not served until somebody has looked at its files.
+    /// Whether the replica is unavailable until an operator inspects its files.
     pub fn is_damaged(&self) -> bool {
         matches!(self.stage, Stage::Damaged | Stage::Refused(_))
     }
 
-    /// Its log was refused.
+    /// Marks the log as unusable.
     pub fn refuse(&mut self) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Damaged) {
             Stage::Held(replica) => Stage::Refused(replica),
@@ -196,7 +196,7 @@ impl Partition {
         };
     }
 
-    /// A refused log is to be removed.
+    /// Takes an unusable log back so that it can be removed.
     pub fn resume(&mut self) -> Option<&mut Replica> {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Damaged) {
             Stage::Refused(replica) => Stage::Held(replica),
@@ -253,7 +253,7 @@ impl Partitions {
         slot
     }
 
-    /// Frees a slot; the next life of it is another generation (E1).
+    /// Frees a slot. Its next occupant gets a new generation (E1).
     pub fn remove(&mut self, slot: u32) -> Option<Box<Partition>> {
         let life = self.slots.get_mut(slot as usize)?;
         let partition = life.partition.take()?;
@@ -263,7 +263,7 @@ impl Partitions {
         Some(partition)
     }
 
-    /// The entry goes on in another life of its slot: completions of this one are dropped.
+    /// Moves the entry to a new generation, which drops the completions of the current one.
     pub fn renew(&mut self, slot: u32) {
         if let Some(life) = self.slots.get_mut(slot as usize) {
             life.generation = life.generation.wrapping_add(1);
@@ -280,25 +280,25 @@ impl Partitions {
         self.slots.get_mut(slot as usize)?.partition.as_deref_mut()
     }
 
-    /// Which life of the slot this is.
+    /// The slot's generation.
     pub fn generation(&self, slot: u32) -> u32 {
         self.slots
             .get(slot as usize)
             .map_or(0, |life| life.generation)
     }
 
-    /// Whether the slot is in this life.
+    /// Whether the slot is occupied in this generation.
     pub fn lives(&self, slot: u32, generation: u32) -> bool {
         (self.slots.get(slot as usize))
             .is_some_and(|life| life.generation == generation && life.partition.is_some())
     }
 
-    /// How many slots there have been.
+    /// The number of slots ever allocated.
     pub fn bound(&self) -> u32 {
         self.slots.len() as u32
     }
 
-    /// How many entries there are.
+    /// The number of entries.
     pub fn len(&self) -> usize {
         self.len
     }

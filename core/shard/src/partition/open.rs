@@ -1,8 +1,10 @@
-//! Bringing replicas up: a bounded number at once, those somebody asks for first, all others in the background; after a clean stop these
-//! begin only when the first clients have had their time: there is nothing to recover, and they would share the disk with thousands.
+//! Opens replicas with bounded concurrency: requested ones first, the rest in the background. After
+//! a clean shutdown, background opening is delayed. There is nothing to recover, and the first
+//! clients would otherwise share the disk with thousands of opening logs.
 //!
-//! O1: at most [`limits::OPENING.of(self.switch)`] are being opened.
-//! O2: a log is opened only in a directory that is its own (`look`), or in none, and then no checkpoint names a predecessor of it.
+//! - O1: at most [`limits::OPENING.of(self.switch)`] replicas are opening.
+//! - O2: a log is opened only in its own directory (`look`), or without a directory if no
+//!   checkpoint lists a predecessor.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -51,8 +53,8 @@ impl Opener {
         }
     }
 
-    /// Of a partition that was found in several log directories the one counts that the metadata say, or else the first: it is the same one at every start.
-    /// The others.
+    /// For a partition found in multiple log directories, selects the one in the metadata, or else
+    /// the first, so that every startup selects the same. Returns the others.
     pub fn keep_one(&mut self, name: &Name, assigned: Option<usize>) -> Vec<usize> {
         let (Some(mut all), Some(home)) = (self.doubles.remove(name), self.home(name)) else {
             return Vec::new();
@@ -65,12 +67,12 @@ impl Opener {
         all
     }
 
-    /// Until then only what somebody asks for is opened, and who leads groups.
+    /// Until `until`, opens only requested partitions and those with coordinators.
     pub fn rest_until(&mut self, until: Time) {
         self.rest = Some(until);
     }
 
-    /// A log was closed to be cut: it is opened again before others.
+    /// Queues a log that was closed for truncation, ahead of others.
     pub fn cut(&mut self, name: Name, dir: usize, slot: u32) {
         self.found.insert(name, dir);
         self.urgent.push_back(slot);
@@ -87,7 +89,7 @@ impl Opener {
         range.map(|(name, _)| name)
     }
 
-    /// Whether nobody is being opened or to be opened.
+    /// Whether no replica is opening or waiting to open.
     pub fn is_idle(&self) -> bool {
         self.opening == 0
             && self.urgent.is_empty()
@@ -103,7 +105,7 @@ impl Opener {
         waiting.chain(self.pause).chain(self.rest).min()
     }
 
-    /// This slot is somebody else's from now on.
+    /// Forgets a slot that is being reused.
     pub fn forget(&mut self, slot: u32) {
         self.waiting.remove(&slot);
     }

@@ -1,12 +1,14 @@
-//! Questions about a partition: reads, ListOffsets, the end of an epoch. A question that lacks something (an open log, a block, a flush)
-//! waits as it was asked and is asked again from the start, so that epoch and bounds are validated anew.
+//! Partition queries: reads, ListOffsets and epoch end offsets. A query that needs an open log, a
+//! block or a flush waits and is then retried from the start, so its epoch and bounds are validated
+//! again.
 //!
-//! Whoever asks for the end asks, like a waiting producer, for the flush of what was written before, and is answered after it: a client
-//! that was told acks=1 sees its record.
+//! A query for the end offset requests a flush of earlier writes and waits for it, like a producer.
+//! So a client sees a record that was acknowledged with acks=1.
 //!
-//! N1: what is answered lies below the high watermark (below the last stable offset for committed readers, below the end for replicas) at the moment of the answer.
-//! N2: a question lacks something at most [`limits::FAULTS`] times; a segment that has to be opened counts when it is not another one
-//! than before, since a log may have many.
+//! - N1: returned data is below the high watermark at the time of the response (the last stable
+//!   offset for `read_committed`, the log end offset for followers).
+//! - N2: a query waits for missing data at most [`limits::FAULTS`] times. Opening a segment counts
+//!   only if it is the same segment as before, because a log may have many.
 
 use ottla_log::{Absent, Found, Phase};
 use ottla_machine::{

@@ -1,17 +1,19 @@
-//! Durability is the log directory's business. Logs say what they wrote ([`Unflushed::dirty`]), whoever needs it durable says so
-//! ([`Unflushed::want`]), and at the end of the turn one `Sync` goes out per file for which both hold. While it is in flight the file
-//! collects; the next Sync covers all of that: group commit. What became durable goes to the log as an offset.
+//! Group commit. Logs report their writes ([`Unflushed::dirty`]) and waiters request durability
+//! ([`Unflushed::want`]). At the end of the turn, one `Sync` is issued per file that has both.
+//! Writes made while it is in flight are covered by the next Sync. The log is then given its new
+//! flushed offset.
 //!
-//! | a file is | on | becomes |
+//! | a file is | event | next |
 //! |---|---|---|
 //! | clean | dirty | dirty |
-//! | dirty | somebody wants it, or the log has moved on to its next file | syncing, what was written so far being covered |
+//! | dirty | a flush is requested, or the log has moved on to its next file | syncing, covering all writes so far |
 //! | syncing | dirty | syncing, dirty |
 //! | syncing | done | clean, or dirty |
-//! | syncing | a fault | (the log directory goes offline: a failed sync is never tried again) |
+//! | syncing | a fault | (the log directory goes offline: a failed sync is never retried) |
 //!
-//! D1: what is claimed durable was written before a Sync that is done, in this file and in all before it.
-//! D2: at most one Sync per file is in flight.
+//! - D1: data reported as durable was written before a completed Sync, in this file and all earlier
+//!   ones.
+//! - D2: at most one Sync per file is in flight.
 
 use std::collections::VecDeque;
 
@@ -78,7 +80,7 @@ impl Unflushed {
         }
     }
 
-    /// Somebody needs everything below `to` to be durable.
+    /// Requests durability of all offsets below `to`.
     pub fn want(&mut self, to: Offset) {
         if to > self.covered() {
             self.nearest = Some(self.nearest.map_or(to, |nearest| nearest.min(to)));
@@ -97,7 +99,7 @@ impl Unflushed {
         wanted.map(|(_, file)| file.file).collect()
     }
 
-    /// A Sync of this number goes out for a file: it covers what is written by now.
+    /// Records that Sync `number` was issued for a file, covering all writes so far.
     pub fn sync(&mut self, file: File, number: u64) {
         let of = |dirty: &&mut DirtyFile| dirty.file == file;
         let dirty = self.files.iter_mut().find(of).expect("D2: it was wanted");
@@ -110,8 +112,8 @@ impl Unflushed {
         last.max(self.durable)
     }
 
-    /// The log knows that this much is durable: from an earlier life, or because it made it so itself. It may close files that hold no
-    /// more than that.
+    /// Records that the log knows `to` to be durable, from an earlier run or its own sync. It may
+    /// close files that hold nothing beyond it.
     pub fn flushed(&mut self, to: Offset) {
         self.durable = self.durable.max(to);
         for file in &mut self.files {
@@ -128,7 +130,7 @@ impl Unflushed {
         }
     }
 
-    /// A Sync is done. What is durable now, if that is more than before.
+    /// Handles a completed Sync. Returns the durable offset if it advanced.
     pub fn on_synced(&mut self, number: u64) -> Option<Offset> {
         for file in &mut self.files {
             if let Some((_, to)) = file.syncing.take_if(|(syncing, _)| *syncing == number) {
@@ -148,7 +150,7 @@ impl Unflushed {
         more.then_some(durable)
     }
 
-    /// What was written from `from` on is not there; the offsets will be given again.
+    /// Handles the rollback of writes from `from` on. Those offsets will be assigned again.
     pub fn on_undone(&mut self, from: Offset) {
         for file in &mut self.files {
             file.written = file.written.min(from);
@@ -161,7 +163,8 @@ impl Unflushed {
         self.look_further();
     }
 
-    /// Everything below `start` was deleted, and the files that held only that are closed. One that is still written to tells itself anew.
+    /// Drops the files below the new log start offset, which are closed. A file that is still
+    /// written to is registered again.
     pub fn on_started(&mut self, start: Offset) {
         while let Some(first) = self.files.front().filter(|first| first.written <= start) {
             if first.syncing.is_some() {
@@ -175,7 +178,7 @@ impl Unflushed {
         }
     }
 
-    /// The end of what the log said it wrote.
+    /// The end of the reported writes.
     pub fn end(&self) -> Option<Offset> {
         self.files.back().map(|file| file.written)
     }

@@ -1,4 +1,5 @@
-//! The transactions of a partition: how one begins (`verification` says who waits), and how it ends: a marker, written like any batch.
+//! Transactions on a partition: verification when one starts (`verification` tracks the waiters),
+//! and the marker that ends it, which is written like any batch.
 
 use ottla_log::BeginTransaction;
 use ottla_machine::{Effects, Now, Ticket, planted, sometimes};

@@ -1,4 +1,5 @@
-//! Who waits at a partition: questions that lack something, until it is there; and everybody, when the partition cannot answer any more.
+//! Parks queries until their data is available, and fails all waiters when the partition can no
+//! longer respond.
 
 use ottla_machine::{Effects, Now, Offset};
 use ottla_protocol::ErrorCode;

@@ -1,6 +1,7 @@
-//! One-shot watches of one partition: a reader that found the end is told once when there is more, or when nothing is as it was.
+//! One-shot watches on a partition. A reader at the end of the log is notified once when more data
+//! arrives or the partition's state changes.
 //!
-//! W2 (of the words): a watch is told at most once; the next read with the same key arms it again.
+//! W2 (see `messages`): a watch fires at most once. The next read with the same key rearms it.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ impl Watches {
         self.armed.remove(&key);
     }
 
-    /// Whether nobody watches.
+    /// Whether no watch is armed.
     pub fn is_empty(&self) -> bool {
         self.armed.is_empty()
     }

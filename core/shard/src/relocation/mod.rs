@@ -1,19 +1,20 @@
-//! A copy of a partition moves to another log directory of this node while it is written to (AlterReplicaLogDirs), one at a time. As in Apache Kafka the new
-//! one grows beside the old one, under a name that ends in `-future`; a start that finds such a directory begins its move anew.
+//! Moves replicas between local log directories while they are written to (AlterReplicaLogDirs),
+//! one at a time. As in Kafka, the new directory's name ends in `-future`. If startup finds such a
+//! directory, the move restarts.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
-//! | Copying | a pass that took much | Copying, what came meanwhile |
-//! | Copying | a pass that took little | Draining: appends wait in their queue |
-//! | Draining | nobody waits for other replicas | Closing; Copying again after a pause, if that takes long |
+//! | Copying | a pass that copied much | Copying, the new data |
+//! | Copying | a pass that copied little | Draining: appends wait in their queue |
+//! | Draining | no producer waits for other replicas | Closing; Copying again after a pause, if that takes long |
 //! | Closing | the log is closed | Finishing: what is missing is copied |
-//! | Finishing | done | Saving: the checkpoints of the new log directory know the partition |
+//! | Finishing | done | Saving: the checkpoints of the new log directory list the partition |
 //! | Saving | durable | Naming: the new directory has the partition's name |
 //! | Naming | durable | Leaving: the old one has a name that ends in `-delete` |
-//! | Leaving | durable | (over: the log opens in its new place) |
-//! | any but the last two | a fault | GivingUp: what was copied is removed, the log opens where it was |
+//! | Leaving | durable | (done: the log opens in its new place) |
+//! | any but the last two | a fault | GivingUp: the copy is removed, the log opens where it was |
 //!
-//! Z1: at every moment there is one whole directory of the partition's name, or there are two that are equal.
+//! - Z1: there is always one complete directory with the partition's name, or two identical ones.
 
 mod stages;
 
@@ -73,7 +74,7 @@ enum Stage {
 }
 
 impl Relocations {
-    /// A directory that a move had begun with in an earlier life.
+    /// Registers the directory of a move from an earlier run.
     pub fn found(&mut self, at: usize, name: Name) {
         let partition = name
             .as_str()
@@ -99,20 +100,20 @@ impl Relocations {
         self.current.as_ref().is_some_and(|it| it.slot == slot)
     }
 
-    /// Whether somebody waits for these checkpoints.
+    /// Whether a move waits for these checkpoints.
     pub fn saves(&self, at: usize) -> bool {
         let saves = |it: &Relocation| matches!(it.stage, Stage::Saving(_)) && it.to == at;
         self.current.as_ref().is_some_and(saves)
     }
 
-    /// What was written last to a log never was.
+    /// Handles the rollback of a log's latest writes.
     pub fn on_undone(&mut self, slot: u32) {
         if let Some(current) = self.current.as_mut().filter(|it| it.slot == slot) {
             current.copy.forget_end();
         }
     }
 
-    /// The log directory that a partition moves to, and how much of it is there.
+    /// The target log directory of a move, and the bytes copied.
     pub fn future(&self, id: &PartitionId) -> Option<(Dir, u64)> {
         let current = self.current.as_ref().filter(|it| it.id == *id)?;
         Some((current.copy.place().0, current.copy.size()))

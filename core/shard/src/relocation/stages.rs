@@ -1,4 +1,5 @@
-//! One move, step by step: what is copied, when the log is closed, and which directory has which name. See the table of [`super`].
+//! The steps of one move: copying, closing the log and renaming directories. See the table in
+//! [`super`].
 
 use ottla_log::files::aside_name;
 use ottla_machine::{DiskOp, DiskOutput, Effects, Emit, Fault, Level, Now, Time};
