@@ -1,4 +1,4 @@
-//! Leases a block of producer ids to a broker. What is written is the first id after the block (C6).
+//! Leases a block of producer ids to a broker. The record stores the first id after the block (C6).
 
 use std::ops::Range;
 

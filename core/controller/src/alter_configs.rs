@@ -1,8 +1,9 @@
-//! Changes what is configured for topics, brokers, groups and client metrics. A resource is changed as a whole or not at all: what is
-//! asked for is judged together with what is set already. What comes of all of them is written in one batch.
+//! Changes the configs of topics, brokers, groups and client metrics. Each resource changes
+//! atomically, and its new values are validated together with the existing ones. All changes are
+//! written in one batch.
 //!
-//! A broker's value is written even where it is not another one, as Kafka does: brokers read the files that it names again. Another
-//! min.insync.replicas clears the ELR, which was kept by the old one.
+//! As in Kafka, a broker's value is written even if unchanged, so that brokers reload the files it
+//! names. Changing `min.insync.replicas` clears the ELR, which was based on the old value.
 
 use std::collections::BTreeMap;
 

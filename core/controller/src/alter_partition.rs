@@ -1,7 +1,10 @@
-//! The leader of a partition says who is in sync with it: who has fallen behind leaves the ISR, who has caught up joins it (KIP-497).
+//! AlterPartition: a leader removes lagging replicas from the ISR and adds those that have caught
+//! up (KIP-497).
 //!
-//! M1: nobody who is fenced, about to stop, in another life than the leader thinks, or whose copy is lost becomes a member: he could lead without having
-//! everything (KIP-841, KIP-903). But a leader that is about to stop may say who can take its place: it leads no longer then.
+//! - M1: a replica cannot join if its broker is fenced, shutting down or has a different epoch than
+//!   the leader reports, or if the replica is lost. It could otherwise lead without all records
+//!   (KIP-841, KIP-903). A leader that is shutting down may still add a successor, and then gives
+//!   up leadership.
 
 use ottla_machine::{LeaderEpoch, NodeId, planted};
 use ottla_metadata::{Image, Partition, RecoveryState};

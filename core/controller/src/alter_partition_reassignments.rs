@@ -1,4 +1,5 @@
-//! An administrator wants partitions on other brokers, with more or fewer copies, or takes that back (KIP-455, KIP-860).
+//! Starts or cancels partition reassignments, which may change the replication factor (KIP-455,
+//! KIP-860).
 
 use ottla_machine::NodeId;
 use ottla_metadata::{Partition, Topic};

@@ -1,5 +1,5 @@
-//! A broker says in which of its log directories replicas lie: new ones, which it has placed itself, and those that somebody has moved
-//! (KIP-858). One that is lost lies in none.
+//! Records the log directory of a broker's new or moved replicas (KIP-858). A lost replica is in no
+//! directory.
 
 use ottla_machine::NodeId;
 use ottla_metadata::Partition;

@@ -1,8 +1,9 @@
-//! Leaders that nobody asks for: preferred ones get their partitions back once they are in sync again, or the nodes that were restarted first would
-//! lead everything (`auto.leader.rebalance.enable`); and who has no leader gets any, where the topic allows that by now
+//! Automatic leader elections. Preferred replicas regain leadership once they are in sync
+//! (`auto.leader.rebalance.enable`); otherwise the first nodes to restart would lead everything.
+//! Leaderless partitions get an unclean election if their topic now allows it
 //! (`unclean.leader.election.enable`).
 //!
-//! Nothing of it concerns a node that is alone: the looks begin with the second broker.
+//! These checks start only once there is a second broker.
 
 use ottla_machine::NodeId;
 use ottla_metadata::{Image, Partition};

@@ -1,7 +1,9 @@
-//! The first request of every leader term: what an earlier one left open is ended, and a fresh cluster gets what its directory was formatted with.
+//! The first request of every leader term. It aborts a transaction that an earlier term left open,
+//! and writes the bootstrap records of a new cluster.
 //!
-//! A fresh cluster's records are one transaction, as Kafka writes them if its level knows of any: those of `bootstrap.checkpoint`, and the default of
-//! min.insync.replicas, which must not differ by broker once there is an ELR.
+//! As in Kafka, those records form one transaction if the metadata version supports it. They are
+//! the records of `bootstrap.checkpoint` and the default `min.insync.replicas`, which must be the
+//! same on all brokers once ELR is enabled.
 
 use bytes::Bytes;
 use ottla_machine::Offset;

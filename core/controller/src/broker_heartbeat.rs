@@ -1,5 +1,5 @@
-//! A broker says that it is still here, how far it has applied the metadata, and whether it wants to stop. From here brokers become
-//! active and leave.
+//! BrokerHeartbeat: a broker reports that it is alive, its metadata offset, and whether it wants to
+//! shut down. Heartbeats drive unfencing and controlled shutdown.
 
 use ottla_machine::NodeId;
 use ottla_metadata::{Broker, Topic};

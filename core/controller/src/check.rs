@@ -1,12 +1,12 @@
-//! The invariants of the metadata that a controller has decided, for tests and the simulator. A directory of Kafka's that was
-//! mended by hand may break them; this controller never does.
+//! Checks the invariants of the controller's metadata, for tests and the simulator. A manually
+//! repaired Kafka directory may violate them; this controller never does.
 
 use ottla_metadata::{Image, Partition};
 
 use crate::features::ELR_VERSION;
 use crate::placement::is_active;
 
-/// What holds of one image (C3, C4).
+/// Checks the invariants of one image (C3, C4).
 pub fn check(image: &Image) {
     image.check();
     for topic in image.topics() {
@@ -41,7 +41,7 @@ fn check_partition(image: &Image, name: &str, it: &Partition) {
     }
 }
 
-/// What holds from one image to a later one (C3, C6).
+/// Checks the invariants between an image and a later one (C3, C6).
 pub fn check_step(before: &Image, after: &Image) {
     assert!(after.next_producer_id() >= before.next_producer_id(), "C6");
     for topic in before.topics() {

@@ -1,4 +1,4 @@
-//! The state itself: a fold of the metadata log, and who decides what.
+//! The controller's state: metadata log replay and request dispatch.
 
 use std::convert::Infallible;
 
@@ -36,7 +36,7 @@ impl Controller {
         Controller::default()
     }
 
-    /// A controller of a log whose committed records are folded already.
+    /// Creates a controller from already replayed committed records.
     pub fn from_committed(fold: Fold) -> Controller {
         let next = fold.image().offset.plus(1);
         Controller {
@@ -51,7 +51,8 @@ impl Controller {
         self.fold.image()
     }
 
-    /// The first record of the log that did not fit. Such a log must not be used; nothing is decided on it.
+    /// The first inconsistent record of the log. Such a log must not be used, and no decision is
+    /// made on it.
     pub fn unfit(&self) -> Option<&Unfit> {
         self.unfit.as_ref()
     }

@@ -1,8 +1,8 @@
-//! Creates topics: names, settings and placement are judged one topic at a time, and what is good is written in one batch. The
-//! answer leaves when that is committed.
+//! Creates topics. Names, configs and placement are validated per topic, and the valid topics are
+//! written in one batch. The response is sent once it is committed.
 //!
-//! A topic is its TopicRecord, its settings, and its partitions, in this order; one of its settings being
-//! min.insync.replicas, a ClearElr follows them as Kafka writes it.
+//! A topic's records are its `TopicRecord`, its configs and its partitions, in that order. As in
+//! Kafka, a `ClearElr` follows the configs if they include `min.insync.replicas`.
 
 use std::collections::BTreeMap;
 

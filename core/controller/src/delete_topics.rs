@@ -1,4 +1,5 @@
-//! Deletes topics, by name or by id, in one batch. Settings go with their topic; files go when the brokers have seen it.
+//! Deletes topics and their configs, by name or id, in one batch. Brokers remove the files when
+//! they see the deletion.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! An administrator wants other leaders: each partition's preferred one (KIP-460), or any replica where there is none, whatever it lacks.
+//! ElectLeaders: elects each partition's preferred replica (KIP-460), or any replica of a
+//! leaderless partition even if it is missing records.
 
 use ottla_machine::NodeId;
 use ottla_protocol::ErrorCode;

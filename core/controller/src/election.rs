@@ -1,18 +1,19 @@
-//! Who is in sync and who leads, after something has changed for one partition.
+//! Computes a partition's ISR and leader after a change.
 //!
 //! | ISR after the change | ELR | last known | elected |
 //! |---|---|---|---|
 //! | has an active replica | | | the leader if it is one, else the first of the replicas in it |
-//! | the leader, which is about to stop | | | that one, until somebody else has everything |
-//! | empty | has an active replica | | the first of the replicas in it; it is the ISR then, the others stay eligible |
+//! | the leader, which is shutting down | | | the leader, until another replica has caught up |
+//! | empty | has an active replica | | the first of the replicas in it; it becomes the ISR, and the others stay eligible |
 //! | empty | empty | one replica, active | that one, unclean: the partition is RECOVERING |
 //! | | | | any active replica where unclean election is allowed, unclean; else none |
 //!
-//! L1: while the ISR is smaller than min ISR, nothing is committed; so whoever leaves it then has everything committed, and
-//! stays eligible (ELR) unless it was stopped uncleanly.
-//! L2: without ELR the last replica never leaves the ISR.
-//! L3: when all were stopped uncleanly, who led last may lead again: it was in sync to the end.
-//! L4: when a replica is one no more, a new leader epoch begins: nobody counts what it promised in the old one.
+//! - L1: nothing is committed while the ISR is below min ISR. A replica that leaves it then has all
+//!   committed records, and stays eligible (ELR) unless it shut down uncleanly.
+//! - L2: without ELR, the last replica never leaves the ISR.
+//! - L3: if all replicas shut down uncleanly, the last leader may lead again, because it was in
+//!   sync to the end.
+//! - L4: removing a replica starts a new leader epoch, so its earlier promises no longer count.
 
 use ottla_machine::{NodeId, Switch, planted};
 use ottla_metadata::{Image, Partition, RecoveryState};

@@ -1,4 +1,5 @@
-//! Log directories of a broker cannot be used any more (KIP-858): it keeps the others. In Apache Kafka its heartbeats say so.
+//! Handles failed log directories of a broker, which keeps its other ones (KIP-858). In Kafka,
+//! heartbeats report these failures.
 
 use ottla_machine::NodeId;
 use ottla_protocol::Uuid;

@@ -1,4 +1,5 @@
-//! The features of a cluster: what a fresh one begins with, and which levels of an old one can be read.
+//! Cluster features: the initial levels of a new cluster, and the supported levels of an existing
+//! one.
 
 use ottla_metadata::FeatureRange;
 use ottla_metadata::levels::{METADATA_VERSION, READABLE, TRANSACTION_VERSION};
@@ -6,15 +7,15 @@ use ottla_metadata::levels::{METADATA_VERSION, READABLE, TRANSACTION_VERSION};
 /// With it a partition without ISR is elected among those that are known to have everything.
 pub(crate) const ELR_VERSION: &str = "eligible.leader.replicas.version";
 
-/// What a fresh cluster begins with. Groups of the newer protocols are off until they are served.
+/// The initial features of a new cluster. The newer group protocols are off until they are served.
 pub const FRESH_FEATURES: &[(&str, i16)] = &[
     (METADATA_VERSION, 30),
     (ELR_VERSION, 1),
     (TRANSACTION_VERSION, 2),
 ];
 
-/// Lowest and highest level of each feature whose records are understood or kept. Some levels exceed what is served: they
-/// are kept all the same, for the cluster was finalized at them.
+/// The range of levels of each feature whose records are parsed or retained. Some exceed what is
+/// served, because a cluster may have been finalized at them.
 pub const READABLE_FEATURES: &[(&str, i16, i16)] = &[
     (ELR_VERSION, 0, 1),
     ("group.version", 0, 1),

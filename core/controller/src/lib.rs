@@ -1,29 +1,31 @@
-//! Metadata decisions: which brokers there are, which topics, who leads what. The controller is replicated state: requests
-//! come in through `ottla_replicated::Runtime`, records go out to the metadata log, and everything it knows is the
-//! fold of that log to its tail.
+//! The controller decides cluster metadata: brokers, topics and partition leadership. It is
+//! replicated state. Requests arrive through `ottla_replicated::Runtime`, records go to the
+//! metadata log, and its state is the replay of that log up to its end.
 //!
 //! | leader term | request | becomes |
 //! |---|---|---|
-//! | begun: the log may end in an open transaction, or be empty | `Bootstrap` | ready: the transaction is aborted, the first features are there |
-//! | begun | any other | (refused NOT_CONTROLLER) |
+//! | started: the log may end in an open transaction, or be empty | `Bootstrap` | ready: the transaction is aborted, the initial features are set |
+//! | started | any other | (rejected with NOT_CONTROLLER) |
 //! | ready | any | (decided) |
 //!
-//! | broker | on | becomes |
+//! | broker | event | next |
 //! |---|---|---|
 //! | unknown | `RegisterBroker` | fenced |
 //! | fenced | heartbeat, caught up with its registration | active; leaderless partitions are elected |
-//! | active | heartbeat, wants to stop | leaving; it is in no ISR, and leads only what nobody else has yet |
-//! | active, leaving | its session ends, or it registers in another life | fenced; as above |
+//! | active | heartbeat, requests shutdown | leaving; it is in no ISR, and leads only partitions with no caught-up follower |
+//! | active, leaving | its session ends, or it registers a new incarnation | fenced; as above |
 //! | leaving | heartbeat, leads nothing, others have seen it | fenced; it may stop |
 //!
-//! C1: records with one effect are one batch, or one transaction where they fit none.
-//! C2: what is decided fits: every record was applied to a draft of the image before it left.
-//! C3: a leader is in the ISR; the ISR and the ELR are replicas, and no replica is in both; a leader is replaced only in a new
-//!     leader epoch; neither epoch of a partition goes back ([`check`], [`check_step`]).
-//! C4: a fenced broker leads nothing and is in no ISR; one that is about to stop is in none but as its leader, alone.
-//! C5: a broker epoch is the offset of the first record of the append that registered the broker; a request with another one
-//!     is stale.
-//! C6: no producer id is leased twice.
+//! - C1: records with one effect form one batch, or one transaction if they exceed a batch.
+//! - C2: decisions are consistent: every record is applied to a draft image before it is emitted.
+//! - C3: the leader is in the ISR. The ISR and ELR are disjoint subsets of the replicas. The leader
+//!   changes only in a new leader epoch, and neither epoch of a partition decreases ([`check`],
+//!   [`check_step`]).
+//! - C4: a fenced broker leads nothing and is in no ISR. A broker that is shutting down is in an
+//!   ISR only as its leader and sole member.
+//! - C5: a broker epoch is the offset of the first record of the append that registered the broker.
+//!   A request with another epoch is stale.
+//! - C6: no producer id is leased twice.
 #![forbid(unsafe_code)]
 
 mod allocate_producer_ids;

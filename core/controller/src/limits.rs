@@ -1,23 +1,24 @@
-//! The bounds of the controller.
+//! Controller limits.
 
 use ottla_machine::Limit;
 
-/// Records of one decision that surely fit one batch of the metadata log, which takes twice as much; more become a transaction. It comes to that
-/// when a node with a hundred thousand partitions was killed: every one of them is elected anew.
+/// The record bytes of one decision that certainly fit in a metadata batch, which holds twice as
+/// much. Larger decisions become a transaction, such as the elections after a node with 100,000
+/// partitions is killed.
 pub const BATCH_BYTES: Limit = Limit::new("bytes of a metadata batch", 4 << 20, 1);
 
-/// Partitions that one request may create: their records must fit one batch, and the step that decides them a turn.
-/// Kafka's own bound.
+/// Partitions that one request may create, as in Kafka. Their records must fit in one batch, and
+/// the decision in one turn.
 pub const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// Configs that one request may change, for the same reason. Kafka's own bound of records.
 pub const CONFIGS_PER_REQUEST: usize = 10_000;
 
-/// Partitions that get other leaders at once when nobody has asked for it. Kafka's own bound.
+/// Automatic leader elections per round, as in Kafka.
 pub const ELECTIONS: usize = 1_000;
 
 /// Producer ids in one lease, as in Kafka.
 pub const PRODUCER_IDS: i64 = 1_000;
 
-/// The longest name of a topic: its directory's name must have room for the partition.
+/// The maximum topic name length, which leaves space for the partition in a directory name.
 pub const TOPIC_NAME: usize = 249;

@@ -1,4 +1,4 @@
-//! A broker becomes active, or is one no more; and what that means for every partition.
+//! Fences and unfences brokers, and updates the affected partitions.
 
 use ottla_machine::{NodeId, planted};
 use ottla_metadata::{Broker, Image, Partition, Topic};

@@ -1,4 +1,5 @@
-//! What the controller is asked and what it answers. All of it is owned: an answer may wait for the high watermark.
+//! Controller requests and responses. They own their data, because a response may wait for the high
+//! watermark.
 
 use std::ops::Range;
 
@@ -8,15 +9,16 @@ use ottla_metadata::{ControllerNode, Endpoint, FeatureRange, Resource};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replicated::Refused;
 
-/// Why not: a code for the client, a sentence for its user.
+/// An error code and message.
 pub type Refusal = (ErrorCode, String);
 
-/// What the controller is asked.
+/// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// The leader term has begun. Must be the first; with what a fresh cluster begins with, which an old one does not need.
+    /// Starts the leader term, and must come first. Only a new cluster needs the records.
     Bootstrap {
-        /// The values of records: feature levels, and users if the directory was formatted with some. Or why they are not known.
+        /// The record values (feature levels, and any users from formatting), or why they are
+        /// unavailable.
         records: Result<Vec<Bytes>, String>,
     },
     /// This controller is here.
@@ -29,26 +31,26 @@ pub enum Request {
     CreateTopics {
         /// Each name once.
         topics: Vec<NewTopic>,
-        /// Only say what would happen.
+        /// Validate without applying.
         validate_only: bool,
     },
     /// Delete topics.
     DeleteTopics {
-        /// Each by its name, or by its id when there is none.
+        /// Each topic by name, or by id if it has no name.
         topics: Vec<(Option<String>, Uuid)>,
     },
     /// Add partitions to topics.
     CreatePartitions {
         /// Each name once.
         topics: Vec<MorePartitions>,
-        /// Only say what would happen.
+        /// Validate without applying.
         validate_only: bool,
     },
-    /// Change what is configured.
+    /// Changes configs.
     AlterConfigs {
         /// Each resource once.
         resources: Vec<ConfigAlteration>,
-        /// Only say what would happen.
+        /// Validate without applying.
         validate_only: bool,
     },
     /// Raise or lower the levels of features, all of them or none.
@@ -59,7 +61,7 @@ pub enum Request {
         kraft_version: i16,
         /// The nodes that replicate the metadata log.
         quorum: QuorumMembers,
-        /// Only say what would happen.
+        /// Validate without applying.
         validate_only: bool,
     },
     /// Other leaders for these partitions, or for all.
@@ -73,10 +75,10 @@ pub enum Request {
     AlterPartitionReassignments {
         /// Which.
         partitions: Vec<Reassignment>,
-        /// With more or fewer copies than before, too.
+        /// Whether the replication factor may change.
         factor_may_change: bool,
     },
-    /// A broker is gone for good.
+    /// Removes a broker permanently.
     UnregisterBroker(NodeId),
     /// These log directories of the broker cannot be used any more.
     FailDirectories {
@@ -87,7 +89,7 @@ pub enum Request {
         /// Their ids.
         dirs: Vec<Uuid>,
     },
-    /// Replicas lie in directories of the broker in which the metadata do not place them.
+    /// Reports replicas whose log directory differs from the metadata.
     AssignReplicasToDirs {
         /// The broker.
         broker: NodeId,
@@ -96,7 +98,7 @@ pub enum Request {
         /// Topics and partitions, each with its directory.
         partitions: Vec<(Uuid, i32, Uuid)>,
     },
-    /// A leader says who is in sync with it.
+    /// A leader proposes ISR changes.
     AlterPartition {
         /// The leader.
         broker: NodeId,
@@ -130,7 +132,7 @@ impl Request {
         )
     }
 
-    /// Whether a node asks for itself, and not for an administrator: that may be a topic which somebody has asked for.
+    /// Whether a node may send this request on its own behalf, which includes topic auto-creation.
     pub fn is_nodes(&self) -> bool {
         match self {
             Request::CreateTopics { validate_only, .. } => !validate_only,
@@ -165,14 +167,14 @@ pub struct QuorumMembers {
 pub enum Election {
     /// The first of the replicas, when it is in sync.
     Preferred,
-    /// Any replica, where there is no leader: it may lack records.
+    /// Elects any replica of a leaderless partition. It may be missing records.
     Unclean,
 }
 
-/// What became of a partition's election: its topic, its index, and why not.
+/// The topic, index and result of one partition's election.
 pub type Elected = (String, i32, Result<(), Refusal>);
 
-/// What it answers: to each request the variant of its name, or `Refused`.
+/// A controller response: the variant named after the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
     /// Whether the cluster was fresh.
@@ -181,21 +183,21 @@ pub enum Response {
     RegisterController(Result<(), Refusal>),
     /// The broker's epoch.
     RegisterBroker(Result<i64, Refusal>),
-    /// What the broker is now.
+    /// The broker's current state.
     BrokerHeartbeat(Result<HeartbeatAnswer, Refusal>),
     /// Each name once.
     CreateTopics(Vec<(String, Result<Created, Refusal>)>),
-    /// In the order in which they were asked for.
+    /// Results in request order.
     DeleteTopics(Vec<Deleted>),
     /// Each name once.
     CreatePartitions(Vec<(String, Result<(), Refusal>)>),
-    /// In the order in which they were asked for.
+    /// Results in request order.
     AlterConfigs(Vec<Result<(), Refusal>>),
     /// Each partition.
     ElectLeaders(Vec<Elected>),
-    /// In the order in which they were asked for.
+    /// Results in request order.
     AlterPartitionReassignments(Vec<Result<(), Refusal>>),
-    /// Nobody waits for it any more.
+    /// The result of the removal.
     UnregisterBroker(Result<(), Refusal>),
     /// All of them, or none.
     UpdateFeatures(Result<(), Refusal>),
@@ -203,11 +205,11 @@ pub enum Response {
     FailDirectories(Result<(), Refusal>),
     /// Written.
     AssignReplicasToDirs(Result<(), Refusal>),
-    /// In the order in which they were asked for.
+    /// Results in request order.
     AlterPartition(Result<Vec<IsrState>, Refusal>),
     /// The ids that were leased.
     AllocateProducerIds(Result<Range<i64>, Refusal>),
-    /// Nothing was done about the whole request.
+    /// The entire request was rejected.
     Refused(Refusal),
 }
 
@@ -220,7 +222,7 @@ pub struct IsrChange {
     pub index: i32,
     /// In which epoch it leads.
     pub leader_epoch: LeaderEpoch,
-    /// What it knows of the partition, by the count of changes.
+    /// The partition epoch that the leader knows.
     pub partition_epoch: i32,
     /// The members, each with the broker epoch that the leader knows; -1 when it knows none.
     pub isr: Vec<(NodeId, i64)>,
@@ -233,9 +235,9 @@ pub struct IsrState {
     pub topic_id: Uuid,
     /// The partition's index in it.
     pub index: i32,
-    /// Why it is not what was wanted; what follows is not known then.
+    /// The error, if any. The other fields are then unknown.
     pub error: Option<ErrorCode>,
-    /// Who leads.
+    /// The leader.
     pub leader: NodeId,
     /// In which epoch.
     pub leader_epoch: LeaderEpoch,
@@ -250,11 +252,11 @@ pub struct IsrState {
 pub struct Registration {
     /// The node.
     pub id: NodeId,
-    /// Which life of the process.
+    /// The incarnation id of the process.
     pub incarnation: Uuid,
     /// Where clients and brokers find it; no controller's listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it can do.
+    /// The supported features.
     pub features: Vec<FeatureRange>,
     /// Where it stands.
     pub rack: Option<String>,
@@ -264,7 +266,7 @@ pub struct Registration {
     pub previous_epoch: i64,
 }
 
-/// A broker's sign of life.
+/// A broker heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.
@@ -279,14 +281,14 @@ pub struct Heartbeat {
     pub want_shutdown: bool,
 }
 
-/// What a broker is told.
+/// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
     /// It has applied its own registration.
     pub caught_up: bool,
     /// It is fenced.
     pub fenced: bool,
-    /// It may stop: it leads nothing, and everybody knows.
+    /// Whether the broker may shut down: it leads nothing, and the other brokers know it.
     pub should_shut_down: bool,
 }
 
@@ -306,7 +308,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic about which nothing is said.
+    /// A topic with default settings.
     pub fn with_defaults(name: &str) -> NewTopic {
         NewTopic {
             name: name.to_owned(),
@@ -335,27 +337,27 @@ pub struct Reassignment {
     pub topic: String,
     /// The partition's index in it.
     pub index: i32,
-    /// The brokers that are to keep it, the preferred leader first; `None`: those that had it before it moved.
+    /// The target replicas, preferred leader first. `None` cancels the reassignment.
     pub replicas: Option<Vec<i32>>,
 }
 
-/// What is to be configured otherwise for one resource.
+/// The config changes for one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigAlteration {
     /// Which.
     pub resource: Resource,
-    /// What is not named goes back to its default.
+    /// Whether unlisted configs revert to their defaults.
     pub replaces: bool,
     /// By key, each once.
     pub changes: Vec<(String, ConfigChange)>,
 }
 
-/// What is to become of one config.
+/// A change to one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigChange {
     /// It has this value.
     Set(String),
-    /// It goes back to its default.
+    /// Resets it to its default.
     Delete,
     /// Its list has these entries, too.
     Append(String),
@@ -396,10 +398,10 @@ pub struct Created {
     pub replication_factor: i16,
 }
 
-/// What became of a topic that was to be deleted: its name and id as far as they are known.
+/// The result of a topic deletion, with the name and id if known.
 pub type Deleted = (Option<String>, Uuid, Result<(), Refusal>);
 
-/// What a client is told when the metadata log took nothing.
+/// The client error for a rejected append to the metadata log.
 pub fn refusal(refused: Refused) -> Refusal {
     match refused {
         Refused::NotLeader => (

@@ -1,13 +1,16 @@
-//! A partition moves to other brokers (KIP-455): the new replicas come in beside the old ones, and these go once the new ones are in sync.
+//! Partition reassignment (KIP-455). New replicas are added first, and the old ones are removed
+//! once the new ones are in sync.
 //!
-//! | partition | on | becomes |
+//! | partition | event | next |
 //! |---|---|---|
-//! | at rest, or moving | other replicas are wanted | moving: old and new ones, each with its copy |
-//! | moving | an ISR with all that are on their way in | at rest: the new ones, in a new leader epoch |
-//! | moving | it is given up | at rest: those of before |
+//! | stable, or moving | other replicas are requested | moving: has both old and new replicas |
+//! | moving | an ISR with all adding replicas | stable: the new ones, in a new leader epoch |
+//! | moving | it is cancelled | stable: the original replicas |
 //!
-//! V1: who leaves is outlived by somebody who is in sync; where it takes a copy away for good, by all who stay (KAFKA-19975).
-//! V2: the end of a move takes no partition below `min.insync.replicas`. Kafka ends it all the same, and refuses its producers then.
+//! - V1: a replica is removed only if a remaining replica is in sync. If the replication factor
+//!   decreases, all remaining replicas must be (KAFKA-19975).
+//! - V2: completing a reassignment never takes a partition below `min.insync.replicas`. Kafka
+//!   completes it anyway, and then rejects the partition's producers.
 
 use ottla_machine::NodeId;
 use ottla_metadata::Partition;

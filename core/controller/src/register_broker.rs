@@ -1,9 +1,10 @@
-//! A broker says that it is here: it gets its epoch, and stays fenced until it has applied its own registration.
+//! BrokerRegistration: the broker gets its epoch, and stays fenced until it has applied its own
+//! registration.
 //!
-//! What was registered under its number in another life is fenced first. If that life did not end cleanly, the broker may have
-//! lost what it had flushed last, and is eligible for nothing; a partition that only it knew is elected from its
-//! last known leader. A life that was never unfenced has promised nothing: how it ended tells nobody anything, and the one
-//! before it counts. (Apache Kafka takes a broker that is killed while it comes back for one that may have lost something.)
+//! An earlier incarnation with the same id is fenced first. After an unclean shutdown the broker
+//! may have lost its latest writes, so it leaves every ELR; a partition that only it had elects its
+//! last known leader. An incarnation that was never unfenced has promised nothing, so the shutdown
+//! of the one before it counts. (Kafka treats a broker that is killed during restart as unclean.)
 
 use ottla_machine::planted;
 use ottla_metadata::Broker;

@@ -1,4 +1,4 @@
-//! A controller says that it is here: written as it is, once per life.
+//! ControllerRegistration: written unchanged, once per incarnation.
 
 use ottla_metadata::ControllerNode;
 use ottla_protocol::messages::MetadataRecord;

@@ -1,6 +1,6 @@
-//! What the controller has heard of the brokers in this leader term. Nothing of it is in the log.
+//! Broker sessions in this leader term. They are not stored in the log.
 //!
-//! N1: the broker of the controller's own process has no session: if it were gone, so would be the controller.
+//! - N1: the broker in the controller's own process has no session, because they fail together.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! What a leader term knows that no record says. It dies with the leader term.
+//! Controller state that is not in the log. It is discarded when the leader term ends.
 
 use ottla_machine::Rng;
 
 use crate::sessions::Sessions;
 
-/// What a leader term knows beside the log.
+/// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
 pub struct Soft {
     pub(crate) rng: Rng,

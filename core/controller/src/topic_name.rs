@@ -1,4 +1,4 @@
-//! What a topic may be called: its name becomes a directory's.
+//! Validates topic names, which become directory names.
 
 use crate::limits;
 

@@ -1,5 +1,5 @@
-//! A broker is gone for good: nobody waits for it any more. Its copies stay assigned to it until they are moved; one that is here after all
-//! registers anew.
+//! UnregisterBroker: removes a broker permanently, so nothing waits for it. Its replicas stay
+//! assigned until they are moved. A broker that is still running registers again.
 
 use ottla_machine::NodeId;
 use ottla_protocol::ErrorCode;

@@ -1,7 +1,7 @@
-//! Raises or lowers the levels of features. One that cannot be changed keeps all others of its request as they are.
+//! Upgrades or downgrades feature levels. If one update is invalid, none in the request is applied.
 //!
-//! A metadata.version is lowered only where nothing would be lost: between the two, records say the same. With the ELR come the same
-//! records as in a fresh cluster: min.insync.replicas must not differ by broker then.
+//! `metadata.version` is downgraded only if no metadata would be lost. Enabling ELR writes the same
+//! records as in a new cluster, because `min.insync.replicas` must then be the same on all brokers.
 
 use ottla_metadata::levels::METADATA_VERSION;
 use ottla_metadata::{Resource, resource_type};

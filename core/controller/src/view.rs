@@ -1,4 +1,4 @@
-//! What a decision looks at besides the metadata: the node, its settings, the time; and the deadlines that come of it.
+//! The external inputs of controller decisions (node, settings and time), and their timers.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use ottla_metadata::config::StaticConfig;
 
 use crate::Election;
 
-/// What the controller looks at besides the metadata.
+/// The external inputs of controller decisions.
 #[derive(Clone, Debug)]
 pub struct ControllerView {
     /// The node it runs on.
     pub node: NodeId,
-    /// That node is a broker too, in the same process: it cannot be gone while the controller is here, and what was
-    /// registered under its number before cannot be here, for its directory is locked.
+    /// Whether the node is also a broker in the same process. That broker is alive while the
+    /// controller is, and its earlier incarnation cannot be, because the directory is locked.
     pub with_broker: bool,
     /// The node's settings.
     pub statics: Arc<StaticConfig>,
@@ -23,10 +23,10 @@ pub struct ControllerView {
     pub switch: Switch,
 }
 
-/// What the controller's deadlines are named by.
+/// The keys of controller deadlines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A broker has not been heard of for too long.
+    /// A broker's session has expired.
     Session(NodeId),
     /// Partitions may want other leaders.
     Elect(Election),
