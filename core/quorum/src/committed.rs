@@ -1,4 +1,4 @@
-//! A committed batch of the metadata log, as the controller and the broker fold it in.
+//! A committed batch of the metadata log, for the controller and the broker to replay.
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
@@ -17,14 +17,14 @@ pub struct CommittedBatch {
     pub epoch: LeaderEpoch,
     /// Milliseconds.
     pub timestamp: i64,
-    /// Whether it is raft's own and says nothing to the state.
+    /// Whether this is a Raft control batch, which does not affect the metadata.
     pub control: bool,
-    /// The whole batch.
+    /// The complete batch.
     pub bytes: Bytes,
 }
 
 impl CommittedBatch {
-    /// A whole batch with its offset and epoch in place.
+    /// Wraps a complete batch whose offset and epoch are set.
     pub fn new(bytes: Bytes) -> Result<CommittedBatch, Malformed> {
         let header = Header::parse(&bytes)?;
         Ok(CommittedBatch {

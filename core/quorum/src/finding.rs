@@ -1,7 +1,8 @@
-//! The snapshot that a life begins with: the newest that is whole. In: the listing of the directory. Out: its records, a slice at a time;
-//! then the log behind it is opened.
+//! Finds the newest intact snapshot at startup from the directory listing, and delivers its records
+//! in slices. Then the log that follows it is opened.
 //!
-//! Q5: one that is not whole is passed over, and the next older one taken: whether the log reaches back to that is judged when it is open.
+//! - Q5: an incomplete snapshot is skipped in favor of the next older one. Whether the log reaches
+//!   back that far is checked once it is open.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,4 +1,5 @@
-//! A leader's leader term: it opens its epoch, appends for the controller, and moves the high watermark.
+//! The leader's term: opens the epoch, appends the controller's records, and advances the high
+//! watermark.
 
 use bytes::Bytes;
 use ottla_log::Origin;
@@ -19,7 +20,7 @@ pub enum AppendError {
     NotLeader,
     /// Records that must stand together do not fit one batch.
     TooLarge,
-    /// There is no room on the disk.
+    /// The disk is full.
     Full,
 }
 
@@ -32,7 +33,7 @@ pub struct Replica {
     pub directory_id: Uuid,
     /// The end of its log, as far as it is known.
     pub log_end_offset: Offset,
-    /// When it last fetched, wall milliseconds; -1 when that is not known, and for this node itself.
+    /// The wall time of the last fetch in milliseconds; -1 if unknown, and for this node.
     pub last_fetch_ms: i64,
     /// When it last had everything, in the same way.
     pub last_caught_up_ms: i64,
@@ -41,15 +42,15 @@ pub struct Replica {
 /// The quorum, as DescribeQuorum shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// Who leads.
+    /// The leader.
     pub leader: Option<NodeId>,
     /// The epoch.
     pub epoch: LeaderEpoch,
     /// How far the log is committed.
     pub high_watermark: Offset,
-    /// The voters, this node in the first place if it is one. A node that does not lead knows of no other.
+    /// The voters, with this node first if it is one. Only the leader lists the others.
     pub replicas: Vec<Replica>,
-    /// Those who only follow.
+    /// The observers.
     pub observers: Vec<Replica>,
     /// The voters' endpoints.
     pub voters: Vec<Voter>,
@@ -58,8 +59,8 @@ pub struct View {
 }
 
 impl Quorum {
-    /// Appends the controller's records at the tail. They are written and synced when the turn settles, and told as committed when that
-    /// is done. With `atomic`, all of them in one batch. All are appended or none.
+    /// Appends all of the controller's records or none, in one batch if `atomic`. They are written
+    /// and synced when the turn settles, and reported once committed.
     pub fn append(
         &mut self,
         now: Now,
@@ -109,7 +110,7 @@ impl Quorum {
         self.snapshots.newest
     }
 
-    /// Whether this life began with an older snapshot than the newest, which was not whole.
+    /// Whether startup used an older snapshot because the newest was corrupt.
     pub fn passed_over_a_snapshot(&self) -> bool {
         self.snapshots.damaged.is_some()
     }

@@ -1,42 +1,45 @@
-//! KRaft: who leads the metadata log, and how far it is committed. Inputs come from the broker that owns it (completions of its disk
-//! operations, appends of the controller); what is committed, and whether this node leads, goes back as [`QuorumEvent`]s. Which bytes lie in
-//! which file, and what a crash leaves of them, is in `FORMAT.md` beside this crate.
+//! KRaft: leader election and commitment for the metadata log. The owning broker supplies disk
+//! completions and the controller's appends, and receives committed data and leadership changes as
+//! [`QuorumEvent`]s. This crate's `FORMAT.md` describes the files and what a crash can leave
+//! behind.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
 //! | Idle | `start` | Entering (the directory) |
-//! | Entering | directory there | State (`quorum-state` is read) |
+//! | Entering | directory exists | State (`quorum-state` is read) |
 //! | State | read, or absent | Listing (snapshots) |
 //! | Listing | listed | Snapshot (the newest is read), or Log when there is none |
 //! | Snapshot | read | Checking |
-//! | Checking | whole | Telling (its records, a slice at a time) |
-//! | Snapshot, Checking | not whole | Snapshot (the next older), or Log when there is none |
-//! | Telling | told | Log (recovered from its first byte, always) |
-//! | Log | opened, and empty | Looking (for partitions, which there cannot be then) |
-//! | Log, Looking | opened, or none there, and this node is the only voter | Voting (epoch + 1, its own vote) |
-//! | Voting | vote and epoch are durable | Leading (which is written down meanwhile) |
+//! | Checking | intact | Telling (its records, a slice at a time) |
+//! | Snapshot, Checking | not intact | Snapshot (the next older), or Log when there is none |
+//! | Telling | delivered | Log (recovered from its first byte, always) |
+//! | Log | opened, and empty | Looking (checks that no partitions exist) |
+//! | Log, Looking | opened, or none found, and this node is the only voter | Voting (epoch + 1, its own vote) |
+//! | Voting | vote and epoch are durable | Leading (which is persisted meanwhile) |
 //! | Leading, Member | `stop` | Closing, then Closed |
 //! | any | a fault of the directory | Offline |
 //!
-//! Among other nodes (`Quorum::among`) the end is another one: `raft` has the roles.
+//! In a multi-node quorum (`Quorum::among`), the last stages differ. `raft` implements the roles.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
-//! | Log | opened | Member, or Reopening where a snapshot has taken the log's place |
+//! | Log | opened | Member, or Reopening where a snapshot has replaced the log |
 //! | Member | elected | Leading |
 //! | Leading | a later epoch, or no majority fetches | Member |
-//! | Member | another leader's tail is here | Reopening (closed, cut), then Log |
-//! | Member | a leader's snapshot is here | Reopening (closed), Replacing (the log is removed), then Listing |
+//! | Member | the log diverges | Reopening (closed, truncated), then Log |
+//! | Member | a leader's snapshot has arrived | Reopening (closed), Replacing (the log is removed), then Listing |
 //! | Listing | such a snapshot was found | Replacing |
 //!
-//! Q1: an epoch or vote leaves this node only after it was written and synced here (`quorum_state`).
-//! Q2: a leader opens its epoch with a LEADER_CHANGE record.
-//! Q3: the high watermark never goes back, never passes what is flushed, and moves in an epoch only past that epoch's first record.
-//! Q4: what is handed out as committed lies below the high watermark, each offset once and in order.
-//! Q5: a snapshot is believed when it is whole, from its header to its footer (`snapshot`, `finding`).
-//! Q6: Offline is for good: nothing is told, appended or synced after it. A sync that succeeds after one that failed proves nothing.
-//! Q7: a snapshot has its name only when all of it is durable (`taking`).
-//! Q8: the log begins at or below the end of a snapshot that is durable and whole (`taking`).
+//! - Q1: an epoch or vote is sent only after it is written and synced locally (`quorum_state`).
+//! - Q2: a leader opens its epoch with a LEADER_CHANGE record.
+//! - Q3: the high watermark never decreases and never passes the flushed offset. In an epoch it
+//!   advances only past that epoch's first record.
+//! - Q4: data delivered as committed is below the high watermark, each offset once and in order.
+//! - Q5: a snapshot is trusted only if it is intact from header to footer (`snapshot`, `finding`).
+//! - Q6: Offline is final: nothing is reported, appended or synced afterwards. A successful sync
+//!   after a failed one proves nothing.
+//! - Q7: a snapshot gets its final name only when all of it is durable (`taking`).
+//! - Q8: the log starts at or below the end of a durable, intact snapshot (`taking`).
 #![forbid(unsafe_code)]
 
 mod committed;
@@ -74,7 +77,7 @@ use open::Stage;
 use raft::others::Others;
 use taking::Taking;
 
-/// Who this node is in the quorum.
+/// This node's identity in the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The node.
@@ -105,7 +108,7 @@ pub struct LogSettings {
     pub segment_ms: i64,
     /// No setting: whether the node's last stop was clean. Then all of the log was durable.
     pub was_durable: bool,
-    /// No setting: what lies below was durable when the node was last heard of.
+    /// Not a setting: the last offset known to be durable in the previous run.
     pub durable: Offset,
 }
 
@@ -121,10 +124,10 @@ impl Default for LogSettings {
     }
 }
 
-/// What the quorum tells.
+/// An event for the quorum's owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumEvent {
-    /// The state begins with these record values, and those of the next such events, instead of with nothing.
+    /// A slice of the snapshot records that form the initial state.
     SnapshotRecords(Vec<bytes::Bytes>),
     /// Those were all of this snapshot; everything below `SnapshotId::end` is in them.
     Snapshot(SnapshotId),
@@ -134,13 +137,13 @@ pub enum QuorumEvent {
     SnapshotGivenUp(String),
     /// These records are committed.
     Committed(CommittedBatch),
-    /// This node leads: everything that earlier epochs left has been told as committed before.
+    /// This node is leader. All records of earlier epochs have been delivered as committed.
     Leading(LeaderEpoch),
-    /// This node leads no longer. What it appended and was not told as committed may come yet, or never.
+    /// This node is no longer leader. Its uncommitted appends may or may not commit.
     Resigned(LeaderEpoch),
-    /// Somebody else leads, or nobody is known to (`None`), since this epoch.
+    /// Another node leads from this epoch on, or the leader is unknown (`None`).
     Leader(Option<Peer>, LeaderEpoch),
-    /// What lay uncommitted at the log's end was another leader's, and is cut off from here on.
+    /// Another leader's uncommitted records were truncated from this offset on.
     Truncated(Offset),
     /// The next record values of a snapshot that is being downloaded from the leader. The local log
     /// is still intact: an owner that finds them to be from another history stops the node.
@@ -152,15 +155,16 @@ pub enum QuorumEvent {
         /// Whether the snapshot ends with it.
         last: bool,
     },
-    /// Everything that was told is void: this node was too far behind, and a leader's snapshot follows, as at a start.
+    /// All delivered state is void, because this node was too far behind. The leader's snapshot
+    /// follows, as at startup.
     Reset,
-    /// Ask another node this, and answer with the number.
+    /// Send this request to another node, and return the response with this number.
     Ask(Peer, u64, PeerRequest),
-    /// The answer to what another node asked.
+    /// The response to another node's request.
     Answer(Ticket, PeerResponse),
     /// The log is closed and everything in it is durable.
     Closed,
-    /// The quorum can go on no more, and why, in a sentence.
+    /// The quorum has failed permanently, with an error message.
     Offline(String),
 }
 
@@ -261,7 +265,7 @@ impl Quorum {
         self.check();
     }
 
-    /// Ends a turn: the log writes what was collected, and all of it is made durable.
+    /// Ends a turn: writes and syncs the collected records.
     pub fn settle(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let due = self.deadline().is_some_and(|at| at <= now.mono);
         if !due && self.dirty.is_none() {
@@ -290,7 +294,7 @@ impl Quorum {
         log.into_iter().chain(self.role_deadline()).min()
     }
 
-    /// Closes the log; `Closed` is told when everything in it is durable.
+    /// Closes the log. `Closed` is reported once all of it is durable.
     pub fn stop(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         if self.others.any && !self.is_member() && !self.is_over() {
             // A clean stop says that the log is whole and durable: that is known when it is open.

@@ -1,4 +1,5 @@
-//! From a directory to a leader: reading what the last life left, then the election of a quorum of one.
+//! Startup: reads the state that the previous run left, then runs the election of a single-voter
+//! quorum.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,12 +1,13 @@
-//! `quorum-state`: what a voter must not forget — the epoch, its vote, its leader. One line of JSON, written whole (temporary file,
-//! sync, rename, sync of the directory) before the node acts on it.
+//! `quorum-state`: a voter's persistent epoch, vote and leader. It is one line of JSON, replaced
+//! atomically (temporary file, sync, rename, directory sync) before the node acts on it.
 //!
-//! Version 1 belongs to kraft.version 1 (voters in the log); version 0 to a static quorum and is kept for directories that have it.
+//! Version 1 belongs to `kraft.version` 1 (voters in the log). Version 0 belongs to a static
+//! quorum, and is retained in directories that have it.
 //!
 //! `catchingUp` and `committedOffset` are Ottla's own fields. Kafka ignores them, and they are left
 //! out while they have their default values.
 //!
-//! Q1: an epoch or vote leaves this node only after it was written and synced here.
+//! - Q1: an epoch or vote is sent only after it is written and synced locally.
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Uuid;
@@ -19,7 +20,7 @@ pub struct QuorumState {
     pub leader: Option<NodeId>,
     /// The highest epoch seen.
     pub epoch: LeaderEpoch,
-    /// For whom this node voted in the epoch.
+    /// This node's vote in the epoch.
     pub voted: Option<(NodeId, Uuid)>,
     /// The log may lack records that this node once acknowledged, so the node must not vote.
     pub catching_up: bool,
@@ -113,7 +114,7 @@ impl QuorumState {
         }
     }
 
-    /// Reads the file's bytes; a sentence when they are not what they should be.
+    /// Parses the file, or returns an error message.
     pub fn parse(bytes: &[u8]) -> Result<QuorumState, String> {
         let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| {
             format!("quorum-state is not readable ({why}); without it this node may vote twice in one epoch: restore it from a backup, or remove it if this is the only voter")

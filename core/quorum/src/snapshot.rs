@@ -1,9 +1,10 @@
 //! Snapshot files of the metadata log: `<20 digits end offset>-<10 digits epoch>.checkpoint`.
 //!
-//! Frame: a control batch that opens with SNAPSHOT_HEADER (version and voters follow in the same batch), data batches with the
-//! snapshot's epoch and offsets counted from 0, and a control batch with SNAPSHOT_FOOTER.
+//! A file has a control batch with SNAPSHOT_HEADER, the version and the voters; data batches with
+//! the snapshot's epoch and offsets counted from 0; and a control batch with SNAPSHOT_FOOTER.
 //!
-//! Q5: a snapshot is believed when it is whole, from its header to its footer: what it lacks would be lost without a word.
+//! - Q5: a snapshot is trusted only if it is intact from header to footer. Missing records would
+//!   otherwise be lost silently.
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{LeaderEpoch, Offset};
@@ -65,7 +66,7 @@ impl SnapshotId {
     }
 }
 
-/// What a snapshot holds.
+/// The contents of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// The voters, when they are dynamic.
@@ -75,14 +76,15 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Reads a whole file; a sentence fragment when it is not one.
+    /// Parses a complete file, or returns a fragment of an error message.
     pub fn parse(file: &Bytes) -> Result<Snapshot, String> {
         let mut reading = Reading::new(file.clone());
         while !reading.slice(usize::MAX)? {}
         Ok(reading.snapshot)
     }
 
-    /// The file of this snapshot. `at` stamps its batches, `last` is the last contained record's timestamp; milliseconds.
+    /// Encodes the snapshot file. `at` is the batch timestamp and `last` that of the last contained
+    /// record, in milliseconds.
     pub fn print(&self, epoch: LeaderEpoch, at: i64, last: i64) -> Bytes {
         let mut frame = Frame::new(epoch, at);
         let mut file = frame.header(&self.voters, last).to_vec();

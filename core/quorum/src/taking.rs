@@ -1,20 +1,21 @@
-//! Taking a snapshot: the owner says what holds at a committed offset, a slice at a time; it is written beside the log, and when it is
-//! durable, what lies below the snapshot before it goes.
+//! Writes a snapshot. The owner supplies the state at a committed offset in slices, and it is
+//! written next to the log. Once it is durable, data below the previous snapshot is deleted.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
-//! | Opening | `.checkpoint.part` is there | Writing (the header) |
+//! | Opening | `.checkpoint.part` is created | Writing (the header) |
 //! | Writing | written | Ready |
 //! | Ready | records | Writing |
 //! | Writing (records and footer) | written | Syncing |
 //! | Syncing | synced | Closing |
 //! | Closing | closed | Renaming (to `.checkpoint`) |
 //! | Renaming | renamed | Settling (the directory is synced) |
-//! | Settling | synced | over: told as taken |
-//! | any but Syncing | no room | Dropping (the file is closed), Removing, then over: told as given up |
+//! | Settling | synced | done: reported as taken |
+//! | any but Syncing | disk full | Dropping (the file is closed), Removing, then reported as aborted |
 //!
-//! Q7: a snapshot has its name only when all of it is durable.
-//! Q8: the log begins at or below the end of a snapshot that is durable and whole; so does the one before it, should that be damaged.
+//! - Q7: a snapshot gets its final name only when all of it is durable.
+//! - Q8: the log starts at or below the end of a durable, intact snapshot. The same holds for the
+//!   previous snapshot, in case the newest is corrupt.
 
 use bytes::Bytes;
 use ottla_machine::{
@@ -176,7 +177,8 @@ impl Quorum {
             && self.takes_snapshots()
     }
 
-    /// The next records of the snapshot, in one batch; `over`: these were the last. To be called when they are wanted.
+    /// Writes the snapshot's next records as one batch; `over` marks the last. Call this only when
+    /// records are wanted.
     pub fn snapshot_records(&mut self, values: &[Bytes], over: bool, fx: &mut impl Emit) {
         let Some(taking) = self.taking.as_mut().filter(|t| t.step == Step::Ready) else {
             return;

@@ -1,4 +1,4 @@
-//! The voters of the quorum and how they are written: raft control records in the log and in snapshots.
+//! The quorum's voters and their encoding as Raft control records in the log and in snapshots.
 
 use std::borrow::Cow;
 
@@ -36,7 +36,7 @@ pub struct Voter {
     pub endpoints: Vec<VoterEndpoint>,
 }
 
-/// The voters since a record of the log or a snapshot said so; empty in a static quorum.
+/// The voters according to the log or a snapshot; empty in a static quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
     /// In the order of the record.
@@ -46,7 +46,7 @@ pub struct VoterSet {
 }
 
 impl VoterSet {
-    /// Takes in what a control record says about voters; other kinds say nothing.
+    /// Applies a control record about voters, and ignores other kinds.
     pub fn read(&mut self, kind: i16, value: &[u8]) -> Result<(), DecodeError> {
         let mut reader = Reader::new(value);
         match kind {

@@ -1,20 +1,22 @@
-//! Voters that come, go and move, at the leader (KIP-853). One change after the other: a majority of the voters before a change and one of those after
-//! it always have a node in common. A voter counts from when its record is in a log, committed or not; where that is cut off, the change never was.
+//! Adds, removes and updates voters on the leader (KIP-853). Changes run one at a time, so the
+//! majorities before and after a change always overlap. A change takes effect when its record is in
+//! the log, committed or not. Truncating the record reverts it.
 //!
-//! | change | on | becomes |
+//! | change | event | next |
 //! |---|---|---|
-//! | (asked for) | a new voter that has all that the leader has | Reaching (it is told who leads) |
-//! | Reaching | it answers, and is who it should be | Appended |
-//! | (asked for) | a voter that goes | Confirming |
+//! | (requested) | a new voter that has caught up | Reaching (it is notified of the leader) |
+//! | Reaching | it responds with the expected identity | Appended |
+//! | (requested) | a voter to remove | Confirming |
 //! | Confirming | a majority of the remaining voters has fetched since | Appended |
-//! | Confirming | fetch timeout | over, and rejected |
-//! | (asked for) | a voter that has moved | Appended |
-//! | Appended | committed | over, and answered; a leader that is no voter any more resigns |
-//! | any | this node leads no longer | over: the next leader may know how it ended |
+//! | Confirming | fetch timeout | done, and rejected |
+//! | (requested) | a voter that has moved | Appended |
+//! | Appended | committed | done, and acknowledged; a leader that is no longer a voter resigns |
+//! | any | this node loses leadership | done: the next leader may know the outcome |
 //!
-//! V1: voters change only when a record of the leader's own epoch is committed, and all earlier changes are.
-//! V2: who is added has just had everything: its promise counts at once.
-//! V3: a voter is removed only while the remaining voters can commit the removal.
+//! - V1: voters change only after a record of the leader's epoch and all earlier changes are
+//!   committed.
+//! - V2: an added voter has just caught up, so its promise counts immediately.
+//! - V3: a voter is removed only while the remaining voters can commit the removal.
 
 use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, Time, sometimes};
 use ottla_protocol::ErrorCode;

@@ -1,8 +1,9 @@
-//! Elections: who would vote for this node, who does, and for whom this node votes.
+//! Elections: pre-votes, votes, and this node's responses to both.
 //!
-//! A node first asks whether it would win (KIP-996), so that one that was cut off does not end the epoch of a leader that everybody else hears.
+//! A node first runs a pre-vote (KIP-996), so that a partitioned node cannot end the epoch of a
+//! leader that the others still reach.
 //!
-//! R2: a node votes once in an epoch, and only for a log that holds all that its own holds.
+//! - R2: a node votes once per epoch, and only for a log at least as up to date as its own.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,9 @@
-//! A controller that is none of the voters becomes one when it has all that the leader has (`controller.quorum.auto.join.enable`, KIP-1186). It takes the
-//! place of an earlier disk of the same node first. A voter that listens elsewhere than its record says has that changed. Where the voters are named by
-//! configuration, each tells every new leader who it is: that is what the records will say once they are in the log (`upgrading`).
+//! An observing controller becomes a voter once it has caught up
+//! (`controller.quorum.auto.join.enable`, KIP-1186). It first replaces the voter for an earlier
+//! disk of the same node. A voter whose address differs from its record requests an update.
+//!
+//! In a static quorum, each voter sends its identity to every new leader, which needs it to write
+//! the voters to the log (`upgrading`).
 
 use ottla_machine::{Emit, Now, sometimes};
 use ottla_protocol::ErrorCode;

@@ -1,8 +1,10 @@
-//! What the quorum's nodes say to each other: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot of the metadata partition, and what
-//! they and administrators want of its voters, without their frames. The broker turns these into Kafka's messages and back, adds the cluster's id and refuses another cluster's.
+//! Unframed quorum messages: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot for
+//! the metadata partition, and voter changes. The broker converts them to and from Kafka's
+//! messages, adds the cluster id, and rejects other clusters.
 //!
-//! An [`QuorumEvent::Ask`](crate::QuorumEvent::Ask) is answered by exactly one `Quorum::on_response` with its number, in any order; a
-//! `Quorum::on_request` by exactly one [`QuorumEvent::Answer`](crate::QuorumEvent::Answer) with its ticket, in the same call or later.
+//! Each [`QuorumEvent::Ask`](crate::QuorumEvent::Ask) gets exactly one `Quorum::on_response` with
+//! its number, in any order. Each `Quorum::on_request` gets exactly one
+//! [`QuorumEvent::Answer`](crate::QuorumEvent::Answer) with its ticket, in the same call or later.
 
 use bytes::Bytes;
 use ottla_machine::{Endpoint, LeaderEpoch, NodeId, Offset};
@@ -10,10 +12,10 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::{SnapshotId, VoterEndpoint};
 
-/// Where a request goes.
+/// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
-    /// Which node. `None`: one of `controller.quorum.bootstrap.servers`, of which nobody knows yet who it is.
+    /// The node id; `None` for an unidentified entry of `controller.quorum.bootstrap.servers`.
     pub id: Option<NodeId>,
     /// Where it listens.
     pub endpoint: Endpoint,
@@ -22,7 +24,7 @@ pub struct Peer {
 /// A replica of the metadata log: a wiped disk is another one (KIP-853).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
-    /// The node; -1 on the wire when it does not say.
+    /// The node id; -1 on the wire if unspecified.
     pub id: NodeId,
     /// Its metadata directory's id; [`Uuid::ZERO`] when it is not known, as in a static quorum.
     pub directory_id: Uuid,
@@ -46,9 +48,9 @@ impl ReplicaKey {
 pub enum PeerRequest {
     /// Vote, version 2.
     Vote {
-        /// Whose vote is wanted.
+        /// The voter.
         voter: ReplicaKey,
-        /// For whom.
+        /// The candidate.
         candidate: ReplicaKey,
         /// The epoch it stands in; for a pre-vote the one it knows.
         epoch: LeaderEpoch,
@@ -56,14 +58,14 @@ pub enum PeerRequest {
         last_epoch: LeaderEpoch,
         /// `LastOffset`: the offset after its last record.
         end_offset: Offset,
-        /// Whether it only asks if it would get the vote (KIP-996).
+        /// Whether this is a pre-vote (KIP-996).
         pre_vote: bool,
     },
     /// BeginQuorumEpoch, version 1: the sender leads.
     BeginQuorumEpoch {
-        /// Who is told.
+        /// The recipient.
         voter: ReplicaKey,
-        /// Who leads.
+        /// The leader.
         leader: NodeId,
         /// Since when.
         epoch: LeaderEpoch,
@@ -72,35 +74,35 @@ pub enum PeerRequest {
     },
     /// EndQuorumEpoch, version 1: the sender leads no longer.
     EndQuorumEpoch {
-        /// Who led.
+        /// The resigning leader.
         leader: NodeId,
         /// In which epoch.
         epoch: LeaderEpoch,
-        /// Who should stand next, the best first.
+        /// The preferred successors, best first.
         preferred_candidates: Vec<ReplicaKey>,
         /// Where the sender listens.
         endpoints: Vec<VoterEndpoint>,
     },
     /// Fetch, version 18, of this partition alone and without a session.
     Fetch {
-        /// Who fetches: `ReplicaState` and `ReplicaDirectoryId`.
+        /// The fetcher: `ReplicaState` and `ReplicaDirectoryId`.
         replica: ReplicaKey,
         /// `CurrentLeaderEpoch`.
         epoch: LeaderEpoch,
-        /// `FetchOffset`: everything below it is durable at the one who fetches.
+        /// `FetchOffset`: all lower offsets are durable on the fetcher.
         offset: Offset,
-        /// `LastFetchedEpoch`: the epoch of the record before that; [`LeaderEpoch::NONE`] when there is none.
+        /// `LastFetchedEpoch`: the epoch of the preceding record, or [`LeaderEpoch::NONE`].
         last_fetched_epoch: LeaderEpoch,
-        /// The high watermark it knows; `None` when it does not say (before version 18).
+        /// The fetcher's high watermark; `None` before version 18.
         high_watermark: Option<Offset>,
-        /// How long the answer may wait for news, milliseconds.
+        /// The maximum wait for new data, in milliseconds.
         max_wait_ms: i32,
         /// How much it may hold; one batch in any case.
         max_bytes: i32,
     },
     /// FetchSnapshot, version 1.
     FetchSnapshot {
-        /// Who fetches.
+        /// The fetcher.
         replica: ReplicaKey,
         /// `CurrentLeaderEpoch`.
         epoch: LeaderEpoch,
@@ -108,26 +110,26 @@ pub enum PeerRequest {
         snapshot: SnapshotId,
         /// From which byte on.
         position: u64,
-        /// How much the answer may hold.
+        /// The size limit of the response.
         max_bytes: i32,
     },
     /// AddRaftVoter, version 1.
     AddVoter {
-        /// Who becomes one.
+        /// The voter to add.
         voter: ReplicaKey,
         /// Where it listens.
         endpoints: Vec<VoterEndpoint>,
-        /// Whether the answer waits for that to be committed.
+        /// Whether the response waits for the commit.
         when_committed: bool,
     },
     /// RemoveRaftVoter, version 0.
     RemoveVoter {
-        /// Who is one no more.
+        /// The voter to remove.
         voter: ReplicaKey,
     },
     /// UpdateRaftVoter, version 0.
     UpdateVoter {
-        /// Who has moved.
+        /// The voter to update.
         voter: ReplicaKey,
         /// `CurrentLeaderEpoch`.
         epoch: LeaderEpoch,
@@ -136,44 +138,45 @@ pub enum PeerRequest {
     },
 }
 
-/// The answer to a [`PeerRequest`].
+/// The response to a [`PeerRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerResponse {
-    /// The partition's error, or the whole message's when that has one.
+    /// The top-level error if set, otherwise the partition's.
     pub error: ErrorCode,
-    /// Who leads, as far as whoever answers knows.
+    /// The leader known to the responder.
     pub leader: Option<NodeId>,
     /// Its epoch, `LeaderEpoch`. [`LeaderEpoch::NONE`] where the message leaves it out.
     pub epoch: LeaderEpoch,
     /// Where that leader listens: `NodeEndpoints`.
     pub leader_endpoint: Option<Endpoint>,
-    /// What else the kind of answer says.
+    /// The API-specific fields.
     pub body: PeerAnswer,
 }
 
-/// What the kinds of answers differ in. An answer with an error may hold [`PeerAnswer::Nothing`] whatever was asked.
+/// The API-specific part of a response. Any error response may hold [`PeerAnswer::Nothing`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerAnswer {
     /// To BeginQuorumEpoch and EndQuorumEpoch, and to a change of the voters.
     Nothing,
-    /// To a change of the voters that there will not be, and why, in a sentence.
+    /// A rejected voter change, with an error message.
     Refused(String),
     /// To Vote.
     Vote {
         /// `VoteGranted`.
         granted: bool,
     },
-    /// To Fetch. At most one of the two first is there, and then no records.
+    /// A Fetch response. At most one of `diverging` and `snapshot` is set, and then there are no
+    /// records.
     Fetch {
-        /// `DivergingEpoch`: the log of the one who fetches is another one from here on.
+        /// `DivergingEpoch`: where the fetcher's log diverges.
         diverging: Option<(LeaderEpoch, Offset)>,
-        /// `SnapshotId`: what it wants is in this snapshot alone.
+        /// `SnapshotId`: the requested offset exists only in this snapshot.
         snapshot: Option<SnapshotId>,
         /// How far the log is committed; -1 when the leader does not know yet.
         high_watermark: Offset,
         /// Where the leader's log begins.
         log_start: Offset,
-        /// Whole batches.
+        /// Complete batches.
         records: Bytes,
     },
     /// To FetchSnapshot.
@@ -189,12 +192,13 @@ pub enum PeerAnswer {
     },
 }
 
-/// There is no answer: nobody listens there, the connection broke, time is up, or what came was not readable.
+/// No response: the connection was refused or broke, the request timed out, or the response was
+/// malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreachable;
 
 impl PeerResponse {
-    /// An answer that says nothing but why there is none.
+    /// A response with only an error.
     pub fn refusal(error: ErrorCode) -> PeerResponse {
         PeerResponse {
             error,

@@ -1,18 +1,19 @@
-//! What only a node among others needs: roles and elections, replication by fetches, a log that is cut, snapshots over the wire.
+//! The multi-node parts of the quorum: roles, elections, replication, truncation and snapshot
+//! transfer.
 //!
-//! | where | what |
+//! | module | responsibility |
 //! |---|---|
-//! | `messages`, `settings` | what the owner of a quorum sees of this |
-//! | `role`, `transitions` | what a node is, and how that changes |
+//! | `messages`, `settings` | the interface to the quorum's owner |
+//! | `role`, `transitions` | roles and their transitions |
 //! | `election` | votes |
 //! | `catching_up` | a voter with an empty disk abstains until it has the existing history |
 //! | `continuity` | a follower checks that the leader's history continues its own |
-//! | `changing`, `joining` | voters that come, go and move |
-//! | `upgrading` | voters that were named by configuration come into the log |
-//! | `replicas`, `reading` | what a leader knows of the others, and gives them |
-//! | `following`, `reopening` | how a follower gets what the leader has, and loses what it has not |
-//! | `transfer`, `replacing` | a snapshot from a leader to a follower, and into its log's place |
-//! | `others`, `exchange` | what goes to other nodes, and what comes |
+//! | `changing`, `joining` | adding, removing and updating voters |
+//! | `upgrading` | moving static voters into the log |
+//! | `replicas`, `reading` | tracking replicas and serving their fetches |
+//! | `following`, `reopening` | fetching and truncation on a follower |
+//! | `transfer`, `replacing` | fetching a snapshot and replacing the log with it |
+//! | `others`, `exchange` | sending and receiving messages |
 
 mod catching_up;
 pub(crate) mod changing;

@@ -1,5 +1,5 @@
-//! The records of an answer to a fetch: from memory where the log still holds them, else from its files. Nobody is sent a range of a file: what is
-//! not committed may be cut off and written over.
+//! Reads the records of a fetch response, from memory if cached and otherwise from disk. File
+//! ranges are never sent, because uncommitted data may be truncated and overwritten.
 
 use bytes::Bytes;
 use ottla_log::{Absent, BlockKey, Blocks, Slice};

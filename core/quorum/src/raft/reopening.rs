@@ -1,8 +1,11 @@
-//! Cutting the log: it is closed, and opened again as its new end says. Recovery does the work, as after a crash.
+//! Truncates the log by closing it and reopening it with a new end offset. Recovery does the work,
+//! as after a crash.
 //!
-//! Also where a snapshot came from the leader: everything is read anew, as at a start, and the log begins where the snapshot ends.
+//! After a snapshot arrives from the leader, the directory is read again as at startup, and the log
+//! starts at the snapshot's end.
 //!
-//! The recovery point is the high watermark, which is never cut below: so a crash at any moment leaves a log that opens.
+//! The recovery point is the high watermark, and truncation never goes below it. So the log can be
+//! opened after a crash at any moment.
 
 use ottla_machine::{Emit, Level, Now, Offset, planted, sometimes};
 

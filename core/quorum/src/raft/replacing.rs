@@ -1,16 +1,18 @@
-//! A leader's snapshot takes the place of the log: this node was too far behind, and what it has may be another leader's.
+//! Replaces the log with the leader's snapshot when this node is too far behind. The local log may
+//! contain another leader's records.
 //!
-//! | step | on | becomes |
+//! | step | event | next |
 //! |---|---|---|
-//! | Looking | listed, and files of the log are there | Removing |
+//! | Looking | listed, and files of the log exist | Removing |
 //! | Removing | all removed | Looking |
-//! | Looking | none is there | Clearing (the directory is synced) |
+//! | Looking | none remains | Clearing (the directory is synced) |
 //! | Clearing | synced | Naming (the snapshot, `.checkpoint`) |
 //! | Naming | renamed | Settling (the directory is synced) |
-//! | Settling | synced | over: the directory is read as at a start |
+//! | Settling | synced | done: the directory is read as at startup |
 //!
-//! Q9: from when the snapshot is durable as `.checkpoint.received`, the log is void; when it has its own name, the log is gone. A crash between
-//! them is made good by the next start, which begins here again.
+//! - Q9: the log is void once the snapshot is durable as `.checkpoint.received`, and is gone once
+//!   the snapshot has its final name. After a crash in between, the next startup repeats these
+//!   steps.
 
 use ottla_machine::{DirEntry, DiskOp, DiskOutput, Emit, Fault, Name, planted, sometimes};
 

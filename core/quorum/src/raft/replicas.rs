@@ -1,7 +1,8 @@
-//! What a leader knows of the replicas: how far each has promised to hold the log, and who waits for more.
+//! The leader's view of the replicas: their promised offsets and their waiting fetches.
 //!
-//! Q3: the high watermark is what a majority of the voters holds durably, this node among them or not (it may be removing itself); and this node holds it as well.
-//! R6: a leader that no majority fetches from resigns.
+//! - Q3: the high watermark is the offset that a majority of voters holds durably. The leader may
+//!   not be a voter (it may be removing itself), but must hold that offset too.
+//! - R6: a leader resigns if no majority fetches from it.
 
 use std::collections::BTreeMap;
 
@@ -131,7 +132,7 @@ impl Quorum {
         }
     }
 
-    /// Leads no longer, and tells the others, the one with the longest log first in the row of those who should stand.
+    /// Resigns and notifies the other voters, preferring the successor with the longest log.
     pub fn resign(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let Role::Leader(leadership) = &self.others.role else {
             return;

@@ -1,4 +1,4 @@
-//! Who this node is among the others, and what it knows as that. How one role becomes another is in `transitions`.
+//! A node's role in the quorum and the state of each role. `transitions` changes roles.
 
 use std::collections::BTreeMap;
 

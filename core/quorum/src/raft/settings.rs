@@ -1,28 +1,30 @@
-//! What the quorum is told of the other nodes, and how patient it is with them.
+//! Quorum settings: the other nodes and the timeouts.
 
 use ottla_machine::{Endpoint, NodeId};
 
 /// The settings of a quorum with other nodes, by Kafka's names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumSettings {
-    /// Whether `process.roles` holds `controller`. A node that has not this role observes, whatever the voters are.
+    /// Whether `process.roles` includes `controller`. Without that role a node is always an
+    /// observer.
     pub controller: bool,
     /// `controller.quorum.voters`: the voters while the log does not name them (kraft.version 0).
     pub voters: Vec<(NodeId, Endpoint)>,
-    /// `controller.quorum.bootstrap.servers`: whom to ask while nobody is known to lead.
+    /// `controller.quorum.bootstrap.servers`: the nodes to query while the leader is unknown.
     pub bootstrap_servers: Vec<Endpoint>,
-    /// Whether others may join although nobody is named: the controller's listener is served.
+    /// Whether other nodes may join although none is configured: the controller listener is served.
     pub open: bool,
-    /// `controller.quorum.auto.join.enable`: a controller that has all of the metadata becomes a voter.
+    /// `controller.quorum.auto.join.enable`: a controller that has caught up becomes a voter.
     pub auto_join: bool,
     /// `controller.quorum.election.timeout.ms`; up to as much again is drawn on top.
     pub election_timeout_ms: i64,
     /// `controller.quorum.election.backoff.max.ms`.
     pub election_backoff_max_ms: i64,
-    /// `controller.quorum.fetch.timeout.ms`: so long without a leader's answer, and a voter stands itself; half as much again without the
-    /// fetches of a majority, and a leader resigns.
+    /// `controller.quorum.fetch.timeout.ms`: a voter runs for election after this long without a
+    /// response from the leader. A leader resigns after 1.5 times this without fetches from a
+    /// majority.
     pub fetch_timeout_ms: i64,
-    /// `controller.quorum.retry.backoff.ms`: before somebody who did not answer is asked again.
+    /// `controller.quorum.retry.backoff.ms`: the delay before retrying an unresponsive node.
     pub retry_backoff_ms: i64,
 }
 
@@ -44,7 +46,7 @@ impl Default for QuorumSettings {
 }
 
 impl QuorumSettings {
-    /// Whether there are other nodes, or may be.
+    /// Whether the quorum has or may get other nodes.
     pub fn among_others(&self) -> bool {
         self.open || self.names_others()
     }

@@ -1,7 +1,8 @@
-//! Snapshots over the wire. A leader reads pieces of its newest for who is too far behind; a follower writes them to a file beside its log,
-//! and when that is durable, begins anew with it.
+//! Snapshot transfer. The leader serves chunks of its newest snapshot to a follower that is too far
+//! behind. The follower writes them to a file next to its log, and restarts from it once it is
+//! durable.
 //!
-//! Q7 holds for these snapshots as well: they get their name when all is durable.
+//! Q7 applies here too: a snapshot gets its final name only when all of it is durable.
 
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Mode, Now, Ticket, sometimes,

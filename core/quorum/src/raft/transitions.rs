@@ -1,20 +1,20 @@
-//! How a node's role in the quorum changes. After every event, and when a time has come, `act` does what the role wants.
+//! Role transitions. `act` does the current role's work after every event and deadline.
 //!
-//! | role | on | becomes |
+//! | role | event | next |
 //! |---|---|---|
 //! | Unattached (no leader is known) | election timeout, a voter | Prospective |
-//! | | a leader is heard of | Follower |
-//! | Prospective (asks who would vote) | a majority would | Candidate (epoch + 1, its own vote) |
-//! | | a majority would not, or election timeout | Follower of the leader it had, else Unattached |
+//! | | a leader is discovered | Follower |
+//! | Prospective (runs a pre-vote) | a majority grants it | Candidate (epoch + 1, its own vote) |
+//! | | a majority rejects it, or election timeout | Follower of its previous leader, else Unattached |
 //! | Candidate | the votes of a majority | Leader |
 //! | | election timeout | Prospective |
-//! | Follower | fetch timeout | Prospective; who does not vote: Unattached |
+//! | Follower | fetch timeout | Prospective; an observer: Unattached |
 //! | Leader | no majority fetches any more | Resigned |
-//! | Resigned (tells the others) | election timeout | Unattached |
+//! | Resigned (notifies the others) | election timeout | Unattached |
 //! | any | a higher epoch | Follower, or Unattached |
 //!
-//! R1: an epoch only rises, and has one leader.
-//! R2: a node votes once in an epoch.
+//! - R1: the epoch only increases, and each epoch has one leader.
+//! - R2: a node votes once per epoch.
 
 use ottla_machine::{Emit, LeaderEpoch, Now, Time};
 

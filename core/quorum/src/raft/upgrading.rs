@@ -1,5 +1,6 @@
-//! From voters by configuration to voters in the log: kraft.version goes from 0 to 1 (KIP-853). Each voter has told the leader which directory it has and
-//! where it listens; the leader writes that down with the new version, as one batch, and from then on the log says who votes.
+//! Upgrades `kraft.version` from 0 (static voters) to 1 (voters in the log, KIP-853). Each voter
+//! has sent the leader its directory id and address. The leader writes them with the new version in
+//! one batch, and from then on the log defines the voters.
 
 use ottla_machine::{Emit, LeaderEpoch, Now, Offset};
 use ottla_protocol::ErrorCode;
@@ -36,7 +37,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// The voters as the log will name them; or why it cannot yet, in a sentence.
+    /// The voter set that the upgrade would write, or an error message if it is not possible yet.
     pub fn upgraded(&self) -> Result<VoterSet, String> {
         let Role::Leader(leadership) = &self.others.role else {
             return Err("This node does not lead the cluster's metadata.".to_owned());
@@ -61,7 +62,7 @@ impl Quorum {
         })
     }
 
-    /// The log names the voters from now on: where it says so. Not before this leader term has begun.
+    /// Writes the voters to the log and returns the offset. Requires an established leader term.
     pub fn upgrade(&mut self, now: Now, fx: &mut impl Emit) -> Result<Offset, String> {
         let after = self.upgraded()?;
         let records = after.records();
