@@ -1,4 +1,5 @@
-//! Who may do what. Without an authorizer everyone may do everything; the operations that answers list are then all there are.
+//! Authorized operations. Without an authorizer everything is allowed, so responses list all
+//! operations.
 
 /// Authorized operations that nobody asked for.
 pub(crate) const NOT_ASKED: i32 = i32::MIN;

@@ -1,5 +1,5 @@
-//! The committed image as clients see it: topics by name or id, partitions, the addresses of a listener, features, settings.
-//! Questions only; the image itself comes from the metadata node.
+//! Read-only queries on the committed image for clients: topics by name or id, partitions, listener
+//! addresses, features and configs. The image comes from the metadata node.
 
 use ottla_machine::{Endpoint, NodeId};
 use ottla_metadata::config::Layers;

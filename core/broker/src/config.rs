@@ -1,4 +1,4 @@
-//! What the operator has chosen, typed, as far as the clients' side needs it. Made once, from settings that were checked before.
+//! The typed configuration of the broker's client-facing side, built once from validated settings.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::limits;
 pub struct ListenerAddress {
     /// Its name, as in the broker's registration.
     pub name: String,
-    /// The host that clients are told.
+    /// The advertised host.
     pub host: String,
-    /// The port that clients are told.
+    /// The advertised port.
     pub port: u16,
 }
 

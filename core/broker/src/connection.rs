@@ -1,20 +1,21 @@
-//! One connection: bytes in, whole frames out; answers in, bytes out in the order of the requests.
+//! One connection: splits incoming bytes into frames, and sends responses in request order.
 //!
-//! Inputs come from `Front` (events of the driver, answers of the APIs); what is to be asked for or sent is returned, never
-//! emitted here. Knows frames, response slots and bytes, and no API.
+//! `Front` supplies driver events and API responses. Reads and writes are returned to the caller,
+//! never emitted here. This module knows frames, response slots and bytes, but no API.
 //!
-//! | state of a response slot | on | becomes |
+//! | state of a response slot | event | next |
 //! |---|---|---|
 //! | (none) | [`Connection::take`] gives its frame | Working |
 //! | Working | [`Connection::answer`] | Answered |
-//! | Answered, first in line | [`Connection::leave`] | (gone: sent, silent, or the end of the connection) |
+//! | Answered, first in the queue | [`Connection::leave`] | (removed: sent, silent, or closing) |
 //!
-//! C1: answers leave in the order of the response slots, whatever order they came in.
-//! C2: a request starts when all earlier ones are answered, except that consecutive ones of an overlapping kind (Produce, OffsetCommit) run together.
-//! C3: at most one `Receive` is outstanding, and none while a whole frame lies unread,
-//! except under [`Connection::watch_for_close`].
-//! C4: a length prefix is judged before room for its frame is asked for.
-//! C5: the kernel takes what was queued and no more.
+//! - C1: responses are sent in slot order, regardless of completion order.
+//! - C2: a request starts after all earlier ones have completed, except that consecutive requests
+//!   of an overlapping kind (Produce, OffsetCommit) run concurrently.
+//! - C3: at most one `Receive` is outstanding, and none while a complete frame is unread, except
+//!   under [`Connection::watch_for_close`].
+//! - C4: a length prefix is validated before buffer space is requested for its frame.
+//! - C5: the kernel never accepts more bytes than were queued.
 
 use std::collections::VecDeque;
 

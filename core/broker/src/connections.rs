@@ -1,12 +1,14 @@
-//! All accepted connections: which may run, which are read, which are sent to, which are closed.
+//! All accepted connections: scheduling, reading, sending and closing.
 //!
-//! Inputs come from `Front`; effects on sockets (`Receive`, `Send`, `Close`) are emitted here and nowhere else.
+//! `Front` supplies the inputs. Only this module emits their socket effects (`Receive`, `Send`,
+//! `Close`).
 //!
-//! N1: the bytes of requests held by all connections stay under one budget; past it nobody is read, except that one connection
-//! at a time may finish a frame it has begun (else frames that were begun could wait for each other for ever). Nobody who has begun none
-//! stands in its way: it may be what a begun frame holds that keeps the others from being read.
-//! N2: what leaves for one connection in one turn leaves as one `Send`.
-//! N3: once the node stops nobody is read, and a connection ends when the last answer it is owed is given.
+//! - N1: all connections share one budget for request bytes. Beyond it reading stops, except that
+//!   one connection at a time may finish a partial frame; otherwise partial frames could deadlock.
+//!   A connection without a partial frame never blocks that one, whose memory may be what stalls
+//!   the others.
+//! - N2: a connection's output in one turn is one `Send`.
+//! - N3: during shutdown no connection is read, and each closes after its last pending response.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,9 +1,9 @@
-//! What is counted for metrics: requests, refusals and durations by API, records' bytes in and out, requests by client id, and answers
-//! that bear no error by what the client calls itself (its software's name and version, or its id), API and version.
-//! Written by `Front` and the APIs, read by `inspect`.
+//! Counters for metrics: requests, errors and durations by API; record bytes in and out; requests
+//! by client id; and successful responses by client (software name and version, or id), API and
+//! version. `Front` and the APIs write them, and `inspect` reads them.
 //!
-//! K1: an API counts the errors of an answer in the step that encodes it, and encodes no other between; so an error belongs to the
-//!     next answer of its API.
+//! - K1: an API counts a response's errors in the step that encodes it, with no other response in
+//!   between. So an error belongs to that API's next response.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

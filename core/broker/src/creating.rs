@@ -1,5 +1,5 @@
-//! The topics that are created because somebody asked for their metadata: each is asked of the controller once, and who asked waits for the
-//! batch that it is in.
+//! Topics being auto-created for Metadata requests. Each is requested from the controller once, and
+//! the clients wait for the batch that contains it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,10 +1,13 @@
-//! Brokers that have just gone, and who asks about them. Whose leader has gone asks at once who leads now, a moment before anybody does; librdkafka asks again
-//! a second later only. So a question that would be answered with a leader that this node misses itself waits until another one leads.
+//! Handles requests about brokers that have just failed. A client that loses its leader requests
+//! metadata immediately, just before a new leader is elected, and librdkafka retries only after a
+//! second. So if a response would name a leader that this node cannot reach either, the request
+//! waits for a new leader.
 //!
-//! And who is fenced is named among the brokers a little longer, as Apache Kafka does while a dead broker's session lasts: when a broker vanishes in the answer
-//! that names the new leader, librdkafka may forget both, and lose another second.
+//! A fenced broker also stays in the broker list briefly, as in Kafka while a dead broker's session
+//! lasts. If it vanishes in the response that names the new leader, librdkafka may forget both and
+//! lose another second.
 //!
-//! No bound of its own: a connection has one such question in work.
+//! No separate limit is needed: a connection has at most one such request in progress.
 
 use std::collections::BTreeMap;
 

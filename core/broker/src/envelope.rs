@@ -1,5 +1,5 @@
-//! The envelope in which another node gets the answer to what it has passed on (KIP-590). In: the answer as its API has encoded it. Out: the same
-//! inside an EnvelopeResponse, or one that says that this node is not the controller.
+//! Wraps the encoded response to a forwarded request in an `EnvelopeResponse` (KIP-590), or reports
+//! that this node is not the controller.
 
 use ottla_protocol::messages::EnvelopeResponse;
 use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Frame, Reader, ResponseHeader};

@@ -1,4 +1,5 @@
-//! Protocols that clients speak to a listener by mistake, known by their first four bytes, which are a frame's length in Kafka's.
+//! Recognizes other protocols sent to a listener by mistake, from the four bytes that would be a
+//! Kafka frame's length.
 
 /// What a client speaks instead of Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

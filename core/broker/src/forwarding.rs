@@ -1,5 +1,6 @@
-//! Clients' requests that only the controller can serve, on their way to it. Where nobody is known to be that, or whoever was is no more, they wait a
-//! little and go to the next one: most clients take a controller that is being replaced for an error.
+//! Client requests being forwarded to the controller. If the controller is unknown or has changed,
+//! they wait briefly and go to the next one, because most clients treat a controller failover as an
+//! error.
 
 use std::collections::VecDeque;
 

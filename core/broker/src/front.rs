@@ -1,9 +1,10 @@
-//! The front: what the clients meet. Connections, pending requests, fetch sessions and the APIs over them.
+//! The client-facing side of the broker: connections, pending requests, fetch sessions and APIs.
 //!
-//! Inputs: the driver's connection events, the shard's tells, the controller's answers, a new image. Effects: sockets; questions
-//! to the shard and to the controller are left on the [`RequestContext`], from which [`crate::Broker`] carries them down in the same step.
+//! The inputs are the driver's connection events, shard replies, controller responses and new
+//! images. The effects are socket operations. Requests for the shard and the controller are queued
+//! on the [`RequestContext`], and [`crate::Broker`] delivers them in the same step.
 //!
-//! A0: every request that was started gets exactly one reply (bytes, silence, or the end of its connection).
+//! - A0: every started request gets exactly one reply: bytes, silence, or a closed connection.
 
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ use crate::waiter::Waiter;
 /// What the clients meet.
 #[derive(Clone)]
 pub(crate) struct Front {
-    /// What the APIs work with.
+    /// The state available to the APIs.
     pub context: RequestContext,
     /// Whether requests are taken: only between the end of the boot and the stop.
     serving: bool,
@@ -82,19 +83,19 @@ impl Front {
         }
     }
 
-    /// The quorum begins: it needs the other nodes before anybody is served.
+    /// Starts serving other nodes, which the quorum needs before clients can be served.
     pub fn serve_nodes(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.serves_nodes = true;
         self.context.connections.read_nodes(now, fx);
     }
 
-    /// The boot is done: who has connected meanwhile is read now.
+    /// Starts serving clients, including those that connected during startup.
     pub fn serve(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.serving = true;
         self.context.connections.read_all(now, fx);
     }
 
-    /// The node stops: no request is taken any more. Who has asked gets an answer, then the connection ends.
+    /// Stops accepting requests. Each connection closes after its pending responses.
     pub fn stop(&mut self) {
         self.serving = false;
         self.heal();
@@ -120,12 +121,12 @@ impl Front {
         self.context.connections.disconnect(client_id, fx);
     }
 
-    /// Whether somebody waits for an answer that a stop owes.
+    /// Whether shutdown still has responses to send.
     pub fn owes(&self) -> bool {
         self.context.connections.owe()
     }
 
-    /// The time for answers is up: who has none goes without.
+    /// Abandons the remaining responses at the shutdown timeout.
     pub fn give_up(&mut self) {
         self.context.connections.give_up();
     }
@@ -155,7 +156,7 @@ impl Front {
         self.context.connections.on_sent(now, conn, to);
     }
 
-    /// A connection is no more: nobody waits for what it has asked.
+    /// Handles a closed connection and cancels its requests.
     pub fn on_closed(&mut self, conn: Conn) {
         let connection = self.context.connections.get(conn);
         if let Some(broker) = connection.and_then(|it| it.broker) {
@@ -174,7 +175,7 @@ impl Front {
         }
     }
 
-    /// The shard speaks. What is no business of the clients is answered back.
+    /// Handles a shard reply, or returns it if it does not concern clients.
     pub fn on_shard(&mut self, now: Now, tell: ShardReply) -> Option<ShardReply> {
         match tell {
             ShardReply::Answer(ticket, answer) => match Waiter::of(ticket) {
@@ -193,7 +194,7 @@ impl Front {
         None
     }
 
-    /// The committed metadata is this now, and with it what is set for the brokers while they run.
+    /// Applies a new committed image, including dynamic broker configs.
     pub fn on_image(&mut self, now: Now, image: Arc<Image>) {
         let context = &mut self.context;
         context
@@ -204,12 +205,13 @@ impl Front {
         api::own_calls::markers::on_image(context, now);
     }
 
-    /// The quorum has answered another node.
+    /// Handles the quorum's response to another node.
     pub fn on_raft(&mut self, now: Now, ticket: Ticket, response: PeerResponse) {
         self.on_answer(now, ticket, Answer::Raft(Box::new(response)));
     }
 
-    /// The controller, which is another node, has answered a client's request; or it could not be reached, or is none any more.
+    /// Handles the remote controller's response to a forwarded request. The controller may be
+    /// unreachable or replaced.
     pub fn on_forwarded(&mut self, now: Now, call: Call, body: Option<Bytes>) {
         let body = body.filter(|body| !forwarding::is_of_another(&call, body));
         let call = match body {
@@ -227,19 +229,20 @@ impl Front {
         self.context.reply(home, reply);
     }
 
-    /// Another node has done what a partition of this one wants, or cannot be reached.
+    /// Handles the outcome of a partition's call to another node.
     pub fn on_called(&mut self, now: Now, id: RequestId, response: Option<(i16, Bytes)>) {
         let response = response.as_ref().map(|(version, body)| (*version, &**body));
         api::own_calls::on_response(&mut self.context, now, id, response);
     }
 
-    /// Whether another node asks: it takes this one for the controller, and is told when it is none.
+    /// Whether the request is from another node, which must be told if this one is not the
+    /// controller.
     pub fn is_of_node(&self, ticket: Ticket) -> bool {
         let call = self.context.pending.call(ticket);
         call.is_some_and(|call| self.context.config.is_controllers(call.listener))
     }
 
-    /// The controller has answered.
+    /// Handles a controller response.
     pub fn on_controller(&mut self, now: Now, ticket: Ticket, response: Response) {
         self.on_answer(now, ticket, Answer::Controller(response));
     }
@@ -280,7 +283,7 @@ impl Front {
             && pending.answers.first().is_some_and(refused)
     }
 
-    /// Does what is ready: starts requests, moves fetches on. Called until nothing is left to carry down or up.
+    /// Starts ready requests and advances fetches. Called until no message is left to deliver.
     pub fn work(&mut self, now: Now, fx: &mut Effects<Broker>) {
         while (self.serving || self.serves_nodes) && self.left.requests > 0 {
             let Some(conn) = self.context.connections.next_runnable() else {
@@ -475,7 +478,8 @@ impl Front {
         self.left = self.share;
     }
 
-    /// The next question to the shard. A request over many partitions is put to it in slices, one per step or settle.
+    /// The next shard command. A request for many partitions is sent in slices, one per step or
+    /// settle.
     pub fn next_ask(&mut self, fx: &mut Effects<Broker>) -> Option<ShardCommand> {
         let done = self.left.asks == 0 || self.left.batches == 0;
         sometimes!(fx, "questions to the shard waited for the next step", if done && !self.context.asks.is_empty());
@@ -493,7 +497,7 @@ impl Front {
         Some(ask)
     }
 
-    /// Takes what is due: fetches and pending requests whose time is up, watches to be given up.
+    /// Handles expired fetches and pending requests, and watches to cancel.
     pub fn on_time(&mut self, now: Now) {
         api::own_calls::markers::retry(&mut self.context, now);
         self.context.sessions.on_time(now.mono);
@@ -507,12 +511,12 @@ impl Front {
         }
     }
 
-    /// Ends the turn: what has been answered leaves.
+    /// Ends the turn by sending the completed responses.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.context.connections.settle(now, fx);
     }
 
-    /// When there is something to do without an event.
+    /// The next deadline.
     pub fn deadline(&self) -> Option<Time> {
         if !self.context.asks.is_empty() {
             return Some(Time::ZERO);
@@ -542,7 +546,7 @@ impl Front {
         self.context.sessions.check();
     }
 
-    /// Shows what is counted.
+    /// Reports metrics.
     pub fn inspect(&self, out: &mut dyn Inspect) {
         self.context.counters.inspect(out);
         self.context.connections.inspect(out);

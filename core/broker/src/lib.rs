@@ -1,12 +1,13 @@
-//! The node as one machine: what its clients meet (`front`), the partitions it holds ([`ottla_shard::Shard`]), and the metadata node (quorum and
-//! controller). This file only carries words between them; it never sees a log.
+//! The node as one machine: the client-facing side (`front`), the partitions
+//! ([`ottla_shard::Shard`]) and the metadata node (quorum and controller). This layer only routes
+//! messages between them and never accesses a log.
 //!
-//! Connection events go to the front; completions go home by the part of their operation; the owner's words go to the stage they
-//! begin or end. A turn ends with the front (fetches whose time is up), the shard (group commit), and the front again, which
-//! sends what has been answered.
+//! Connection events go to the front, completions are routed by the part of their operation, and
+//! the owner's commands drive startup and shutdown. A turn ends by settling the front (expired
+//! fetches), the shard (group commit), and the front again to send the responses.
 //!
-//! K1: after a step or a settle no word is left between the front and the shard: what was asked in it has been carried down,
-//! and what was told back has been carried up.
+//! - K1: after a step or a settle, no message between the front and the shard is undelivered, in
+//!   either direction.
 #![forbid(unsafe_code)]
 
 mod api;

@@ -1,70 +1,73 @@
-//! The bounds of the broker's queues, each with its why. What an operator may change is in `config.rs`.
+//! Limits of the broker's queues and the reason for each. Configurable limits are in `config.rs`.
 
 use ottla_machine::Limit;
 
-/// Frames are read ahead into at most this many bytes per connection: room for a few batches, small enough to stay in the
-/// second-level cache while it is worked on. A larger frame gets exactly the room it announces.
+/// The read-ahead per connection: a few batches, small enough to stay in the L2 cache. A larger
+/// frame gets exactly its announced size.
 pub const READ_AHEAD: Limit = Limit::new("bytes read ahead", 256 << 10, 4);
 
-/// Behind a frame larger than this only the next one's prefix is read ahead: copying the beginning of a large frame to where
-/// the rest of it goes costs more than one more call.
+/// After a frame larger than this, only the next length prefix is read ahead. Copying the start of
+/// a large frame costs more than an extra system call.
 pub const LARGE_FRAME: Limit = Limit::new("a large frame", 64 << 10, 1);
 
-/// Consecutive Produce or OffsetCommit requests of one connection that are in work at once. Who sends each record alone, or commits it
-/// alone, pipelines hundreds.
+/// Concurrent Produce or OffsetCommit requests per connection. A client that sends or commits each
+/// record separately pipelines hundreds.
 pub const OVERLAP: Limit = Limit::new("requests beside each other", 1024, 1);
 
-/// Bytes handed to a connection but not yet taken by the kernel, past which it starts no further request: one large answer is
-/// always allowed, a second only when the first is nearly gone.
+/// Unsent bytes beyond which a connection starts no further request. One large response is always
+/// allowed, and a second when the first is nearly sent.
 pub const UNSENT: Limit = Limit::new("bytes unsent", 1 << 20, 1);
 
 /// Requests started in one step or settle: a buffer full of tiny requests is long work.
 pub const REQUESTS_AT_ONCE: Limit = Limit::new("requests at once", 256, 1);
 
-/// Bytes of requests held by all connections together when `queued.max.request.bytes` is -1. Kafka then has no bound at all.
+/// Request bytes held by all connections when `queued.max.request.bytes` is -1. Kafka has no limit
+/// then.
 pub const HELD_BYTES: usize = 512 << 20;
 
-/// A frame that was announced, is not complete after this long, and keeps others from being read costs its connection.
+/// A connection is closed if its frame is incomplete after this long and blocks reads of others.
 pub const FRAME_STALL_MS: i64 = 30_000;
 
-/// How often connections that hold room without filling it are looked for, while others wait for room.
+/// The interval of checks for stalled frames while other connections wait for buffer space.
 pub const STALL_CHECK_MS: i64 = 1_000;
 
-/// Reads that fetches put to the shard in one step or settle: what the grammar allows partitions to be visited.
+/// Fetch reads sent to the shard per step or settle, within the budget for partition visits.
 pub const READS_AT_ONCE: Limit =
     Limit::new("reads at once", ottla_machine::limits::STEP_PARTITIONS, 1);
 
 /// How long a node that stops waits for others to lead its partitions, milliseconds.
 pub const HANDING_OVER_MS: i64 = 30_000;
 
-/// A stop waits so long for requests under way, and never longer than half of the time that it is given: clients wait as long for an
-/// answer before they give up by themselves (`request.timeout.ms`).
+/// How long shutdown waits for requests in progress, capped at half its timeout. Clients give up
+/// after the same time (`request.timeout.ms`).
 pub const ANSWERING_MS: i64 = 30_000;
 
-/// So long where there are other brokers: they lead by now what this one did, or will once it is gone, and clients ask them. Who waits for copies that nobody
-/// can fetch any more would wait in vain, and everybody else with him.
+/// The same wait when there are other brokers, which take over leadership and clients. Requests
+/// that wait for replication can no longer complete, and would delay all others.
 pub const ANSWERING_AMONG_OTHERS_MS: i64 = 2_000;
 
-/// So long where all brokers stop at once: nobody is left to answer what one of them asks another for its clients. What has only to be synced here is.
+/// The same wait when all brokers stop together. Requests between brokers cannot complete, but
+/// local syncs do.
 pub const ANSWERING_TOGETHER_MS: i64 = 200;
 
-/// How long a node that serves nobody any more waits until the controller lets it go.
+/// How long a node that has stopped serving waits for the controller's permission to shut down.
 pub const LEAVING_MS: i64 = 5_000;
 
-/// What was answered before a stop has so long to leave: a client that reads nothing does not hold the stop up.
+/// How long shutdown waits to send completed responses, so that a client that does not read cannot
+/// block it.
 pub const DRAINING_MS: i64 = 1_000;
 
-/// Requests of one connection started in a row before those of others: who pipelines thousands must not hold up who asks once.
+/// Consecutive requests started on one connection, so that heavy pipelining cannot starve others.
 pub const REQUESTS_IN_A_ROW: Limit = Limit::new("requests in a row", 32, 1);
 
-/// Questions put to the shard in one step or settle: what the grammar allows partitions to be visited.
+/// Queries sent to the shard per step or settle, within the budget for partition visits.
 pub const ASKS_AT_ONCE: Limit = Limit::new(
     "questions at once",
     ottla_machine::limits::STEP_PARTITIONS,
     1,
 );
 
-/// Bytes of batches put to the shard in one step or settle, plus one batch: what the grammar allows to look at.
+/// Batch bytes sent to the shard per step or settle, plus one batch, within the byte budget.
 pub const BATCHES_AT_ONCE: Limit = Limit::new(
     "bytes of batches at once",
     ottla_machine::limits::STEP_BYTES,
@@ -74,25 +77,28 @@ pub const BATCHES_AT_ONCE: Limit = Limit::new(
 /// Watches given up per settle, after fetches with many idle partitions.
 pub const UNWATCHES_AT_ONCE: Limit = Limit::new("watches given up at once", 256, 1);
 
-/// Partitions in all cached fetch sessions together; past it new sessions are not cached. About 100 MiB.
+/// Partitions in all cached fetch sessions, about 100 MiB. Beyond it, new sessions are not cached.
 pub const SESSION_PARTITIONS: usize = 1 << 20;
 
 /// A cached fetch session that was idle this long may be replaced by any other.
 pub const SESSION_IDLE_MS: i64 = 120_000;
 
-/// How often in `replica.lag.time.max.ms` a follower's idle partitions are read: its lag is known to that part of the time.
+/// Reads of a follower's idle partitions per `replica.lag.time.max.ms`. This sets the resolution of
+/// its lag.
 pub const SWEEPS: i64 = 10;
 
-/// So long after an election followers may still be on their way to ask for the partition: they have to hear of it, and to open or cut their log.
+/// How long followers may take to fetch after an election. They must learn of it, and open or
+/// truncate their log.
 pub const AFTER_ELECTION_MS: i64 = 1_000;
 
 /// So long a follower's fetch waits meanwhile: 40 small requests more for each follower.
 pub const BRIEF_WAIT_MS: i64 = 25;
 
-/// Topics being created because somebody asked for their metadata; past it the names are only answered as unknown.
+/// Topics being auto-created. Further names are reported as unknown.
 pub const CREATING_TOPICS: usize = 1_000;
 
-/// InitProducerId requests that wait for a block of ids; past it they are answered COORDINATOR_LOAD_IN_PROGRESS.
+/// InitProducerId requests that wait for a block of ids. Further ones get
+/// COORDINATOR_LOAD_IN_PROGRESS.
 pub const WAITING_PRODUCERS: usize = 1_000;
 
 /// Bytes of the metadata's log, behind its last snapshot, that are worth another one when that is half as long: five thousand records,
@@ -100,7 +106,7 @@ pub const WAITING_PRODUCERS: usize = 1_000;
 pub const FOLDED_BYTES: Limit =
     Limit::new("bytes of metadata worth a snapshot", 256 << 10, 4 << 10);
 
-/// Records of a metadata snapshot that are printed in one settle, and their bytes: what the grammar allows to look at.
+/// Metadata snapshot records serialized per settle, within the step budget.
 pub const SNAPSHOT_RECORDS: Limit = Limit::new(
     "records of a snapshot at once",
     ottla_machine::limits::STEP_PARTITIONS,
@@ -120,33 +126,37 @@ pub const REPEATED_NOTES_MS: i64 = 60_000;
 /// How often a node looks whether it waits for others.
 pub const ABSENCES_LOOK_MS: i64 = 1_000;
 
-/// How long a node waits for others without a word: nodes that are started together find one another in less.
+/// How long a node waits for others before it logs that. Nodes started together find each other
+/// sooner.
 pub const ABSENCES_SILENCE_MS: i64 = 5_000;
 
-/// How long a Metadata request waits for the topics that it has created. Longer, and a client that has others to ask about would stand still.
+/// How long a Metadata request waits for auto-created topics. A longer wait would stall the
+/// client's other topics.
 pub const CREATION_MS: i64 = 1_000;
 
-/// How long whoever asks for a leader that has just gone waits for the next one. With a controller at hand it takes a tenth of a second; what the same client
-/// asks behind it waits, too.
+/// How long a request about a failed leader waits for the next one. An election takes about 100 ms
+/// if a controller is available. The client's later requests wait too.
 pub const ELECTION_MS: i64 = 500;
 
-/// How long a fenced broker is still named to clients: until those that it has left have asked who leads now.
+/// How long a fenced broker stays in the broker list, so that its clients can find the new leaders.
 pub const NAMED_MS: i64 = 5_000;
 
-/// Metadata requests that wait for one batch of new topics; past it they are answered at once, as unknown.
+/// Metadata requests that wait for one batch of new topics. Further ones report the topics as
+/// unknown immediately.
 pub const WAITING_FOR_TOPICS: usize = 1_000;
 
 /// Client ids that are counted by name; the others share one count.
 pub const CLIENT_IDS: usize = 100;
 
-/// Clients (a software's name and version, or an id where there is none) whose answers are counted by name, API and version, and how
-/// long such a name may be; what the others are answered is counted together.
+/// Clients (software name and version, or else id) whose responses are counted by name, API and
+/// version. All others are counted together.
 pub const CLIENTS: usize = 32;
 
 /// Bytes of such a name.
 pub const CLIENT_NAME_BYTES: usize = 128;
 
-/// How long another node of the quorum may take to answer, beside what a fetch waits for news (`controller.quorum.request.timeout.ms`).
+/// The timeout of quorum requests, in addition to a fetch's wait
+/// (`controller.quorum.request.timeout.ms`).
 pub const RAFT_PATIENCE_MS: i64 = 2_000;
 
 /// The most groups, and pairs of group and topic, that a scrape reports.
@@ -162,10 +172,10 @@ pub const END_OFFSETS_WAIT_MS: u32 = 1_000;
 /// How long a channel to another node is retained without a connection or a request.
 pub const UNUSED_CHANNEL_MS: i64 = 300_000;
 
-/// How long the controller may take to answer another node.
+/// The timeout of a node's requests to the controller.
 pub const CONTROLLER_PATIENCE_MS: i64 = 5_000;
 
-/// How long it may take to answer a client by way of another node (`request.timeout.ms`).
+/// The timeout of forwarded client requests (`request.timeout.ms`).
 pub const FORWARDED_PATIENCE_MS: i64 = 30_000;
 
 /// How long a leader may take to replicate transaction markers (`request.timeout.ms`). It exceeds
@@ -175,7 +185,7 @@ pub const MARKERS_TIMEOUT_MS: i64 = 30_000;
 /// The backoff before a request is forwarded again when no node was the controller.
 pub const FORWARD_AGAIN_MS: i64 = 50;
 
-/// When a partition's call is made again that could not be done: its partition has no leader, or a log is being loaded.
+/// The retry backoff of a partition's call when its target has no leader or is loading.
 pub const CALL_AGAIN_MS: i64 = 50;
 
 /// The backoff after a partition has rejected a marker with an error that is not retriable.
@@ -192,5 +202,5 @@ pub const MARKERS_PER_REQUEST: usize = 1_000;
 /// the connection.
 pub const CLOSE_WATCH_BYTES: usize = 256 << 10;
 
-/// Answers whose client waits for nothing are given up after this long (a controller that does not answer).
+/// The timeout of requests without a client timeout, in case the controller does not respond.
 pub const INTERNAL_TIMEOUT_MS: i64 = 30_000;

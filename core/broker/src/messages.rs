@@ -1,4 +1,4 @@
-//! The words between a broker and its owner.
+//! The messages between a broker and its owner.
 
 use std::sync::Arc;
 
@@ -9,17 +9,17 @@ pub use ottla_quorum::QuorumSettings;
 use crate::config::ListenerAddress;
 use crate::request_faults::RequestFault;
 
-/// What a broker is asked.
+/// A command to a broker.
 #[derive(Clone, Debug)]
 pub enum BrokerCommand {
-    /// Begin. Said once, first.
+    /// Starts the broker. Sent once, first.
     Start(Box<StartBroker>),
     /// End: cleanly, if that can be done by then.
     Stop {
         /// When patience ends.
         by: Time,
     },
-    /// Do now what retention and the expiry of commits would do at their next look.
+    /// Runs retention and offset expiration now.
     Upkeep,
     /// Query other brokers for the end offsets that consumer lag needs. A scrape sends this first,
     /// and waits for [`Broker::has_refreshed_end_offsets`](crate::Broker::has_refreshed_end_offsets).
@@ -30,12 +30,12 @@ pub enum BrokerCommand {
     Heal,
     /// End the connections of a client.
     Disconnect {
-        /// What its requests say.
+        /// The client id in its requests.
         client_id: String,
     },
 }
 
-/// What a broker begins with.
+/// A broker's startup parameters.
 #[derive(Clone, Debug)]
 pub struct StartBroker {
     /// The operator's settings; `node.id` is among them.
@@ -48,13 +48,13 @@ pub struct StartBroker {
     pub quorum: QuorumSettings,
     /// The log directories, as the driver names them; the first keeps the metadata.
     pub dirs: Vec<Dir>,
-    /// What these are called, for people.
+    /// Their display names.
     pub dir_names: Vec<String>,
-    /// Randomness for everything that is drawn. Another one in each life: the incarnation comes from it.
+    /// The random seed. It must differ in each run, because the incarnation id derives from it.
     pub seed: [u8; 32],
 }
 
-/// What a broker tells.
+/// A message from a broker to its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerReply {
     /// Clients are served.
@@ -66,13 +66,14 @@ pub enum BrokerReply {
 /// Why a broker has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It was asked to; `clean` when the next start may believe the files as they are.
+    /// A requested shutdown. `clean` means that the next start may trust the files.
     Asked {
         /// Whether all was written and marked in time.
         clean: bool,
     },
-    /// It cannot run on this directory or with these settings: one sentence that says what, where, and what to do.
+    /// The directory or settings are unusable. The message states what failed, where, and what to
+    /// do.
     Refused(String),
-    /// Its disk or its metadata is not believed any more; a sentence.
+    /// The disk or metadata can no longer be trusted, with an error message.
     Offline(String),
 }

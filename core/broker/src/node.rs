@@ -1,28 +1,30 @@
-//! The node as one machine. Inputs: the driver's events and its owner's [`BrokerCommand`]; effects as they come from the front, the shard and
-//! the metadata node. This file carries words between those three; those with other nodes are in `others`, the order of a start and of a stop in `starting`
-//! and `stopping`.
+//! The node as one machine. Its inputs are driver events and the owner's [`BrokerCommand`], and its
+//! effects are those of the front, the shard and the metadata node. This file routes messages
+//! between those three. `others` handles other nodes, and `starting` and `stopping` sequence
+//! startup and shutdown.
 //!
-//! | life | on | becomes |
+//! | state | event | next |
 //! |---|---|---|
 //! | New | `Start` | Booting |
-//! | Booting | the directory is fresh, and others know whose it is | Booting (`joining`) |
+//! | Booting | the directory is new, and other nodes know the cluster | Booting (`joining`) |
 //! | Booting | the directory may start | Opening (metadata node and shard read their files) |
-//! | Opening | the shard has started, the metadata node serves | Serving: tells `Ready` |
+//! | Opening | the shard has started, the metadata node serves | Serving: replies `Ready` |
 //! | Opening | `Stop` | Leaving (partitions are given up) |
-//! | Serving | `Stop`, and other brokers are there or may be back | HandingOver (its partitions get other leaders, it goes on serving) |
-//! | Serving | `Stop` | Answering (no new requests; who has asked waits for what becomes durable) |
-//! | HandingOver | the metadata node has left, or the time for it is up | Answering |
-//! | Answering | everybody is answered, or the time for it is up | Draining (what was answered leaves) |
-//! | Draining | every connection is closed, or the time for it is up | Leaving |
-//! | Leaving | the metadata node has left, or the time for it is up | Parting (the shard flushes and closes) |
+//! | Serving | `Stop`, and other brokers are up or may return | HandingOver (its partitions get other leaders, it keeps serving) |
+//! | Serving | `Stop` | Answering (no new requests; pending ones wait for their flush) |
+//! | HandingOver | the metadata node has left, or a timeout | Answering |
+//! | Answering | all requests have completed, or a timeout | Draining (responses are sent) |
+//! | Draining | every connection is closed, or a timeout | Leaving |
+//! | Leaving | the metadata node has left, or a timeout | Parting (the shard flushes and closes) |
 //! | Parting | the shard has stopped | Closing (the metadata log closes) |
 //! | Closing | closed | Marking when all of it was clean, else Ended |
-//! | Marking | the marker is durable | Ended: tells `Stopped` |
-//! | any | refused, offline, or `Stop`'s time is up | Ended: tells `Stopped` |
+//! | Marking | the marker is durable | Ended: replies `Stopped` |
+//! | any | startup rejected, offline, or `Stop` times out | Ended: replies `Stopped` |
 //!
-//! N1: clients are served only what is committed: the front's image is the shard's image.
-//! N2: the clean marker is written last, and only when everything below it was closed cleanly.
-//! N3: clients are answered only while the node is a live broker: a librdkafka that is told of no broker at all never comes back.
+//! - N1: clients see only committed metadata: the front and the shard use the same image.
+//! - N2: the clean shutdown marker is written last, and only if everything closed cleanly.
+//! - N3: clients are served only while the node is a live broker, because librdkafka never recovers
+//!   from an empty broker list.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

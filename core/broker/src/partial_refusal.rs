@@ -1,10 +1,10 @@
-//! Requests of which one topic is refused and the rest is done. In: a request that names several topics. Out: the same request without that one,
-//! and what its answer will say of it.
+//! Rejects one topic of a request and serves the rest. It produces the request without that topic,
+//! and the topic's entry for the response.
 //!
-//! The answers of these APIs have one array of topics, with only numbers behind it. What is refused goes to the front of that array, so nothing
-//! of an answer has to be read or copied, whatever it holds.
+//! These APIs' responses have one topic array, followed only by numbers. The rejected entry is
+//! inserted at the front of that array, so the response need not be parsed or copied.
 //!
-//! O1: before that array all answers to one request have equally many bytes.
+//! - O1: all responses to one request have the same number of bytes before that array.
 
 use bytes::Bytes;
 use ottla_machine::{Part, Parts};

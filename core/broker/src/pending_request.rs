@@ -1,16 +1,17 @@
-//! Questions that wait for answers from below: one pending request per request, one slot per answer.
+//! Requests that wait for the shard or the controller, with one slot per expected result.
 //!
-//! A pending request keeps the question (the request's own bytes), never a half-built answer; when all slots are filled, or its time is
-//! up, the API builds the answer from both. Answers come from the shard and from the controller by [`Ticket`].
+//! A pending request retains the request's bytes, never a partial response. When all slots are
+//! filled or it times out, the API builds the response from the request and the results. Results
+//! are matched by [`Ticket`].
 //!
-//! | state of a pending request | on | becomes |
+//! | state of a pending request | event | next |
 //! |---|---|---|
 //! | (free slot) | [`PendingRequests::open`] | open |
-//! | open | an answer that is not the last | open |
-//! | open | the last answer, its deadline, or the end of its connection | (free slot, next generation) |
+//! | open | a result that is not the last | open |
+//! | open | the last result, its deadline, or the end of its connection | (free slot, next generation) |
 //!
-//! G1: a ticket of an earlier generation finds nothing.
-//! G2: a slot is answered once.
+//! - G1: a ticket of an earlier generation matches nothing.
+//! - G2: a slot is filled once.
 
 use bytes::Bytes;
 use ottla_machine::{Conn, Ticket, Time, Timers};

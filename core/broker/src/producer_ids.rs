@@ -1,4 +1,5 @@
-//! The block of producer ids that this node has leased, and who waits for the next one. Filled by `api/init_producer_id`.
+//! This node's leased block of producer ids, and the requests that wait for the next block.
+//! `api/init_producer_id` refills it.
 
 use std::collections::VecDeque;
 use std::ops::Range;

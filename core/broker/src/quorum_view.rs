@@ -1,7 +1,9 @@
-//! The words between the clients' side ([`crate::front::Front`]) and the metadata node (quorum and controller) of the same node.
+//! The interface between the client-facing side ([`crate::front::Front`]) and the local metadata
+//! node (quorum and controller).
 //!
-//! A request to the controller is left with its ticket in `Front::requests`; the answer comes back by
-//! `Front::on_controller`. What else the clients may see of the metadata node is the committed image and this view of the quorum.
+//! A controller request is queued with its ticket in `Front::requests`, and its response arrives
+//! through `Front::on_controller`. Otherwise the front sees only the committed image and this view
+//! of the quorum.
 
 use ottla_protocol::Uuid;
 

@@ -1,4 +1,5 @@
-//! Lines of the log that clients can cause as often as they like: of each kind one a minute, with the number of those that were left out.
+//! Rate-limits log messages that clients can trigger: one per kind per minute, with the number
+//! suppressed.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! The request context: all that an API may use. Belongs to the [`front`](crate), which feeds it.
+//! The request context: everything that an API may use. The [`front`](crate) owns and updates it.
 //!
-//! Questions to the shard and to the controller are left in `asks` and `requests`, which [`crate::Broker`] carries down in the
-//! same step; answers to clients go out through [`Connections`]. Knows no API, no log, no quorum and no disk.
+//! Requests for the shard and the controller are queued in `asks` and `requests`, and
+//! [`crate::Broker`] delivers them in the same step. Responses go out through [`Connections`]. This
+//! module knows no API, log, quorum or disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -47,47 +48,47 @@ pub(crate) enum Answer {
 /// What an API may use.
 #[derive(Clone)]
 pub(crate) struct RequestContext {
-    /// What the operator has chosen.
+    /// The broker configuration.
     pub config: Arc<BrokerConfig>,
     /// The committed metadata.
     pub image: Arc<Image>,
-    /// The log directories: their names in questions to the shard, and for people.
+    /// The log directories, with their handles and display names.
     pub log_dirs: Vec<(Dir, Arc<str>)>,
     /// The cluster's id, as text.
     pub cluster_id: Arc<str>,
-    /// What DescribeQuorum shows.
+    /// The quorum state for DescribeQuorum.
     pub quorum: QuorumView,
-    /// Questions to the shard, carried down in this step.
+    /// Shard commands, delivered in this step.
     pub asks: VecDeque<ShardCommand>,
-    /// Questions to the controller, carried down in this step.
+    /// Controller requests, delivered in this step.
     pub requests: VecDeque<(Ticket, Request)>,
-    /// What other nodes ask the quorum, carried down in this step.
+    /// Quorum requests from other nodes, delivered in this step.
     pub raft: VecDeque<(Ticket, PeerRequest)>,
-    /// Clients' requests for the controller, which is not this node; carried there in this step.
+    /// Client requests for a remote controller, forwarded in this step.
     pub forwarded: Forwarding,
-    /// Whether it is another one, or nobody just now.
+    /// Whether the controller is another node or currently unknown.
     pub controller_is_elsewhere: bool,
     /// The API versions of the last other node that was the controller.
     pub controller_versions: Option<Versions>,
     /// The heartbeats that have arrived in this step, for the failure detector.
     pub heartbeats: VecDeque<(NodeId, Conn)>,
-    /// Requests that wait for answers from below.
+    /// Requests that wait for results.
     pub pending: PendingRequests<Answer>,
     /// The fetches.
     pub sessions: Sessions,
     /// The leased block of producer ids.
     pub producer_ids: ProducerIds,
-    /// Topics that are being created because they were asked for.
+    /// Topics being auto-created.
     pub creating: Creating,
-    /// Brokers that have just gone, and who asks about them.
+    /// Recently failed brokers, and the requests that wait for their successors.
     pub departures: Departures,
-    /// What partitions want done elsewhere.
+    /// The partitions' outgoing calls.
     pub calls: Calls,
-    /// What is put into answers to requests that were refused in part.
+    /// The rejected entries to add to partially rejected requests' responses.
     pub refused: BTreeMap<(Conn, u64), Refused>,
     /// The accepted connections.
     pub connections: Connections,
-    /// What is counted.
+    /// Counters for metrics.
     pub counters: Counters,
     /// Sentences for the operator.
     pub notes: Vec<Note>,
@@ -98,7 +99,7 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
-    /// A request context on which nothing lies yet.
+    /// Creates an empty context.
     pub fn new(
         config: Arc<BrokerConfig>,
         cluster_id: Arc<str>,
@@ -134,7 +135,7 @@ impl RequestContext {
         }
     }
 
-    /// A request is answered.
+    /// Completes a request.
     pub fn reply(&mut self, home: Home, reply: Reply) {
         match home {
             Home::Slot(conn, slot) | Home::Enveloped(conn, slot, _) => {
@@ -150,7 +151,7 @@ impl RequestContext {
         }
     }
 
-    /// A request waits for answers from below, as this; or elsewhere.
+    /// Records what a request waits for.
     pub fn waits(&mut self, home: Home, waiter: Option<Waiter>) {
         if let Home::Slot(conn, slot) | Home::Enveloped(conn, slot, _) | Home::Unheard(conn, slot) =
             home
@@ -167,25 +168,25 @@ impl RequestContext {
         }
     }
 
-    /// An answer to this request has been made.
+    /// Counts a response to this request.
     pub fn answered(&mut self, call: &Call) {
         let connection = call.home.conn().and_then(|conn| self.connections.get(conn));
         let client = connection.and_then(|it| it.client);
         self.counters.answered(client, call);
     }
 
-    /// Nobody waits for these answers any more.
+    /// Cancels these tickets.
     pub fn forget(&mut self, unanswered: Vec<Ticket>) {
         self.asks
             .extend(unanswered.into_iter().map(ShardCommand::Forget));
     }
 
-    /// Says something to the operator.
+    /// Logs a message for the operator.
     pub fn note(&mut self, level: Level, text: String) {
         self.notes.push(Note { level, text });
     }
 
-    /// Who has sent a request, for the operator: its client id and its address.
+    /// The client id and address of a request's sender, for log messages.
     pub fn client(&self, call: &Call) -> String {
         let header = RequestHeader::read(&mut Reader::new(&call.head)).ok();
         let id = header.and_then(|header| header.client_id);
@@ -198,7 +199,7 @@ impl RequestContext {
         )
     }
 
-    /// Somebody joins a group in a way that is not served.
+    /// Reports an attempt to join a group with the unsupported consumer protocol.
     pub fn no_consumer_protocol(&mut self, now: Now, call: &Call, group: &str) {
         let text = format!(
             "{} wants to join group {} with group.protocol=consumer, which this broker does not serve yet; set group.protocol=classic",
@@ -215,7 +216,7 @@ impl RequestContext {
         }
     }
 
-    /// An answer, encoded. What its version cannot carry ends the connection: it would be a lie.
+    /// Encodes a response. If its version cannot represent it, the connection is closed instead.
     pub fn encode(
         &mut self,
         call: &Call,
@@ -237,7 +238,7 @@ impl RequestContext {
         }
     }
 
-    /// An answer that its version cannot carry.
+    /// Handles a response that its version cannot represent.
     pub fn unsayable(&mut self, call: &Call, error: EncodeError) -> Reply {
         let text = format!(
             "an answer to {} version {} cannot be written: {error}",

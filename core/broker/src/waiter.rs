@@ -1,4 +1,5 @@
-//! Who inside a broker waits for an answer: a pending request, or a fetch session. Tickets bear both as one number.
+//! Identifies the waiter for a result: a pending request or a fetch session. A ticket encodes
+//! either as one number.
 
 use ottla_machine::Ticket;
 

@@ -1,6 +1,6 @@
 //! AddOffsetsToTxn: key 25, versions 0 to 4.
 //!
-//! A transaction is about to commit offsets of a group: the group's partition of `__consumer_offsets` is part of it from now on.
+//! Adds a group's `__consumer_offsets` partition to a transaction that will commit its offsets.
 //!
 //! Version notes: 2: PRODUCER_FENCED. 4: TRANSACTION_ABORTABLE.
 

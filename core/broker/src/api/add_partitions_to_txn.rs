@@ -1,9 +1,11 @@
 //! AddPartitionsToTxn: key 24, versions 0 to 5.
 //!
-//! Clients name the partitions that their transaction is about to write to; from `transaction.version` 2 on the partitions' leaders do it for
-//! them, or ask whether they did (KIP-890). Of partitions that are not there none is added.
+//! Clients list the partitions that their transaction will write to. Partition leaders verify that
+//! they did, or add the partitions themselves from `transaction.version` 2 on (KIP-890). If any
+//! partition is unknown, none is added.
 //!
-//! Version notes: 2: PRODUCER_FENCED. 4: from brokers, many transactions, and the question alone. 5: TRANSACTION_ABORTABLE.
+//! Version notes: 2: PRODUCER_FENCED. 4: sent by brokers, with multiple transactions and
+//! verify-only mode. 5: TRANSACTION_ABORTABLE.
 
 use std::borrow::Cow;
 use std::sync::Arc;

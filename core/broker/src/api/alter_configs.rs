@@ -1,7 +1,7 @@
 //! AlterConfigs: key 33, versions 0 to 2.
 //!
-//! Sets everything that is configured for a resource: what the request leaves out goes back to its default. Kafka's older way; two who use it at
-//! the same time undo each other's changes, so newer clients use IncrementalAlterConfigs.
+//! Replaces all configs of a resource; omitted ones revert to their defaults. Concurrent callers
+//! overwrite each other's changes, so newer clients use IncrementalAlterConfigs.
 //!
 //! Version notes: 2: flexible.
 

@@ -1,9 +1,9 @@
 //! AlterPartitionReassignments: key 45, versions 0 to 1.
 //!
-//! Passed on to the controller; answered when the records are committed. The partitions move afterwards: ListPartitionReassignments tells which
-//! still do.
+//! Forwarded to the controller, which responds once the records are committed. The partitions move
+//! afterwards; ListPartitionReassignments shows those in progress.
 //!
-//! Version notes: 1: `allow_replication_factor_change` (KIP-860); before, it may change.
+//! Version notes: 1: `allow_replication_factor_change` (KIP-860); earlier versions always allow it.
 
 use ottla_controller::{Reassignment, Refusal, Request, Response};
 use ottla_machine::{Level, Now};

@@ -1,7 +1,8 @@
 //! AlterReplicaLogDirs: key 34, versions 1 to 2.
 //!
-//! A question to the shard per partition, answered when its move is known; it happens afterwards, and DescribeLogDirs shows it as a future replica. A partition
-//! that is not here is REPLICA_NOT_AVAILABLE, and will begin where it was wanted.
+//! Sends one shard query per partition, and responds once the moves are registered. DescribeLogDirs
+//! shows a move in progress as a future replica. A partition that is not on this node gets
+//! REPLICA_NOT_AVAILABLE, and will be created in the requested directory.
 //!
 //! Version notes: 2: flexible.
 

@@ -1,12 +1,12 @@
 //! ApiVersions: key 18, versions 0 to 5.
 //!
-//! What is served, truthfully, and the cluster's features. A version that is not known is answered in version 0 with
-//! UNSUPPORTED_VERSION and the versions of this API alone, so that the client can ask again; the response header is version 0 for
-//! ever.
+//! Returns the APIs that are actually served, and the cluster's features. An unknown version gets a
+//! version 0 response with UNSUPPORTED_VERSION and only this API's versions, so that the client can
+//! retry. The response header is always version 0.
 //!
-//! Version notes: 3: the client's software name and version, judged; features. 4: features whose lowest level is 0 (version 3
-//! cannot say that, so they are left out of it). 5: the cluster and the node that the client means; who has reached another one is told
-//! REBOOTSTRAP_REQUIRED (KIP-1242).
+//! Version notes: 3: features, and the client's software name and version, which are validated. 4:
+//! features with minimum level 0 (version 3 cannot express them and omits them). 5: the cluster and
+//! node that the client expects; a mismatch gets REBOOTSTRAP_REQUIRED (KIP-1242).
 
 use std::borrow::Cow;
 

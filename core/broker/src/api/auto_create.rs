@@ -1,5 +1,6 @@
-//! Topics that are created because somebody asked for their metadata, or for a group's coordinator. Not an API: the broker itself asks the
-//! controller. Metadata requests wait for the answer, though not for long; others ask again.
+//! Automatic topic creation, triggered by a Metadata request or a coordinator lookup. This is not
+//! an API: the broker itself calls the controller. Metadata requests wait briefly for the result;
+//! other clients retry.
 
 use std::sync::Arc;
 

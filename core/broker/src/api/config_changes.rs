@@ -1,5 +1,5 @@
-//! What AlterConfigs and IncrementalAlterConfigs share: what can be said of a request without the controller, the way there, and back.
-//! The two differ in how they are written; here both are a list of resources with the changes that they want.
+//! Code shared by AlterConfigs and IncrementalAlterConfigs: local validation and the round trip to
+//! the controller. Both are represented as a list of resources with their changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

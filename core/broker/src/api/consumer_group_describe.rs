@@ -1,9 +1,10 @@
 //! ConsumerGroupDescribe: key 69, versions 0 and 1.
 //!
-//! One question to a coordinator per group. Groups of consumers (KIP-848) are not joined here; a directory may hold those of Apache Kafka,
-//! and what its records say of them is told. A classic group is not found: who asks then asks DescribeGroups.
+//! Sends one coordinator query per group. KIP-848 consumer groups cannot be joined here, but those
+//! in a directory written by Kafka are described from their records. A classic group is reported as
+//! not found, and the client falls back to DescribeGroups.
 //!
-//! Version notes: 1: which protocol a member speaks.
+//! Version notes: 1: each member's protocol.
 
 use ottla_coordinator::{Consumer, Consumers, Request, Response};
 use ottla_machine::Now;

@@ -1,7 +1,8 @@
 //! ConsumerGroupHeartbeat: key 68, versions 0 and 1.
 //!
-//! The groups of `group.protocol=consumer` (KIP-848) are not served yet. Every member is answered UNSUPPORTED_VERSION, as Apache Kafka does where
-//! that protocol is switched off: clients end with a fatal error at once. librdkafka waits for ever where this API is not advertised.
+//! `group.protocol=consumer` (KIP-848) is not supported yet. Every member gets UNSUPPORTED_VERSION,
+//! as in Kafka with that protocol disabled, so clients fail immediately. librdkafka waits forever
+//! if this API is not advertised.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

@@ -1,4 +1,4 @@
-//! What the APIs of groups share: the way to the coordinator of a group, and back.
+//! Code shared by the group APIs: the round trip to a group's coordinator.
 
 use std::borrow::Cow;
 

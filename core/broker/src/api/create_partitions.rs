@@ -1,7 +1,7 @@
 //! CreatePartitions: key 37, versions 0 to 3.
 //!
-//! Passed on to the controller; answered when the records are committed (`timeout_ms`: as for CreateTopics). Producers and consumers see the new
-//! partitions with their next metadata.
+//! Forwarded to the controller, which responds once the records are committed (`timeout_ms` works
+//! as in CreateTopics). Clients see the new partitions at their next metadata refresh.
 //!
 //! Version notes: 2: flexible.
 

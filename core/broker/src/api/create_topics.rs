@@ -1,9 +1,10 @@
 //! CreateTopics: key 19, versions 2 to 7.
 //!
-//! Passed on to the controller; answered when the records are committed. As in Apache Kafka, `timeout_ms` ends only a request that the
-//! controller has not begun, and this one begins at once. A name that is asked for twice is answered once, INVALID_REQUEST.
+//! Forwarded to the controller, which responds once the records are committed. As in Kafka,
+//! `timeout_ms` applies only until the controller starts the request, and this controller starts it
+//! immediately. A duplicate name gets one INVALID_REQUEST result.
 //!
-//! Version notes: 5: partitions, replication factor and all settings of the new topic. 7: its id.
+//! Version notes: 5: the new topic's partition count, replication factor and configs. 7: its id.
 
 use std::collections::{BTreeMap, BTreeSet};
 

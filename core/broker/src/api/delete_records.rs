@@ -1,8 +1,10 @@
 //! DeleteRecords: key 21, versions 0 to 2.
 //!
-//! Everything below an offset is given up; -1 stands for the high watermark. One question to the shard per partition; it is answered, with
-//! where the log starts then, once no crash brings the records back. `timeout_ms` limits only the wait for other replicas. Refused: offsets beyond the high watermark (OFFSET_OUT_OF_RANGE), internal topics
-//! (INVALID_TOPIC_EXCEPTION), topics that are only compacted (POLICY_VIOLATION).
+//! Deletes all records below an offset; -1 means the high watermark. Sends one shard query per
+//! partition, which returns the new log start offset once a crash cannot bring the records back.
+//! `timeout_ms` limits only the wait for other replicas. Rejects offsets beyond the high watermark
+//! (OFFSET_OUT_OF_RANGE), internal topics (INVALID_TOPIC_EXCEPTION) and compact-only topics
+//! (POLICY_VIOLATION).
 //!
 //! Version notes: 2: flexible.
 

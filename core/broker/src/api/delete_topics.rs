@@ -1,10 +1,10 @@
 //! DeleteTopics: key 20, versions 1 to 6.
 //!
-//! Passed on to the controller; answered when the records are committed (`timeout_ms`: as for CreateTopics). The files go later.
-//! Internal topics may be deleted.
+//! Forwarded to the controller, which responds once the records are committed (`timeout_ms` works
+//! as in CreateTopics). The files are removed later. Internal topics may be deleted.
 //!
-//! Version notes: 4 and 3: TOPIC_DELETION_DISABLED when delete.topic.enable is false (older: INVALID_REQUEST). 5: sentences.
-//! 6: by name or by id.
+//! Version notes: 3 and 4: TOPIC_DELETION_DISABLED if `delete.topic.enable` is false (earlier:
+//! INVALID_REQUEST). 5: error messages. 6: by name or by id.
 
 use ottla_controller::{Deleted, Refusal, Request, Response};
 use ottla_machine::{Level, Now};

@@ -1,7 +1,7 @@
 //! DescribeAcls: key 29, versions 1 to 3.
 //!
-//! There is no authorizer: SECURITY_DISABLED, as Apache Kafka answers without one. Clients that are not told of this API say that the broker is
-//! too old.
+//! Returns SECURITY_DISABLED, as Kafka does without an authorizer. If this API were not advertised,
+//! clients would report that the broker is too old.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};

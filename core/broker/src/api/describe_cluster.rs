@@ -1,9 +1,10 @@
 //! DescribeCluster: key 60, versions 0 to 2.
 //!
-//! The brokers, by the addresses of the listener that was asked; at the controllers' listener the controllers (KIP-919). Asking one for the
-//! others is MISMATCHED_ENDPOINT_TYPE. A fresh node that does not know yet to which cluster it belongs names itself alone, and no cluster.
+//! Returns the brokers with their addresses on the request's listener, or the controllers on the
+//! controller listener (KIP-919). Requesting the other type gets MISMATCHED_ENDPOINT_TYPE. A new
+//! node that does not know its cluster yet returns only itself and no cluster id.
 //!
-//! Version notes: 1: endpoint types. 2: fenced brokers, if wanted.
+//! Version notes: 1: endpoint types. 2: fenced brokers, on request.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::DescribeClusterRequest;

@@ -1,7 +1,8 @@
 //! DescribeConfigs: key 32, versions 1 to 4.
 //!
-//! Topics (type 2), this broker (4, by its id), the cluster's defaults for brokers (4, without a name), client metrics (16) and groups (32):
-//! every value, where it comes from, and the chain of values behind it. Other types are refused.
+//! Returns each value with its source and synonyms, for topics (type 2), this broker (4, by id),
+//! cluster-wide broker defaults (4, without a name), client metrics (16) and groups (32). Other
+//! types are rejected.
 //!
 //! Version notes: 3: the type of each value, and its documentation on request.
 

@@ -1,8 +1,9 @@
 //! DescribeGroups: key 15, versions 0 to 6.
 //!
-//! One question to a coordinator per group. A group that is not there is Dead, and so is one of another kind.
+//! Sends one coordinator query per group. An unknown or non-classic group is reported as Dead.
 //!
-//! Version notes: 3: what the asker may do. 4: static ids. 6: GROUP_ID_NOT_FOUND, with a sentence.
+//! Version notes: 3: authorized operations. 4: group instance ids. 6: GROUP_ID_NOT_FOUND, with an
+//! error message.
 
 use ottla_coordinator::{Described, Request, Response, Undescribed};
 use ottla_machine::Now;

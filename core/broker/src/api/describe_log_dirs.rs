@@ -1,9 +1,11 @@
 //! DescribeLogDirs: key 35, versions 1 to 5.
 //!
-//! Each log directory of this node with its partitions and their sizes: one question to the shard per partition, and one per directory about the
-//! disk that it is on. One that moves to another log directory is there, too, as a future replica. A directory that is offline is KAFKA_STORAGE_ERROR, without partitions. A partition that is not served is left out.
+//! Returns this node's log directories with their partitions and sizes, using one shard query per
+//! partition and one per directory for disk space. A partition that is moving also appears in its
+//! target directory as a future replica. An offline directory gets KAFKA_STORAGE_ERROR and no
+//! partitions. Partitions that are not served are omitted.
 //!
-//! Version notes: 4: room of the disk. 5: whether new partitions stay away from a directory (KIP-1066).
+//! Version notes: 4: disk space. 5: whether a directory is cordoned (KIP-1066).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,9 @@
 //! DescribeQuorum: key 55, versions 0 to 2.
 //!
-//! The leader's view of the metadata quorum: another controller is NOT_LEADER_OR_FOLLOWER. There is one partition to ask about, `__cluster_metadata`-0; any other is unknown.
+//! Returns the leader's view of the metadata quorum. Other controllers return
+//! NOT_LEADER_OR_FOLLOWER. Any partition other than `__cluster_metadata-0` is unknown.
 //!
-//! Version notes: 1: fetch times. 2: directory ids, the voters' addresses, sentences with the errors.
+//! Version notes: 1: fetch times. 2: directory ids, voter addresses and error messages.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::DescribeQuorumRequest;

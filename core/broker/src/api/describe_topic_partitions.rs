@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions: key 75, version 0.
 //!
-//! Topics in the order of their names, all or those that are named, a page of partitions at a time: the answer's cursor says where the next page
-//! begins. Says of each partition who else may lead it (KIP-966).
+//! Returns all or the named topics in name order, one page of partitions at a time. The response's
+//! cursor points to the next page. Each partition includes its eligible leader replicas (KIP-966).
 
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
 //! EndTxn: key 26, versions 0 to 5.
 //!
-//! Answered when the decision is durable; the partitions get their markers after that, and the next transaction of the same producer waits
-//! for them.
+//! Responds once the decision is durable. The markers are written afterwards, and the producer's
+//! next transaction waits for them.
 //!
-//! Version notes: 2: PRODUCER_FENCED. 4: TRANSACTION_ABORTABLE. 5: every transaction has an epoch of its own, and the answer says the next
-//! one (KIP-890).
+//! Version notes: 2: PRODUCER_FENCED. 4: TRANSACTION_ABORTABLE. 5: every transaction has its own
+//! epoch, and the response carries the next one (KIP-890).
 
 use ottla_coordinator::transaction::{LAST_EPOCH, Request, Response};
 use ottla_machine::{Now, ProducerId};

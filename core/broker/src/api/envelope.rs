@@ -1,9 +1,10 @@
-//! Envelope: key 58, version 0, at the controller's listener (KIP-590). Brokers of Apache Kafka pass on in it what their clients want of the
-//! controller.
+//! Envelope: key 58, version 0, on the controller listener (KIP-590). Kafka brokers use it to
+//! forward client requests to the controller.
 //!
-//! What is inside is served as if it had come by itself, and its answer goes back in an envelope: with its header, without its length. When
-//! this node is not the controller the envelope says so and is empty; the broker looks for the controller and asks again. There is no
-//! authorizer, so it does not matter who the client is.
+//! The inner request is served like a direct one. Its response is wrapped with its header but
+//! without its length. If this node is not the controller, it returns an empty envelope with that
+//! error, and the broker finds the controller and retries. There is no authorizer, so the client's
+//! principal is ignored.
 
 use std::borrow::Cow;
 

@@ -1,13 +1,15 @@
 //! Fetch: key 1, versions 4 to 18.
 //!
-//! A request becomes the fetch of a session (of one request, when the client wants none), which reads what is ready and waits
-//! for `min_bytes` or `max_wait_ms`; see `fetch_session`. The answer is header bytes, then the batches as the shard gave them:
-//! bytes from memory or ranges of files.
+//! Each request runs in a session (a single-request one if the client wants none), which reads the
+//! available data and waits for `min_bytes` or `max_wait_ms`; see `fetch_session`. The response
+//! consists of header bytes and the batches from the shard, as memory buffers or file ranges.
 //!
-//! Version notes: 7: sessions. 9: the client's leader epoch. 12: the last fetched epoch, diverging epochs. 13: topics by id.
-//! 15: the replica state in a tagged field. 16: where the new leader is.
+//! Version notes: 7: sessions. 9: the client's leader epoch. 12: the last fetched epoch, diverging
+//! epochs. 13: topics by id. 15: the replica state in a tagged field. 16: the new leader's
+//! endpoint.
 //!
-//! From version 11 on a reader may ask any copy, and the leader names one in the reader's rack (KIP-392, `replica.selector.class`).
+//! From version 11 on, a consumer may fetch from any replica, and the leader suggests one in the
+//! consumer's rack (KIP-392, `replica.selector.class`).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

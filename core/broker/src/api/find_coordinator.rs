@@ -1,9 +1,10 @@
 //! FindCoordinator: key 10, versions 0 to 6.
 //!
-//! The coordinator of a group (type 0) leads its partition of `__consumer_offsets`, that of a transactional id (type 1) its partition of
-//! `__transaction_state`; a topic that is not there yet is created, and the client told to ask again. Other types are INVALID_REQUEST.
+//! The coordinator is the leader of the key's partition of `__consumer_offsets` (groups, type 0) or
+//! `__transaction_state` (transactional ids, type 1). If that topic is missing, it is created and
+//! the client is told to retry. Other types get INVALID_REQUEST.
 //!
-//! Version notes: 1: types. 4: many keys, each with its own error.
+//! Version notes: 1: key types. 4: multiple keys, each with its own error.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,8 +1,10 @@
-//! What the cluster's other nodes want of the controller, at its listener: AlterPartition (56, versions 2 and 3), BrokerRegistration (62, versions 0 to 4), BrokerHeartbeat (63, 0 to 2),
-//! AllocateProducerIds (67, 0), ControllerRegistration (70, 0) and AssignReplicasToDirs (73, 0).
+//! Requests from other nodes on the controller listener: AlterPartition (56, versions 2 and 3),
+//! BrokerRegistration (62, 0 to 4), BrokerHeartbeat (63, 0 to 2), AllocateProducerIds (67, 0),
+//! ControllerRegistration (70, 0) and AssignReplicasToDirs (73, 0).
 //!
-//! They are the controller's own requests in Kafka's messages, answered when their records are committed. A node that is not the controller
-//! says so: NOT_CONTROLLER. A heartbeat may name log directories that have failed; they are told first.
+//! Each maps to a controller request, and the response is sent once its records are committed. A
+//! node that is not the controller returns NOT_CONTROLLER. Failed log directories in a heartbeat
+//! are reported to the controller first.
 
 use ottla_controller::{IsrState, Request, Response};
 use ottla_machine::Now;

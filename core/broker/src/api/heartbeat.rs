@@ -1,6 +1,7 @@
 //! Heartbeat: key 12, versions 0 to 4.
 //!
-//! Never waits. While the group is being loaded the answer is that all is well: the member will hear in time.
+//! Never waits. While the group is loading, it returns success; a later heartbeat reports any
+//! change.
 //!
 //! Version notes: 3: static members.
 

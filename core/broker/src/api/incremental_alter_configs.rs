@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs: key 44, versions 0 to 1.
 //!
-//! Sets a config (operation 0), gives it back to its default (1), adds entries to a list (2) or takes some out (3). A resource is changed as a
-//! whole or not at all; answered when the change is committed, from when on it holds.
+//! Sets a config (operation 0), resets it to its default (1), appends to a list (2) or subtracts
+//! from one (3). Each resource changes atomically. The response is sent once the change is
+//! committed and in effect.
 //!
 //! Version notes: 1: flexible.
 

@@ -1,13 +1,16 @@
 //! InitProducerId: key 22, versions 0 to 5.
 //!
-//! A producer gets the next id of the block that this node has leased from the controller. While a block is being leased, requests wait for
-//! it (Kafka answers COORDINATOR_LOAD_IN_PROGRESS and lets them come back); when none comes they get that answer. The next block is leased when
-//! a tenth of this one is left.
+//! Assigns the next id from the block that this node has leased from the controller. Requests wait
+//! while a lease is in flight, and get COORDINATOR_LOAD_IN_PROGRESS if it does not arrive (Kafka
+//! returns that error without waiting). The next block is leased when a tenth of the current one is
+//! left.
 //!
-//! With a transactional id the coordinator decides: who had the id is fenced, and what was open is aborted first. An empty id is
-//! INVALID_REQUEST, and so is a producer's id without its epoch or an epoch without an id.
+//! With a transactional id, the coordinator fences the previous producer and first aborts its open
+//! transaction. An empty id gets INVALID_REQUEST, as does a producer id without an epoch or an
+//! epoch without an id.
 //!
-//! Version notes: 3: a producer goes on after an error (KIP-360). 4: PRODUCER_FENCED. 5: TRANSACTION_ABORTABLE.
+//! Version notes: 3: a producer can resume after an error (KIP-360). 4: PRODUCER_FENCED. 5:
+//! TRANSACTION_ABORTABLE.
 
 use bytes::Bytes;
 use ottla_controller::{Request, Response};

@@ -1,9 +1,10 @@
 //! JoinGroup: key 11, versions 0 to 9.
 //!
-//! The answer waits until the group's next generation begins: as long as the slowest member's rebalance timeout.
+//! The response waits for the group's next generation, up to the longest rebalance timeout of its
+//! members.
 //!
-//! Version notes: 1: rebalance timeout. 4: a new member must come again with the id it is given. 5: static members. 7: protocol type, and
-//! no protocol with an error. 9: the leader need not assign.
+//! Version notes: 1: rebalance timeout. 4: a new member must rejoin with its assigned id. 5: static
+//! members. 7: protocol type, and no protocol on error. 9: the leader may skip the assignment.
 
 use ottla_coordinator::{Join, Joined, Request, Response};
 use ottla_machine::Now;

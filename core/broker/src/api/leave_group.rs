@@ -1,6 +1,7 @@
 //! LeaveGroup: key 13, versions 0 to 5.
 //!
-//! Version notes: 3: many members, each with its own error, by member id or by static id. 5: reasons, for people.
+//! Version notes: 3: multiple members by member id or group instance id, each with its own error.
+//! 5: human-readable reasons.
 
 use std::sync::Arc;
 

@@ -1,8 +1,10 @@
 //! ListConfigResources: key 74, versions 0 to 1.
 //!
-//! What can be described and changed: topics and brokers, which are there anyway, groups and client metrics for which something is set.
+//! Lists configurable resources: all topics and brokers, and the groups and client metrics that
+//! have configs.
 //!
-//! Version notes: 0: it was called ListClientMetricsResources, and answers with those alone. 1: a choice of types; none is all.
+//! Version notes: 0: named ListClientMetricsResources, and returns only those. 1: a type filter;
+//! empty means all.
 
 use ottla_machine::Now;
 use ottla_metadata::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};

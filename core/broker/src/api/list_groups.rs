@@ -1,8 +1,8 @@
 //! ListGroups: key 16, versions 0 to 5.
 //!
-//! Every coordinator of this node is asked; the groups of all of them are the answer, or the first error.
+//! Queries every coordinator on this node, and returns all their groups or the first error.
 //!
-//! Version notes: 4: states, and a filter of them. 5: types, and a filter of them.
+//! Version notes: 4: states and a state filter. 5: types and a type filter.
 
 use std::sync::Arc;
 

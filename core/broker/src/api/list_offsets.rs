@@ -1,11 +1,13 @@
 //! ListOffsets: key 2, versions 1 to 11.
 //!
-//! One question to the shard per partition. Special timestamps: -1 the end, -2 the start, -3 (from version 7) the newest
-//! timestamp, -4 (8) the earliest local, -5 (9) the latest tiered, -6 (11) the earliest not yet tiered; others, and these in
-//! older versions, are answered UNSUPPORTED_VERSION per partition. Nothing is tiered here, so -6 finds nothing.
-//! A partition that is named twice is answered once, INVALID_REQUEST.
+//! Sends one shard query per partition. Special timestamps: -1 latest, -2 earliest, -3 maximum
+//! timestamp (from version 7), -4 earliest local (8), -5 latest tiered (9), -6 earliest not yet
+//! tiered (11). Other negative values, and these in older versions, get UNSUPPORTED_VERSION per
+//! partition. There is no tiered storage, so -6 finds nothing. A duplicate partition gets one
+//! INVALID_REQUEST result.
 //!
-//! Version notes: 2: isolation. 4: leader epochs. 5: a new leader that does not know the end yet says OFFSET_NOT_AVAILABLE, before LEADER_NOT_AVAILABLE.
+//! Version notes: 2: isolation level. 4: leader epochs. 5: a new leader that does not know the end
+//! offset yet returns OFFSET_NOT_AVAILABLE (earlier: LEADER_NOT_AVAILABLE).
 
 use std::collections::BTreeSet;
 

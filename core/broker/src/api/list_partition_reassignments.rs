@@ -1,6 +1,7 @@
 //! ListPartitionReassignments: key 46, version 0.
 //!
-//! Answered by the controller from what is committed. Topics and partitions that do not move, or are not there, are left out.
+//! The controller responds from committed metadata. Unknown partitions and those without a
+//! reassignment are omitted.
 
 use ottla_machine::{NodeId, Now};
 use ottla_metadata::Topic;

@@ -1,12 +1,13 @@
 //! Metadata: key 3, versions 0 to 13.
 //!
-//! Brokers (by the addresses of the listener that was asked) and topics, from the committed image. A name that is not known is
-//! created where that is allowed, and the answer waits for it, though not for long: some clients do not ask a second time. What is
-//! not there then is answered UNKNOWN_TOPIC_OR_PARTITION.
+//! Returns brokers (with their addresses on the request's listener) and topics from the committed
+//! image. An unknown topic is created if allowed, and the response waits briefly for it, because
+//! some clients do not retry. A topic that is still missing gets UNKNOWN_TOPIC_OR_PARTITION.
 //!
-//! Version notes: 0: no topics means all; 1: null does. 4: auto-creation can be forbidden. 8: authorized operations. 10 and 11
-//! carry topic ids but cannot look topics up by them (INVALID_REQUEST); 12 can: the id wins over the name. 13: an error at the
-//! top.
+//! Version notes: 0: an empty list means all topics; 1: null does. 4: the client can forbid
+//! auto-creation. 8: authorized operations. 10 and 11 carry topic ids but cannot look topics up by
+//! them (INVALID_REQUEST); 12 can, and the id takes precedence over the name. 13: a top-level
+//! error.
 
 use std::collections::BTreeSet;
 

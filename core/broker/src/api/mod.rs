@@ -1,7 +1,8 @@
-//! The APIs, a file each. A request comes in as a [`Call`]; its API answers at once, or opens a pending request (or a fetch) and answers
-//! when that is complete.
+//! The APIs, one per file. A request arrives as a [`Call`]. Its API responds immediately, or opens
+//! a pending request (or a fetch) and responds when that completes.
 //!
-//! To add one: give the protocol the spec of its messages, write its file here, add it to the modules and to [`TABLE`].
+//! To add an API, add its message specs to the protocol crate, write its file here, and list it in
+//! the modules and in [`TABLE`].
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;

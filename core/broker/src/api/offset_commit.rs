@@ -1,8 +1,10 @@
 //! OffsetCommit: key 8, versions 2 to 10.
 //!
-//! Which topics there are is judged here, the rest by the group's coordinator. Answered when the commits are durable.
+//! This module checks that the topics exist, and the group coordinator validates the rest. The
+//! response is sent once the commits are durable.
 //!
-//! Version notes: 2 to 4: a retention of their own. 6: leader epochs. 7: static members. 9: GROUP_ID_NOT_FOUND. 10: topics by id.
+//! Version notes: 2 to 4: per-request retention. 6: leader epochs. 7: static members. 9:
+//! GROUP_ID_NOT_FOUND. 10: topics by id.
 
 use std::sync::Arc;
 

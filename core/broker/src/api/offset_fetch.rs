@@ -1,9 +1,10 @@
 //! OffsetFetch: key 9, versions 1 to 10.
 //!
-//! One question to a coordinator per group. Unknown groups, topics and partitions are answered offset -1 without an error.
+//! Sends one coordinator query per group. Unknown groups, topics and partitions get offset -1 and
+//! no error.
 //!
-//! Version notes: 2: no topics means all; an error of the whole group. 5: leader epochs. 7: what a transaction has left open can be
-//! refused. 8: many groups. 10: topics by id.
+//! Version notes: 2: null means all topics; a group-level error. 5: leader epochs. 7: the client
+//! can require stable offsets. 8: multiple groups. 10: topics by id.
 
 use std::sync::Arc;
 

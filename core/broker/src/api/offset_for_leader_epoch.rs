@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch: key 23, versions 2 to 4.
 //!
-//! Where did a leader's epoch end? One question to the shard per partition; a consumer asks it to find out that its log was
-//! truncated. An epoch that is not known is answered -1, -1 without an error.
+//! Returns the end offset of a leader epoch, using one shard query per partition. Consumers use it
+//! to detect log truncation. An unknown epoch gets -1, -1 and no error.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::OffsetForLeaderEpochRequest;

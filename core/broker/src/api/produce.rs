@@ -1,12 +1,15 @@
 //! Produce: key 0, versions 3 to 13, advertised from 0.
 //!
-//! Every partition's batch is put to the shard with a ticket; the answer leaves when all are answered. `timeout_ms` limits only how long
-//! acks=all waits for other replicas: REQUEST_TIMED_OUT for a batch that this node alone stores would make a client write it twice.
-//! acks=0 is never answered; any error closes its connection. Consecutive requests of a connection are in work together.
+//! Each partition's batch goes to the shard with a ticket, and the response is sent when all have
+//! completed. `timeout_ms` limits only how long acks=all waits for other replicas:
+//! REQUEST_TIMED_OUT for an unreplicated batch would make the client write it twice. acks=0 gets no
+//! response, and any error closes its connection. Consecutive requests on a connection run
+//! concurrently.
 //!
-//! Version notes: librdkafka looks for version 0 in ApiVersions before it believes in acks, so 0 is advertised, as Kafka does,
-//! and versions 0 to 2 end the connection. 5: log start offset. 8: errors per record. 10: the new leader. 11: TRANSACTION_ABORTABLE.
-//! 12: partitions join a transaction by themselves. 13: topics by id.
+//! Version notes: librdkafka requires version 0 in ApiVersions, so it is advertised as in Kafka,
+//! but versions 0 to 2 close the connection. 5: log start offset. 8: per-record errors. 10: the new
+//! leader. 11: TRANSACTION_ABORTABLE. 12: partitions join a transaction implicitly. 13: topics by
+//! id.
 
 use std::borrow::Cow;
 

@@ -1,9 +1,11 @@
-//! The quorum's APIs, at the controller's listener: Vote (52, versions 0 to 2), BeginQuorumEpoch (53, 0 and 1), EndQuorumEpoch (54, 0 and 1), FetchSnapshot
-//! (59, 0 and 1), and Fetch (1, versions 12 to 18) of the metadata's partition; UpdateRaftVoter (82, 0). Clients may change the voters as well: AddRaftVoter
-//! (80, 0 and 1), RemoveRaftVoter (81, 0).
+//! The quorum's APIs on the controller listener: Vote (52, versions 0 to 2), BeginQuorumEpoch (53,
+//! 0 and 1), EndQuorumEpoch (54, 0 and 1), FetchSnapshot (59, 0 and 1), Fetch of the metadata
+//! partition (1, 12 to 18) and UpdateRaftVoter (82, 0). Clients may also change the voters with
+//! AddRaftVoter (80, 0 and 1) and RemoveRaftVoter (81, 0).
 //!
-//! They are put to the quorum as they are, and answered when it has answered: a fetch waits for news. Another cluster's node is told
-//! INCONSISTENT_CLUSTER_ID; what is not about the metadata's partition is UNKNOWN_TOPIC_OR_PARTITION.
+//! Requests go to the quorum unchanged and wait for its response; a fetch waits for new data. A
+//! node of another cluster gets INCONSISTENT_CLUSTER_ID, and any other partition gets
+//! UNKNOWN_TOPIC_OR_PARTITION.
 //!
 //! Version notes: see `peers/raft`.
 

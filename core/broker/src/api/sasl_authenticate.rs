@@ -1,9 +1,9 @@
 //! SaslAuthenticate: key 36, versions 0 to 2.
 //!
-//! As for SaslHandshake: no listener authenticates yet, so there is nothing to go on with, and the answer is ILLEGAL_SASL_STATE.
-//! What the client has sent is neither looked at nor kept.
+//! No listener authenticates yet, so this returns ILLEGAL_SASL_STATE, like SaslHandshake. The
+//! client's data is neither inspected nor stored.
 //!
-//! Version notes: 1: how long the session would last.
+//! Version notes: 1: session lifetime.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};

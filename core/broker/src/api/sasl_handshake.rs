@@ -1,7 +1,7 @@
 //! SaslHandshake: key 17, versions 0 and 1.
 //!
-//! No listener asks its clients who they are yet, so whoever begins to say so is answered ILLEGAL_SASL_STATE, as on Kafka's
-//! PLAINTEXT listeners, and may go on without.
+//! No listener authenticates yet, so this returns ILLEGAL_SASL_STATE, as Kafka's PLAINTEXT
+//! listeners do. The client may continue unauthenticated.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};

@@ -1,11 +1,13 @@
 //! SyncGroup: key 14, versions 0 to 5.
 //!
-//! The leader's request brings everybody's assignment; the others' wait for it. Answered when it is stored.
+//! The leader's request carries the assignment, and the other members wait for it. Responses are
+//! sent once it is stored.
 //!
-//! While the group is being loaded the answer is REBALANCE_IN_PROGRESS: who waited for an assignment has to join anew whatever is found,
-//! and Java's consumer ends at COORDINATOR_LOAD_IN_PROGRESS, which Kafka before 4.0 never answered here and 4.x does.
+//! While the group is loading, this returns REBALANCE_IN_PROGRESS, because a waiting member must
+//! rejoin in any case. The Java consumer fails on COORDINATOR_LOAD_IN_PROGRESS, which Kafka returns
+//! here only since 4.0.
 //!
-//! Version notes: 3: static members. 5: protocol type and name, both ways.
+//! Version notes: 3: static members. 5: protocol type and name in request and response.
 
 use ottla_coordinator::{Request, Response, Sync};
 use ottla_machine::{Now, planted};

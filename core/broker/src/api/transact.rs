@@ -1,4 +1,4 @@
-//! What the APIs of transactions share: the way to the coordinator of a transactional id, and back.
+//! Code shared by the transaction APIs: the round trip to a transactional id's coordinator.
 
 use std::sync::Arc;
 

@@ -1,8 +1,10 @@
 //! TxnOffsetCommit: key 28, versions 0 to 6.
 //!
-//! As OffsetCommit, but the commits count only when the transaction is committed. Until then who asks for stable offsets is told to wait.
+//! Like OffsetCommit, but the offsets take effect only when the transaction commits. Until then,
+//! clients that require stable offsets are told to retry.
 //!
-//! Version notes: 3: members (KIP-447). 5: the group's partition joins the transaction by itself (KIP-890). 6: topics by id.
+//! Version notes: 3: member identity (KIP-447). 5: the group's partition joins the transaction
+//! implicitly (KIP-890). 6: topics by id.
 
 use ottla_coordinator::{CommitOffsets, Request, Response, Transactional};
 use ottla_machine::{Now, ProducerId};

@@ -1,6 +1,7 @@
 //! UnregisterBroker: key 64, version 0.
 //!
-//! Passed on to the controller; answered when the records are committed. A broker that is still here registers anew.
+//! Forwarded to the controller, which responds once the records are committed. A broker that is
+//! still running registers again.
 
 use ottla_controller::{Request, Response};
 use ottla_machine::{Level, NodeId, Now};

@@ -1,8 +1,10 @@
 //! UpdateFeatures: key 57, versions 0 to 2.
 //!
-//! Raises or lowers the levels of the cluster's features, all that are named or none. What is not served here is not raised.
+//! Upgrades or downgrades the listed features, all or none. Features that Ottla does not serve
+//! cannot be upgraded.
 //!
-//! Version notes: 0: whether a level may go down. 1: how; only validated. 2: no answer for each feature.
+//! Version notes: 0: a flag that allows downgrades. 1: upgrade types and validate-only. 2: no
+//! per-feature results.
 
 use ottla_controller::{
     FeatureChange, FeatureUpdate, QuorumMembers, READABLE_FEATURES, Refusal, Request, Response,

@@ -1,13 +1,14 @@
 //! WriteTxnMarkers: key 27, versions 1 to 2.
 //!
-//! A coordinator tells partitions how a transaction has ended; an operator ends one so that its coordinator has forgotten
-//! (`kafka-transactions abort`). Answered when every in-sync replica has the markers.
+//! A coordinator writes a transaction's outcome to its partitions, or an operator aborts a hanging
+//! transaction (`kafka-transactions abort`). The response is sent once every in-sync replica has
+//! the markers.
 //!
 //! Below `transaction.version` 2 a partition cannot tell a late marker from one for the producer's
 //! next transaction. So a request is dropped if its sender has given up on it, which shows in two
 //! ways: the sender has closed the connection, or has sent markers on a newer one.
 //!
-//! Version notes: 2: by which `transaction.version` it was decided.
+//! Version notes: 2: the `transaction.version` of the decision.
 
 use ottla_machine::{NodeId, Now, ProducerId};
 use ottla_protocol::messages::WriteTxnMarkersRequest;

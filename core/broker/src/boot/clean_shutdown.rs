@@ -1,5 +1,6 @@
-//! `.kafka_cleanshutdown`: the last act of a clean stop; it says that every log ends where its files say, and under which broker
-//! epoch the node had served. When in doubt it is left out: an unclean start costs a scan, a false marker costs data.
+//! `.kafka_cleanshutdown`, written last in a clean shutdown. It asserts that every log ends where
+//! its files indicate, and records the broker epoch. In doubt it is omitted: an unclean start costs
+//! a scan, whereas a false marker loses data.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! What a fresh directory holds before its first start, as `kafka-storage format --standalone` of 4.3.1 makes it: the features in
-//! `bootstrap.checkpoint`, the one voter in the 0-0 snapshot, and `meta.properties` last.
+//! Formats a new directory like `kafka-storage format --standalone` of Kafka 4.3.1: the features in
+//! `bootstrap.checkpoint`, the single voter in the 0-0 snapshot, and `meta.properties` last.
 
 use bytes::Bytes;
 use ottla_machine::{DirEntry, LeaderEpoch};

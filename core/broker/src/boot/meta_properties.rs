@@ -1,4 +1,5 @@
-//! `meta.properties`: whose directory this is. Java properties; written once, last, so that a directory is ours only when all else is there.
+//! `meta.properties`: the directory's identity, as Java properties. It is written once and last, so
+//! a directory counts as formatted only when all other files exist.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,19 @@
-//! From its log directories to a node that may start: whose directory is it, is it fresh, was its last stop clean? Inputs come from the
-//! broker (completions of part [`BOOT`]); the end is [`Booted`] or one sentence.
+//! Checks the log directories at startup: their identity, whether they need formatting, and whether
+//! the last shutdown was clean. The broker supplies completions of part [`BOOT`]. The result is
+//! [`Booted`] or an error message.
 //!
-//! | stage | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
-//! | Identity | `meta.properties` is there | Marker |
-//! | Identity | it is absent | Judging (what else lies here), then Formatting, then Ready |
-//! | Judging | others say whose it is | Asking (`founding`), then Formatting |
-//! | Marker | absent | Syncing (the directory), Kept (which promises hold all the same?), Durable (how far was the metadata log?), then Bootstrap, unclean |
+//! | Identity | `meta.properties` exists | Marker |
+//! | Identity | it is absent | Judging (checks the other entries), then Formatting, then Ready |
+//! | Judging | the cluster id must come from other nodes | Asking (`founding`), then Formatting |
+//! | Marker | absent | Syncing (the directory), Kept (reads the epoch whose promises still hold), Durable (reads the metadata log's durable offset), then Bootstrap, unclean |
 //! | Marker | read | Removing, Syncing, then Bootstrap, clean |
 //! | Bootstrap | read, or absent | Other (the further directories, see `other_dirs`), then Ready |
 //!
-//! B1: `meta.properties` is durable last, so a crash while formatting leaves a directory that is formatted again.
-//! B2: the marker's removal is durable before any log opens: a crash after that is unclean.
-//! B3: a directory that holds anything else than a half-made format is never formatted.
+//! - B1: `meta.properties` becomes durable last, so formatting is repeated after a crash.
+//! - B2: the marker's removal is durable before any log opens, so a later crash counts as unclean.
+//! - B3: a directory that contains anything but a partial format is never formatted.
 
 pub mod clean_shutdown;
 mod format;

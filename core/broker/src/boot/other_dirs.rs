@@ -1,14 +1,15 @@
-//! The further log directories of a node, one after the other, once the first one is known to be its own. One that cannot be read is left out,
-//! and the node goes on without it; one that is somebody else's is a mistake of the operator's, and refused.
+//! Checks the node's additional log directories in turn, after the first one is verified. An
+//! unreadable directory is skipped, and the node continues without it. A directory with another
+//! identity is an operator error and is rejected.
 //!
-//! | looking at | on | becomes |
+//! | stage | event | next |
 //! |---|---|---|
-//! | Identity | `meta.properties` is there | Marker |
-//! | Identity | it is absent | Judging (what else lies here), then Formatting, then the next directory |
+//! | Identity | `meta.properties` exists | Marker |
+//! | Identity | it is absent | Judging (checks the other entries), then Formatting, then the next directory |
 //! | Marker | absent | Syncing (the directory), then the next directory, unclean |
 //! | Marker | read | Removing, Syncing, then the next directory, clean |
 //!
-//! B1, B2 and B3 hold for each of them.
+//! B1, B2 and B3 apply to each directory.
 
 use ottla_log::{Load, Loading, Progress, Rewrite};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, sometimes};

@@ -1,6 +1,6 @@
-//! Which sessions outlive their request. The cache has `max.incremental.fetch.session.cache.slots` places; a new session takes
-//! the place of one that was idle for two minutes, or of an older one with fewer partitions than it has itself. A follower's takes that of
-//! any consumer's, and gives way to none while it is used.
+//! The fetch session cache, with `max.incremental.fetch.session.cache.slots` slots. A new session
+//! evicts one that has been idle for two minutes, or an older one with fewer partitions. A
+//! follower's session can evict any consumer's, and is never evicted while in use.
 
 use ottla_machine::{Switch, Time};
 

@@ -1,4 +1,5 @@
-//! One partition of one session: what the client wants of it, what it was last told, and what the current fetch has read.
+//! One partition of a session: the client's fetch parameters, the state last sent to it, and the
+//! current fetch's result.
 
 use std::sync::Arc;
 

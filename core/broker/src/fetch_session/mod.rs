@@ -1,27 +1,33 @@
-//! Fetch sessions (KIP-227) as an epoll: a client's interest in a partition is registered once, a read that found the end leaves
-//! a watch with the shard, and a fetch visits ready partitions only. A fetch without a session is a session of one request.
+//! Fetch sessions (KIP-227), modeled on epoll. A client registers a partition once, a read that
+//! reaches the end leaves a watch with the shard, and a fetch visits only ready partitions. A
+//! sessionless fetch uses a single-request session.
 //!
-//! Inputs come from `api/fetch` (a request), from the shard (answers to reads, readiness) and from `Front` (time, a closed
-//! connection); reads and given-up watches go out as [`ShardCommand`]s, answers are built by `api/fetch` from [`Sessions::results`].
-//! The files beside this one: `interest` (one partition of one session), `round` (the reads of one fetch), `replicas` (followers' sessions), `cache` (which
-//! sessions outlive their request).
+//! The inputs come from `api/fetch` (requests), the shard (read results, readiness) and `Front`
+//! (time, closed connections). Reads and cancelled watches are sent as [`ShardCommand`]s, and
+//! `api/fetch` builds responses from [`Sessions::results`]. The submodules are `interest` (one
+//! partition of a session), `round` (the reads of one fetch), `replicas` (follower sessions) and
+//! `cache` (eviction).
 //!
-//! | state of a session | on | becomes |
+//! | state of a session | event | next |
 //! |---|---|---|
-//! | (none) | a fetch with epoch 0, room in the cache | reading, cached |
-//! | (none) | any other full fetch | reading, of one request |
-//! | idle | an incremental fetch in step | reading |
-//! | reading | the round is answered: enough, an error, or no time left | idle, or (none) if of one request |
-//! | reading | the round is answered: too little | parked |
-//! | parked | a ready partition, or the time is up | reading |
+//! | (none) | a fetch with epoch 0, space in the cache | reading, cached |
+//! | (none) | any other full fetch | reading, single-request |
+//! | idle | an incremental fetch with the expected epoch | reading |
+//! | reading | the round completes: enough data, an error, or a timeout | idle, or (none) if single-request |
+//! | reading | the round completes: too little data | parked |
+//! | parked | a ready partition, or a timeout | reading |
 //! | any | closed, evicted, emptied, its connection ends in the middle of a fetch | (none), next generation |
 //!
-//! F1: a partition is in the ready queue, or its last read found its end and left a watch there, or it is being read.
-//! F2: what an answer holds is at most `max_bytes`, but its first batch in any case.
-//! F3: partitions that gave data go to the back of the queue, those that found no room stay at the front: none starves.
-//! F4: an incremental answer names a partition only for data, an error, or a changed high watermark or log start.
-//! F5: a replica's partitions that have caught up are read again [`limits::SWEEPS`] times in `replica.lag.time.max.ms`, so that the leader knows that they
-//!     still follow; the others with every fetch.
+//! - F1: a partition is in the ready queue, is being read, or has a watch from a read that reached
+//!   its end.
+//! - F2: a response holds at most `max_bytes`, but always includes its first batch.
+//! - F3: partitions that returned data move to the back of the queue, and those that did not fit
+//!   stay at the front, so none starves.
+//! - F4: an incremental response lists a partition only for data, an error, or a changed high
+//!   watermark or log start offset.
+//! - F5: a follower's caught-up partitions are reread [`limits::SWEEPS`] times per
+//!   `replica.lag.time.max.ms`, so that the leader knows it still follows. Its other partitions are
+//!   read on every fetch.
 
 mod cache;
 mod interest;

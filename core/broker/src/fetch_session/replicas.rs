@@ -1,8 +1,9 @@
-//! What the sessions of followers need beyond those of consumers: their fetches are signs of life for all of their partitions (F5), and after an
-//! election they wait only briefly.
+//! Follower sessions. A follower's fetch shows liveness for all its partitions (F5), and waits only
+//! briefly after an election.
 //!
-//! A follower has one fetch at a time with a leader. While that waits for other partitions, it cannot ask for one that this node has just begun to lead,
-//! and `acks=all` would wait up to `replica.fetch.wait.max.ms` after every failover and for every new topic.
+//! A follower has one fetch in flight per leader. While that waits for other partitions, the
+//! follower cannot add one that this node has just started to lead. `acks=all` would then wait up
+//! to `replica.fetch.wait.max.ms` after every failover and for every new topic.
 
 use ottla_machine::Time;
 use ottla_shard::{Follower, Isolation};

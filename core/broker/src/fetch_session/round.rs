@@ -1,6 +1,6 @@
-//! The reads of one fetch: a round visits what is ready; when it brings too little the fetch parks until a partition is ready,
-//! and then the next round visits what is ready by then. Data is not kept between rounds, only looked at: the last round's
-//! answer is what the client gets.
+//! The reads of one fetch. A round visits the ready partitions. If it yields too little data, the
+//! fetch parks until a partition is ready and then runs another round. Data is not retained between
+//! rounds: the client gets the last round's result.
 
 use std::collections::{BTreeMap, VecDeque};
 

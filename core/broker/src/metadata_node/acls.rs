@@ -1,5 +1,6 @@
-//! ACLs in the cluster's metadata. This server has no authorizer: it serves nobody who relies on them, unless the operator says that it may. In: what
-//! was folded, before this node serves and while it does: Apache Kafka's brokers in the same cluster take new ACLs. Out: a refusal or a warning.
+//! Detects ACLs in the cluster metadata. Ottla has no authorizer, so it does not serve such a
+//! cluster unless the operator allows it. The check runs before and while the node serves, because
+//! Kafka brokers in the same cluster accept new ACLs. The result is an error or a warning.
 
 use super::{MetadataNode, MetadataNodeEvent};
 

@@ -1,8 +1,10 @@
-//! The ISRs that this node wants for the partitions it leads. In: wishes of the shard. Out: one request to the controller at a time, and for each wish what
-//! became of it.
+//! Sends the shard's ISR proposals to the controller, one request at a time, and returns the
+//! outcome of each.
 //!
-//! B1: every wish is answered once, but for one that waits when the same partition, in a later leader epoch, has another.
-//! B2: refused is only what no controller can have granted. Whoever asks again is told of another partition epoch where it was.
+//! - B1: every proposal gets one outcome, unless it is still queued when a proposal for the same
+//!   partition in a later leader epoch replaces it.
+//! - B2: a proposal is reported as rejected only if no controller can have accepted it. A retry of
+//!   an accepted proposal fails with a partition epoch mismatch.
 
 use ottla_controller::{IsrChange, IsrState, Request, Response};
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};

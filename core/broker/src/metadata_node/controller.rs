@@ -1,5 +1,6 @@
-//! The controller of this node, active while the node leads the quorum. In: requests of clients, of other nodes and of this one. Out: records at the
-//! tail of the metadata log, and answers once these are committed.
+//! This node's controller, active while the node leads the quorum. It takes requests from clients,
+//! other nodes and this node, appends records to the metadata log, and responds once they are
+//! committed.
 
 use bytes::Bytes;
 use ottla_controller::{Controller, Heartbeat, Request, Response, refusal};

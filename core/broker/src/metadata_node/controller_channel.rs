@@ -1,4 +1,4 @@
-//! What this node itself asks the controller, here or on another node, and who waits for the answers.
+//! This node's own requests to the local or remote controller, and the routing of their responses.
 
 use ottla_controller::{Request, Response, refusal};
 use ottla_machine::{Cause, Emit, Endpoint, Now, Ticket, Time};

@@ -1,5 +1,5 @@
-//! From the metadata log to the image: a snapshot, then committed batches, are folded record by record. In: what the quorum has read or committed. Out: the
-//! fold, of which images are made when they are told.
+//! Builds the image from the metadata log. It replays a snapshot and then the committed batches
+//! from the quorum. Images are taken from the fold when they are published.
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};

@@ -1,4 +1,4 @@
-//! What somebody who looks at the metadata node from outside sees of the metadata. Changes nothing.
+//! A read-only view of the metadata node.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::Image;

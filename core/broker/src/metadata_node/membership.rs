@@ -1,15 +1,16 @@
-//! This broker's own life in the cluster: registered, unfenced, leaving. In: the controller's answers to what it has asked itself,
-//! and the metadata node's wish to leave. Out: requests to the controller, and a [`Move`] when something has come of an answer.
+//! This broker's lifecycle in the cluster: registration, unfencing and controlled shutdown. The
+//! inputs are controller responses and the request to leave. The outputs are controller requests,
+//! and a [`Move`] when a response changes the state.
 //!
-//! | life | on | becomes |
+//! | state | event | next |
 //! |---|---|---|
 //! | Loading | `begin`: there is a controller | Beginning (`RegisterController`, `RegisterBroker`) |
-//! | Beginning | the controller cannot be reached, or another one begins | Loading, and once more after a pause |
+//! | Beginning | the controller cannot be reached, or changes | Loading, retried after a backoff |
 //! | Beginning | all granted and committed: the broker epoch is known | Waking (a heartbeat) |
-//! | Beginning | the same of a node that is no broker | Serving (which needs no heartbeats) |
-//! | Waking | no longer fenced | Serving (a heartbeat from time to time, unless it is alone) |
-//! | Waking, Serving | the controller does not know it | Loading: it registers anew |
-//! | Serving | `leave` | Leaving (a heartbeat that wants to stop) |
+//! | Beginning | the same, on a node that is not a broker | Serving (which needs no heartbeats) |
+//! | Waking | no longer fenced | Serving (periodic heartbeats, unless it is alone) |
+//! | Waking, Serving | the controller does not know it | Loading: it registers again |
+//! | Serving | `leave` | Leaving (a heartbeat that requests shutdown) |
 //! | any before | `leave` | Left |
 //! | Leaving | it may stop, or the controller does not know it | Left |
 

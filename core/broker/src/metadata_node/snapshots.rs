@@ -1,18 +1,20 @@
+//! Decides when to snapshot the metadata, and serializes the committed image one slice per turn.
 //! Every node takes its own snapshots, whether or not it leads.
 //!
-//! When a snapshot of the metadata is taken, and of what: the image that is committed, printed a slice per turn. In: committed batches, the
-//! time, and the quorum's word that it wants more. Out: calls to the quorum, which writes.
+//! The inputs are committed batches, the time, and the quorum's requests for more records. The
+//! quorum writes the file.
 //!
-//! | state | on | becomes |
+//! | state | event | next |
 //! |---|---|---|
-//! | Waiting | so many bytes of records, far more than the last has, or so long since it, and something new | Printing |
-//! | Printing | all records were given | Writing |
-//! | Printing, Writing | the quorum took it | Waiting |
-//! | Printing, Writing | the quorum gave it up (no room) | Waiting, for a while whatever happens |
+//! | Waiting | new records, and the byte limit, growth limit or interval is reached | Printing |
+//! | Printing | all records were handed over | Writing |
+//! | Printing, Writing | the quorum completed it | Waiting |
+//! | Printing, Writing | the quorum aborted it (disk full) | Waiting, with a backoff |
 //!
-//! S1: what is printed is an image of committed records (F2), at the end of a batch and of every transaction.
-//! S2: a start folds no more than a few times what the metadata adds up to, however often the node was started: each start changes every
-//! partition twice.
+//! - S1: a snapshot is an image of committed records (F2), at a batch boundary and outside any
+//!   transaction.
+//! - S2: startup replays at most a few times the size of the metadata, however often the node has
+//!   restarted. Each restart changes every partition twice.
 
 use std::time::Duration;
 

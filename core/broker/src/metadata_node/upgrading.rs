@@ -1,5 +1,6 @@
-//! kraft.version, the one feature that is the quorum's own: the controller judges a request with it as a whole, and when it has nothing against it, the quorum
-//! writes down who votes. Whoever asked is answered when that is committed.
+//! Upgrades `kraft.version`, the only feature that the quorum owns. The controller validates the
+//! entire request first, then the quorum writes the voters. The response is sent once they are
+//! committed.
 
 use ottla_controller::{FeatureChange, Refusal, Request, Response, refusal};
 use ottla_machine::{Emit, Now, Offset, Ticket};

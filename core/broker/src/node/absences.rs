@@ -1,14 +1,15 @@
-//! What the operator is told of other nodes, at the level that is shown by default: that this one waits for them, and whom it cannot reach; that a broker is
-//! gone without having stopped, and that it is back. In: a look once a second, and the images. Out: lines of the log; nothing is decided here.
+//! Logs the state of other nodes at the default level: which ones this node waits for or cannot
+//! reach, and brokers that fail or return. It runs once a second and on new images, and makes no
+//! decisions.
 //!
-//! | this node | says, after five seconds and then once a minute |
+//! | this node | logs, after five seconds and then once a minute |
 //! |---|---|
-//! | has a new directory, and nobody knows its cluster | that it does not serve yet |
+//! | has a new directory, and no node knows its cluster | that it does not serve yet |
 //! | is a controller that started on an empty disk | that it does not vote yet |
 //! | knows of no controller | that there is none |
-//! | stops, and leads what nobody else can lead yet | until when it waits |
+//! | stops, and leads partitions that no other replica can lead yet | how long it waits |
 //!
-//! Brokers that come and go are told of by the controller alone, so that one line says it.
+//! Only the controller logs brokers that fail or return, so each event appears once.
 
 use std::collections::BTreeSet;
 

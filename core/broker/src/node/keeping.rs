@@ -1,8 +1,10 @@
-//! Among other nodes, the directory says under which epoch this broker serves, and that it keeps every promise of that life: what others take it to have is
-//! synced (`log.flush.on.ack`). After a crash it registers with that epoch, and may lead what it was in sync for, as after a clean stop (KIP-966).
+//! In a cluster, records the broker epoch in the directory to assert that all promises of this
+//! incarnation are synced (`log.flush.on.ack`). After a crash the broker registers with that epoch,
+//! and may lead the partitions it was in sync for, as after a clean shutdown (KIP-966).
 //!
-//! Nobody waits for the file. A life that ends before it is written, or promises less, leaves an older epoch there, and so does a directory that is restored
-//! from an older copy: the controller takes that for an unclean stop.
+//! Nothing waits for this file. It holds an older epoch if the incarnation ends before the write or
+//! makes weaker promises, or if the directory is restored from a backup. The controller treats that
+//! as an unclean shutdown.
 
 use ottla_log::{Progress, Rewrite};
 use ottla_machine::{DiskOutput, Emit, Fault, Name, Op, Owner, sometimes};

@@ -1,4 +1,4 @@
-//! What somebody who looks at a node from outside sees. Changes nothing.
+//! A read-only view of a node.
 
 use std::sync::Arc;
 
@@ -37,12 +37,13 @@ impl Broker {
         self.shard.logs()
     }
 
-    /// The groups of every partition that is led here, with the end of what was replayed; not of those being loaded.
+    /// The groups of each loaded partition that this node leads, with the end offset of the replay.
     pub fn groups(&self) -> impl Iterator<Item = (PartitionId, &Groups, Offset)> {
         self.shard.groups()
     }
 
-    /// The transactions of every partition that is led here, with the end of what was replayed; not of those being loaded.
+    /// The transactions of each loaded partition that this node leads, with the end offset of the
+    /// replay.
     pub fn transactions(&self) -> impl Iterator<Item = (PartitionId, &Transactions, Offset)> {
         self.shard.transactions()
     }
@@ -56,7 +57,7 @@ impl Broker {
         all.map(|connection| (connection.listener, &*connection.client_id))
     }
 
-    /// The client id, topic and partition of every fetch that has not been answered yet.
+    /// The client id, topic and partition of every pending fetch.
     pub fn waiting_fetches(&self) -> impl Iterator<Item = (&str, &str, i32)> {
         self.front.iter().flat_map(|front| {
             let context = &front.context;
@@ -68,17 +69,17 @@ impl Broker {
         })
     }
 
-    /// The replicas that the last settle has visited or that were touched after it; one may be named twice.
+    /// The replicas visited by the last settle or touched since. May contain duplicates.
     pub fn touched(&self) -> impl Iterator<Item = Held<'_>> {
         self.shard.touched()
     }
 
-    /// Panics when an invariant of the replicas that were touched last does not hold ([`Broker::touched`]).
+    /// Panics if a recently touched replica violates an invariant ([`Broker::touched`]).
     pub fn check_touched(&self) {
         self.shard.check_touched();
     }
 
-    /// Panics when an invariant of connections, requests and fetch sessions does not hold: it looks at all of them.
+    /// Checks all connections, requests and fetch sessions, and panics if an invariant is violated.
     pub fn check_clients(&self) {
         if let Some(front) = &self.front {
             front.check();

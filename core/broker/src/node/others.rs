@@ -1,4 +1,5 @@
-//! Words to the other nodes and back: what the quorum, this node's own partitions and clients want of them, and what they have answered.
+//! Routes requests from the quorum, the partitions and clients to other nodes, and routes the
+//! responses back.
 
 use std::sync::Arc;
 

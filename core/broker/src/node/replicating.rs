@@ -1,4 +1,4 @@
-//! What replicas of this node lack, on its way to their leaders and back.
+//! Routes the fetches of this node's followers to their leaders, and the responses back.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! How a node starts: its settings and its directories, then the metadata node and the shard over them. The lives that it goes through are in the table of
-//! `node`; how a fresh one finds its cluster is in `joining`.
+//! Startup: settings and directories first, then the metadata node and the shard. The states are
+//! listed in `node`. `joining` describes how a new node finds its cluster.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! How a node stops: it hands its partitions over, answers who has asked, gives up its registration, closes its logs and says that they are whole.
-//! The lives that it goes through are in the table of `node`.
+//! Shutdown: hands over leadership, completes pending requests, leaves the cluster, closes the logs
+//! and writes the clean shutdown marker. The states are listed in `node`.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Where a leader's log begins and ends: asked for replicas that have fetched where it has nothing, because it has deleted that, or never had it.
-//! Two questions as Kafka's ListOffsets, one after the other; then the fetch counts as answered.
+//! Queries a leader's log start and end offsets for replicas whose fetch was out of range. It sends
+//! two ListOffsets requests in sequence, and then the fetch completes.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

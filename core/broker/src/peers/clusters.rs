@@ -1,4 +1,5 @@
-//! To which cluster another node belongs: DescribeCluster, asked at its controllers' listener (KIP-919). A fresh node answers without a cluster, and names itself.
+//! Finds another node's cluster with DescribeCluster on its controller listener (KIP-919). A new
+//! node returns only itself and no cluster id.
 
 use std::ops::RangeInclusive;
 

@@ -1,5 +1,6 @@
-//! What a node itself wants of the controller, when another node is that: its registrations, heartbeats, blocks of producer ids, and where its
-//! replicas lie. As Kafka's messages and back; what clients want goes on as they have said it.
+//! Converts a node's own requests for a remote controller to and from Kafka's messages:
+//! registrations, heartbeats, producer id blocks and directory assignments. Client requests are
+//! forwarded unchanged.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

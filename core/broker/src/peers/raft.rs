@@ -1,5 +1,6 @@
-//! What the quorum's nodes say to each other, as Kafka's messages and back: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot of the one
-//! partition `__cluster_metadata-0`; changes of its voters are in `voters`. Whoever asks writes requests and reads answers, whoever is asked the other way round.
+//! Converts quorum messages to and from Kafka's Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and
+//! FetchSnapshot for `__cluster_metadata-0`, on both the sending and the receiving side. Voter
+//! changes are in `voters`.
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;

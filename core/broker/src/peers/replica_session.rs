@@ -1,14 +1,16 @@
-//! A follower's side of its fetch session with one leader (KIP-227). In: what has changed of the partitions that follow that leader, and how a fetch was
-//! answered. Out: the next fetch, which names only what the leader does not know yet: idle partitions cost a busy one nothing.
+//! A follower's side of its fetch session with one leader (KIP-227). It builds the next fetch from
+//! partition changes and the previous response. The fetch lists only what the leader does not know
+//! yet, so idle partitions add no cost.
 //!
-//! | the next fetch is | on | becomes |
+//! | the next fetch is | event | next |
 //! |---|---|---|
-//! | full | an answer that names a session | incremental |
-//! | incremental | an answer | incremental, the next epoch |
-//! | any | no answer, a refusal, an answer without a session | full |
-//! | any | a partition of the session follows in another leader epoch, or with a log that was opened again | full |
+//! | full | a response with a session id | incremental |
+//! | incremental | a response | incremental, the next epoch |
+//! | any | no response, an error, a response without a session | full |
+//! | any | a partition of the session has a new leader epoch or a reopened log | full |
 //!
-//! A leader tells a high watermark once; that is why a replica that may have missed it asks in full.
+//! The leader sends each high watermark once, so a replica that may have missed it sends a full
+//! fetch.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What replicas on this node fetch from a leader, as Kafka's Fetch and back. What a fetch names is decided in `replica_session`.
+//! Converts follower fetches to and from Kafka's Fetch. `replica_session` selects the partitions.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,5 @@
-//! Changes of the quorum's voters as Kafka's messages and back: AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
+//! Converts voter changes to and from Kafka's AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter
+//! (KIP-853).
 
 use std::borrow::Cow;
 
