@@ -1,6 +1,7 @@
-//! What each record does to the image. A record that does not fit is an error with a sentence; the image is then as it was.
+//! Applies records to the image. An inconsistent record returns an error message and leaves the
+//! image unchanged.
 //!
-//! A1: nothing of a record is applied unless all of it is.
+//! - A1: a record is applied completely or not at all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Nodes as they registered: brokers and controllers.
+//! Broker and controller registrations.
 
 use ottla_machine::NodeId;
 use ottla_protocol::Uuid;
@@ -41,11 +41,11 @@ pub struct Broker {
     pub epoch: i64,
     /// The last epoch in which it was unfenced: all that it has promised it had promised by then.
     pub served_epoch: i64,
-    /// Which life of the process.
+    /// The incarnation id of the process.
     pub incarnation: Uuid,
     /// Where clients and brokers find it.
     pub endpoints: Vec<Endpoint>,
-    /// What it can do.
+    /// The supported features.
     pub features: Vec<FeatureRange>,
     /// Where it stands.
     pub rack: Option<String>,
@@ -158,11 +158,11 @@ impl Broker {
 pub struct ControllerNode {
     /// The node.
     pub id: NodeId,
-    /// Which life of the process.
+    /// The incarnation id of the process.
     pub incarnation: Uuid,
     /// Where it listens.
     pub endpoints: Vec<Endpoint>,
-    /// What it can do.
+    /// The supported features.
     pub features: Vec<FeatureRange>,
 }
 

@@ -1,4 +1,4 @@
-//! What is different between two images. What they share is skipped by its address.
+//! The differences between two images. Shared parts are skipped by pointer comparison.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use ottla_protocol::Uuid;
 
 use crate::{Image, Resource, Topic};
 
-/// What became of a topic.
+/// A change to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicChange {
     /// It is new.
@@ -19,16 +19,16 @@ pub enum TopicChange {
         /// As it is.
         to: Arc<Topic>,
     },
-    /// It is gone. One recreated under its name is another topic.
+    /// The topic was deleted. A recreated topic of the same name is a different topic.
     Deleted(Arc<Topic>),
 }
 
-/// What is different between two images.
+/// The differences between two images.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
     /// Topics, by id.
     pub topics: Vec<TopicChange>,
-    /// What is configured otherwise now.
+    /// The resources whose configs changed.
     pub configs: Vec<Resource>,
     /// Brokers that registered, changed or went.
     pub brokers: Vec<NodeId>,
@@ -37,7 +37,7 @@ pub struct Delta {
 }
 
 impl Delta {
-    /// What became different from `from` to `to`.
+    /// Computes the changes from `from` to `to`.
     pub fn between(from: &Image, to: &Image) -> Delta {
         let mut delta = Delta {
             features: from.features != to.features,
@@ -67,7 +67,7 @@ impl Delta {
         delta
     }
 
-    /// Whether the images say the same, as far as a delta tells.
+    /// Whether the delta has no changes.
     pub fn is_empty(&self) -> bool {
         *self == Delta::default()
     }

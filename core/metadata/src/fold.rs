@@ -1,14 +1,14 @@
-//! Folds the metadata log into an image. In: the values of its records and the ends of its batches, in order. Out: the
-//! [`Image`].
+//! Replays the metadata log into an [`Image`]. The inputs are record values and batch ends, in
+//! order.
 //!
 //! | state | BeginTransaction | EndTransaction | AbortTransaction | any other record |
 //! |---|---|---|---|---|
-//! | closed | → open | unfit | unfit | changes the image |
-//! | open | unfit | → closed, its changes are the image's | → closed, its changes never were | waits |
+//! | closed | → open | error | error | changes the image |
+//! | open | error | → closed, its changes are applied | → closed, its changes are discarded | is held back |
 //!
-//! O1: the image never holds a part of a transaction.
-//! O2: offsets only grow.
-//! O3: after a record that does not fit, the fold is as it was before it.
+//! - O1: the image never contains part of a transaction.
+//! - O2: offsets only increase.
+//! - O3: an inconsistent record leaves the fold unchanged.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::messages::MetadataRecord;
@@ -29,7 +29,8 @@ impl Fold {
         Fold::default()
     }
 
-    /// Begins with a snapshot: the values of its records, and the offset and epoch of the last entry that it covers.
+    /// Starts from a snapshot's record values, and the offset and epoch of the last entry it
+    /// covers.
     pub fn snapshot<V: AsRef<[u8]>>(
         values: impl IntoIterator<Item = V>,
         last: Offset,
@@ -43,7 +44,7 @@ impl Fold {
         Ok(fold)
     }
 
-    /// All that was folded was a snapshot's, whose records count from 0: what they say holds at the last entry that it covers.
+    /// Ends a snapshot, whose records count from 0, and moves to the last entry it covers.
     pub fn stands_at(&mut self, last: Offset, epoch: LeaderEpoch) -> Result<(), Unfit> {
         if self.open.is_some() {
             let why = "a snapshot ends within a transaction".to_owned();
@@ -54,7 +55,7 @@ impl Fold {
         Ok(())
     }
 
-    /// What is decided: no part of an open transaction.
+    /// The current image, without any open transaction.
     pub fn image(&self) -> &Image {
         &self.image
     }

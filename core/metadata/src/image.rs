@@ -1,7 +1,7 @@
-//! The cluster as it stands after a record of the metadata log. Built by [`crate::Fold`], read by everybody else; it never
-//! changes, and a clone shares everything.
+//! The cluster's metadata as of one record of the metadata log. [`crate::Fold`] builds it. It is
+//! immutable, and clones share all data.
 //!
-//! M1: every topic is found by its id and by its name, and nothing else is found by them.
+//! - M1: every topic can be found by id and by name, and these indexes contain nothing else.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::{Broker, ControllerNode, Kept, Partition, Topic};
 /// A map whose clones share their entries, in the order of its keys.
 pub(crate) type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
 
-/// The numbers of what can be configured.
+/// Config resource types.
 pub mod resource_type {
     /// A topic, by its name.
     pub const TOPIC: i8 = 2;
@@ -32,7 +32,7 @@ pub mod resource_type {
     pub const GROUP: i8 = 32;
 }
 
-/// What can be configured.
+/// A config resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Resource {
     /// One of [`resource_type`]; others are kept.
@@ -67,12 +67,13 @@ impl Resource {
     }
 }
 
-/// A record that does not fit what came before it. The log must not be used further: skipping it would be guessing.
+/// A record that is inconsistent with earlier ones. It cannot be skipped safely, so the log must
+/// not be used further.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfit {
     /// Where it is.
     pub offset: Offset,
-    /// What is wrong with it.
+    /// The error message.
     pub why: String,
 }
 
@@ -91,9 +92,9 @@ impl std::error::Error for Unfit {}
 /// The cluster's metadata.
 #[derive(Clone)]
 pub struct Image {
-    /// The last offset that is in it; -1 when there is none.
+    /// The last included offset, or -1.
     pub offset: Offset,
-    /// The epoch of the controller that wrote it; -1 when there is none.
+    /// The epoch of the controller that wrote it, or -1.
     pub epoch: LeaderEpoch,
     pub(crate) features: Map<String, i16>,
     pub(crate) brokers: Map<NodeId, Arc<Broker>>,
@@ -171,7 +172,7 @@ impl Image {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
 
-    /// How many topics there are.
+    /// The number of topics.
     pub fn topic_count(&self) -> usize {
         self.topics.size()
     }
@@ -186,7 +187,7 @@ impl Image {
         self.topics.get(self.names.get(name)?)
     }
 
-    /// Another topic whose name differs only in `.` and `_`; Kafka's metrics would take them for one.
+    /// Another topic whose name differs only in `.` and `_`, which collide in Kafka's metrics.
     pub fn alike(&self, name: &str) -> Option<&str> {
         let other = self.alike.get(&looks(name)?)?;
         (**other != *name).then_some(&**other)
@@ -198,7 +199,7 @@ impl Image {
         self.topic(id)?.partitions.get(index)
     }
 
-    /// What is configured for a resource; `None` when nothing is.
+    /// A resource's configs, if it has any.
     pub fn config(&self, resource: &Resource) -> Option<&BTreeMap<String, String>> {
         self.configs.get(resource).map(|values| &**values)
     }
@@ -210,7 +211,7 @@ impl Image {
             .map(|(resource, values)| (resource, &**values))
     }
 
-    /// Where the settings of a topic come from on a node; `None` for a topic that is not there yet.
+    /// The config layers of a topic on a node. `topic` is `None` for one that does not exist yet.
     pub fn layers<'a>(
         &'a self,
         topic: Option<&str>,
@@ -225,7 +226,7 @@ impl Image {
         }
     }
 
-    /// The first producer id that nobody has leased.
+    /// The first producer id not yet leased.
     pub fn next_producer_id(&self) -> i64 {
         self.producer_ids.map_or(0, |ids| ids.next)
     }

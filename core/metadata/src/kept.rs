@@ -1,9 +1,9 @@
-//! Records of what Ottla does not serve yet: kept byte for byte, by what they are about, so that nothing is lost when the
-//! metadata is written again.
+//! Records of features that Ottla does not serve yet. They are retained byte for byte, keyed by
+//! their subject, so that nothing is lost when the metadata is rewritten.
 
 use ottla_protocol::messages::{ClientQuotaRecord, MetadataRecord};
 
-/// What a kept record is about: the record's number, and which of its kind.
+/// The key of a retained record: its type, and its subject within that type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kept {
     /// 10 delegation token, 11 SCRAM credential, 14 client quota, 18 ACL, 21 ZooKeeper migration.

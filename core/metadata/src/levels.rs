@@ -1,4 +1,5 @@
-//! What records say at the cluster's `metadata.version`: Apache Kafka refuses to start on a log that says more than its level can.
+//! Encodes records for the cluster's `metadata.version`. Kafka does not start on a log with records
+//! that are too new for that version.
 
 use std::ops::RangeInclusive;
 
@@ -9,10 +10,11 @@ use ottla_protocol::messages::{
 
 /// The feature that is the level.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// The feature that says how transactions are written and ended: 1, in records that can grow; 2, each with an epoch of its own (KIP-890).
+/// The feature for the transaction protocol: 1 has flexible records, 2 an epoch per transaction
+/// (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// The levels whose records are understood or kept: 3.3-IV3 to 4.4-IV2.
+/// The levels whose records are parsed or retained: 3.3-IV3 to 4.4-IV2.
 pub const READABLE: RangeInclusive<i16> = 7..=33;
 
 /// 3.4-IV0: brokers may come from ZooKeeper.
@@ -28,8 +30,8 @@ const ELIGIBLE: i16 = 23;
 /// 4.3-IV0: directories may be cordoned.
 const CORDONED: i16 = 30;
 
-/// The record's value at this `metadata.version`, without what the level does not know; 0: none was finalized yet, as in a fresh cluster.
-/// `None`: nothing is left of it.
+/// Encodes a record at this `metadata.version`, without newer fields. Level 0 means none is
+/// finalized yet. Returns `None` if nothing remains.
 pub fn value(record: MetadataRecord<'_>, level: i16) -> Option<Bytes> {
     let level = if level == 0 { i16::MAX } else { level };
     let partition = match level {

@@ -1,7 +1,7 @@
-//! Cluster metadata: what the records of `__cluster_metadata` add up to.
+//! Cluster metadata: the state built from the records of `__cluster_metadata`.
 //!
-//! Records come in one by one, in the order of the log, through a [`Fold`]; out comes an [`Image`] that is cheap to clone
-//! and never changes, and the [`Delta`] between two of them. [`config`] is what Kafka can be told.
+//! A [`Fold`] applies records in log order and produces an immutable [`Image`] that is cheap to
+//! clone. A [`Delta`] is the difference between two images. [`config`] defines Kafka's configs.
 #![forbid(unsafe_code)]
 
 pub mod config;

@@ -1,8 +1,9 @@
-//! An image as records again, in the order in which Kafka writes them into a snapshot: folding them gives the image. A slice at a time,
-//! for a large cluster's image is long work; the image shares what it holds with its successors, so that it can wait.
+//! Converts an image back into records, in the order of Kafka's snapshots. Replaying them yields
+//! the same image. The work is done in slices, because a large image takes long. Holding the image
+//! meanwhile is cheap, since it shares data with its successors.
 //!
-//! P1: an image's records are written at the cluster's level: [`crate::levels`].
-//! P2: what is kept without being served is among them.
+//! - P1: records are written at the cluster's metadata version: [`crate::levels`].
+//! - P2: they include the retained records of unserved features.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,8 +1,10 @@
-//! A topic and its partitions, as the records made them.
+//! A topic and its partitions.
 //!
-//! T1: a partition's epoch grows by one with every change; its leader epoch by one with every change that names a
-//! leader, be it the same one or none. Neither number is in the record.
-//! T2: `partitions[i]` is partition `i`. One that came before its predecessors waits in `ahead`.
+//! - T1: the partition epoch increases by one with every change. The leader epoch increases by one
+//!   with every change that names a leader, even the same one or none. Neither number is in the
+//!   change record.
+//! - T2: `partitions[i]` is partition `i`. A partition that arrives before its predecessors waits
+//!   in `ahead`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +34,7 @@ pub enum RecoveryState {
     /// It was, or the leader has recovered since.
     #[default]
     Recovered,
-    /// It was not, and the leader has not said that it recovered.
+    /// The leader was elected uncleanly and has not reported recovery.
     Recovering,
 }
 
@@ -49,7 +51,7 @@ impl RecoveryState {
 /// A partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The nodes that keep a copy, the preferred leader first.
+    /// The replicas, preferred leader first.
     pub replicas: Vec<NodeId>,
     /// The directory of each replica, in the order of `replicas`.
     pub directories: Vec<Uuid>,
@@ -57,13 +59,13 @@ pub struct Partition {
     pub isr: Vec<NodeId>,
     /// Those that left the ISR but have everything committed all the same.
     pub elr: Vec<NodeId>,
-    /// The leader before nobody was left.
+    /// The last leader before the partition had no replica left to elect.
     pub last_known_elr: Vec<NodeId>,
     /// Replicas on their way out.
     pub removing: Vec<NodeId>,
     /// Replicas on their way in.
     pub adding: Vec<NodeId>,
-    /// Who leads; -1 when nobody does.
+    /// The leader, or -1.
     pub leader: NodeId,
     /// The leader's leader term.
     pub leader_epoch: LeaderEpoch,
@@ -74,17 +76,17 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Nobody leads.
+    /// The leader id of a leaderless partition.
     pub const NO_LEADER: NodeId = NodeId(-1);
-    /// The directory of a replica that is gone, or cannot be used.
+    /// The directory id of a lost or unusable replica.
     pub const LOST: Uuid = Uuid(2u128.to_be_bytes());
 
-    /// Whether somebody leads.
+    /// Whether the partition has a leader.
     pub fn has_leader(&self) -> bool {
         self.leader != Partition::NO_LEADER
     }
 
-    /// How many copies there are to be, whoever is on his way in: more cannot be demanded to be in sync.
+    /// The replication factor apart from a reassignment in progress. It caps the required ISR size.
     pub fn settled(&self) -> usize {
         let coming = |node: &&NodeId| self.adding.contains(node);
         self.replicas.len() - self.replicas.iter().filter(coming).count()
