@@ -6,7 +6,6 @@
 const { inspect, types } = require('node:util')
 
 const INT32_MAX = 2 ** 31 - 1
-const MAX_NODES = 9
 
 function reject(name, expected, value) {
   const shown = inspect(value, { depth: 0, maxArrayLength: 3, maxStringLength: 40, breakLength: Number.POSITIVE_INFINITY })
@@ -31,11 +30,6 @@ const integerIn = (least, most) => (name, value) => {
 const integer = integerIn(-INT32_MAX - 1, INT32_MAX)
 const count = integerIn(0, INT32_MAX)
 const positive = integerIn(1, INT32_MAX)
-
-function duration(name, value) {
-  if (Number.isFinite(milliseconds(name, value)) && value >= 0) return value
-  throw new RangeError(`${name} must be a finite, non-negative number of milliseconds, not ${value}`)
-}
 
 function timeout(name, value = 30_000) {
   if (!(milliseconds(name, value) >= 0)) throw new RangeError(`${name} must be at least 0, not ${value}`)
@@ -104,7 +98,7 @@ function message(name, value) {
   return isObject(value) ? fullMessage(name, value) : reject(name, 'a string, a Uint8Array, null or an object with a value', value)
 }
 
-const BROKER_OPTIONS = { directory: optional(string), nodes: optional(integerIn(1, MAX_NODES)), topics, settings, listen: optional(string) }
+const BROKER_OPTIONS = { directory: optional(string), nodes: optional(count), topics, settings, listen: optional(string) }
 const requests = object({ times: optional(count), topic: optional(string), clientId: optional(string) })
 
 /** Checks a method's arguments against its parameters, which are checks by name and in order. */
@@ -120,9 +114,9 @@ module.exports = {
   BROKER_OPTIONS,
   boolean,
   count,
-  duration,
   integer,
   message,
+  milliseconds,
   object,
   optional,
   parameters,

@@ -4,7 +4,7 @@ const check = require('./arguments.js')
 const native = require('./native.js')
 const { unpack } = require('./records.js')
 
-const { duration, integer, object, optional, parameters, requests, string, timeout } = check
+const { integer, milliseconds, object, optional, parameters, requests, string, timeout } = check
 const node = optional(integer)
 
 class KafkaError extends Error {
@@ -164,7 +164,7 @@ class Broker {
   }
 
   delay(...given) {
-    return this.#call('delay', given, { api: string, ms: duration, which: requests })
+    return this.#call('delay', given, { api: string, ms: milliseconds, which: requests })
   }
 
   loseAnswer(...given) {
@@ -208,7 +208,7 @@ class Broker {
   }
 
   slowDisk(...given) {
-    return this.#call('slowDisk', given, { ms: duration, node })
+    return this.#call('slowDisk', given, { ms: milliseconds, node })
   }
 
   heal(...given) {
@@ -216,7 +216,7 @@ class Broker {
   }
 
   advance(...given) {
-    return this.#call('advance', given, { ms: duration })
+    return this.#call('advance', given, { ms: milliseconds })
   }
 
   expireMember(...given) {

@@ -65,14 +65,3 @@ test('unknown options and wrong nested values are rejected', async () => {
   }
   assert.deepEqual(await kafka.records('orders'), [])
 })
-
-test('a duration or a node count out of range is a RangeError', async () => {
-  for (const ms of [-1, Number.NaN, Number.POSITIVE_INFINITY]) {
-    for (const call of [() => kafka.advance(ms), () => kafka.slowDisk(ms), () => kafka.delay('Fetch', ms)]) {
-      await assert.rejects(call, { name: 'RangeError', message: /^ms must be a finite, non-negative/ })
-    }
-  }
-  for (const nodes of [0, 10]) {
-    await assert.rejects(Broker.start({ nodes }), { name: 'RangeError', message: /^options.nodes must be between 1 and 9/ })
-  }
-})

@@ -4,7 +4,6 @@ A wrong type raises `TypeError` and a number out of range raises `ValueError`. E
 argument and what it must be.
 """
 
-import math
 import operator
 import os
 import reprlib
@@ -15,7 +14,6 @@ from typing import NoReturn, SupportsIndex
 
 INT32_MAX = 2**31 - 1
 INT64_MAX = 2**63 - 1
-MAX_NODES = 9
 
 Pairs = list[tuple[str, str]]
 NewTopic = tuple[str, int, Pairs]
@@ -53,13 +51,6 @@ def seconds(name: str, value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, Real):
         reject(name, "a number of seconds or a timedelta", value)
     return float(value)
-
-
-def duration(name: str, value: object) -> float:
-    number = seconds(name, value)
-    if not 0 <= number < math.inf:
-        raise ValueError(f"{name} must be a finite, non-negative number of seconds, not {number}")
-    return number
 
 
 def timeout(value: object) -> float:

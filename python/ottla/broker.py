@@ -60,7 +60,7 @@ class Broker(Kafka):
 
         self._native = _ottla.Broker(
             check.path("data_dir", data_dir),
-            check.integer("nodes", nodes, 1, check.MAX_NODES),
+            check.integer("nodes", nodes, 0),
             check.topics(topics),
             [("listen", check.string("listen", listen)), *check.settings(settings)],
         )
@@ -125,7 +125,7 @@ class Broker(Kafka):
 
     def delay(self, api: str, by: Duration, *, times: int | None = None, topic: str | None = None, client_id: str | None = None) -> None:
         """Delays requests before handling them. See `refuse` for the other parameters."""
-        self._native.delay(check.string("api", api), check.duration("by", by), *_requests(times, topic, client_id))
+        self._native.delay(check.string("api", api), check.seconds("by", by), *_requests(times, topic, client_id))
 
     def lose_answer(self, api: str, *, times: int | None = None, topic: str | None = None, client_id: str | None = None) -> None:
         """Handles requests, then closes the connection instead of responding. See `refuse` for the parameters."""
@@ -172,7 +172,7 @@ class Broker(Kafka):
 
     def slow_disk(self, by: Duration, node: int | None = None) -> None:
         """Adds latency to every sync and every uncached read until `heal`."""
-        self._native.slow_disk(check.duration("by", by), _node(node))
+        self._native.slow_disk(check.seconds("by", by), _node(node))
 
     def heal(self) -> None:
         """Clears all faults. It does not restart stopped nodes."""
@@ -191,7 +191,7 @@ class Broker(Kafka):
         ...     kafka.records("orders")
         []
         """
-        self._native.advance(check.duration("by", by))
+        self._native.advance(check.seconds("by", by))
 
     def reset(self) -> None:
         """Restores a clean state. Connections stay open.

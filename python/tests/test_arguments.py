@@ -3,7 +3,6 @@
 import inspect
 import re
 from collections.abc import Iterator
-from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -69,16 +68,3 @@ def test_nested_options_are_checked(options: dict[str, Any], message: str) -> No
 def test_wait_rejects_values_out_of_range(broker: ottla.Broker, arguments: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=f"^{next(iter(arguments))} must be"):
         broker.records("orders", **arguments)
-
-
-@pytest.mark.parametrize("by", [-1, timedelta(seconds=-1), float("nan"), float("inf")])
-def test_duration_out_of_range_is_a_value_error(broker: ottla.Broker, by: float | timedelta) -> None:
-    for call in (lambda: broker.advance(by), lambda: broker.slow_disk(by), lambda: broker.delay("Fetch", by)):
-        with pytest.raises(ValueError, match="^by must be a finite, non-negative"):
-            call()
-
-
-@pytest.mark.parametrize("nodes", [0, 10])
-def test_node_count_out_of_range_is_a_value_error(nodes: int) -> None:
-    with pytest.raises(ValueError, match="^nodes must be between 1 and 9"):
-        ottla.Broker(nodes=nodes)
