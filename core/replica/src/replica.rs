@@ -460,5 +460,10 @@ fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, Re
         );
         return Err(Refusal::new(RefusalKind::InvalidRecord, why));
     }
+    // No checksum covers the base offset, and offset arithmetic must not overflow.
+    if header.base_offset > i64::MAX / 2 {
+        let why = format!("a batch has the impossible offset {}", header.base_offset);
+        return Err(Refusal::new(RefusalKind::Corrupt, why));
+    }
     Ok(Some(header.size()).filter(|size| *size <= bytes.len()))
 }

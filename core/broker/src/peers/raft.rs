@@ -762,6 +762,9 @@ fn read_fetched(version: i16, body: &Bytes) -> Option<PeerResponse> {
     };
     let leader = (it.current_leader.leader_id, it.current_leader.leader_epoch);
     let (diverging, snapshot) = (&it.diverging_epoch, &it.snapshot_id);
+    if snapshot.end_offset > i64::MAX / 2 {
+        return None; // malformed: a log that starts there would overflow its offsets
+    }
     let answer = PeerAnswer::Fetch {
         diverging: (diverging.end_offset >= 0)
             .then_some((LeaderEpoch(diverging.epoch), Offset(diverging.end_offset))),

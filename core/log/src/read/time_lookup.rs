@@ -153,7 +153,7 @@ impl Log {
         let header = &located.header;
         let epoch = LeaderEpoch(header.partition_leader_epoch);
         let append_time = header.timestamp_type() == TimestampType::LogAppendTime;
-        if append_time && header.records_count == header.last_offset_delta + 1 {
+        if append_time && header.records_count.checked_sub(1) == Some(header.last_offset_delta) {
             let first = header.base_offset.max(self.start.0);
             return Ok(see((Offset(first), header.max_timestamp, epoch)).break_value());
         }

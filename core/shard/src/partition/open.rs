@@ -2,7 +2,7 @@
 //! a clean shutdown, background opening is delayed. There is nothing to recover, and the first
 //! clients would otherwise share the disk with thousands of opening logs.
 //!
-//! - O1: at most [`limits::OPENING.of(self.switch)`] replicas are opening.
+//! - O1: at most [`limits::OPENING`] replicas are opening.
 //! - O2: a log is opened only in its own directory (`look`), or without a directory if no
 //!   checkpoint lists a predecessor.
 

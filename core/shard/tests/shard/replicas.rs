@@ -305,6 +305,16 @@ fn follower_rejects_batches_of_a_later_epoch_than_it_fetched_in() {
 }
 
 #[test]
+fn follower_rejects_a_batch_whose_offsets_would_overflow() {
+    let mut world = following(16);
+    let mut corrupt = led(0, 1, &["a", "b"]).to_vec();
+    corrupt[..8].copy_from_slice(&i64::MAX.to_be_bytes());
+    give(&mut world, 0, |it| it.records = corrupt.into());
+    world.pass(100);
+    give(&mut world, 0, |_| {});
+}
+
+#[test]
 fn follower_reports_a_batch_with_a_negative_length() {
     let mut world = following(15);
     let mut corrupt = led(0, 1, &["a"]).to_vec();
