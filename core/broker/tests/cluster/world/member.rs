@@ -25,7 +25,7 @@ use super::commits::Mark;
 use super::coordinator::{Coordinator, Of, fetch, fetched};
 use super::truth::LETTERS;
 
-const GROUP: &str = "readers";
+pub const GROUP: &str = "readers";
 /// What a coordinator waits for who does not answer.
 const SESSION_MS: i32 = 3_000;
 

@@ -6,6 +6,7 @@ use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{Event, Inspect, Machine, Time};
 
 use super::World;
+use super::member::GROUP;
 use super::peace::AWAY_MS;
 use super::truth::LETTERS;
 
@@ -47,6 +48,12 @@ impl World {
     pub fn check_metrics(&mut self) -> Result<(), String> {
         self.start_calmly()?;
         self.gets_on("every client makes progress again")?;
+        // A group has lag only where it has committed an offset.
+        self.within("the group has committed in every partition", |world| {
+            let coordinators = world.brokers().flat_map(Broker::groups);
+            let mut groups = coordinators.filter_map(|(_, groups, _)| groups.group(GROUP));
+            groups.any(|group| (0..3).all(|index| group.commit(LETTERS, index).is_some()))
+        })?;
         self.rest_clients()?;
         self.within("all replicas have caught up", World::is_settled)?;
         for life in self.nodes.values_mut().filter_map(|node| node.up.as_mut()) {
