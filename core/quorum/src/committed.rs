@@ -51,3 +51,27 @@ impl CommittedBatch {
             .collect()
     }
 }
+
+/// Identifies a batch across histories: the checksum covers its timestamps and records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Anchor {
+    pub last_offset: Offset,
+    pub epoch: LeaderEpoch,
+    crc: u32,
+}
+
+impl Anchor {
+    pub(crate) fn of(batch: &CommittedBatch) -> Option<Anchor> {
+        Anchor::read(&batch.bytes)
+    }
+
+    /// The anchor of the first batch in `records`, if there is one.
+    pub(crate) fn read(records: &[u8]) -> Option<Anchor> {
+        let header = Header::parse(records).ok()?;
+        Some(Anchor {
+            last_offset: Offset(header.last_offset()),
+            epoch: LeaderEpoch(header.partition_leader_epoch),
+            crc: header.crc,
+        })
+    }
+}

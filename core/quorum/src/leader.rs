@@ -7,8 +7,8 @@ use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, planted, sometimes};
 use ottla_protocol::Uuid;
 use ottla_record::{Builder, BuilderSettings, control_batch};
 
+use crate::committed::Anchor;
 use crate::open::Stage;
-use crate::raft::continuity::Anchor;
 use crate::raft::role::Role;
 use crate::voter_set::{Voter, leader_change};
 use crate::{CommittedBatch, KRAFT_VERSION, Quorum, QuorumEvent, SnapshotId, limits};

@@ -14,7 +14,7 @@ use ottla_machine::{
 use ottla_protocol::Uuid;
 use ottla_record::{Batch, control_kind};
 
-use crate::raft::continuity::Anchor;
+use crate::committed::Anchor;
 use crate::snapshot::{Reading, SnapshotId};
 use crate::{CommittedBatch, Quorum, QuorumEvent, QuorumState, limits};
 

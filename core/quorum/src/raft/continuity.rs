@@ -11,40 +11,16 @@
 
 use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time};
 use ottla_protocol::ErrorCode;
-use ottla_record::Header;
 
+use crate::committed::Anchor;
 use crate::raft::others::Purpose;
 use crate::raft::role::Role;
-use crate::{CommittedBatch, PeerAnswer, PeerResponse, Quorum, QuorumEvent, limits};
+use crate::{PeerAnswer, PeerResponse, Quorum, QuorumEvent, limits};
 
 /// The end of every error about a history that does not continue this node's.
 pub const OTHER_HISTORY: &str = "The controllers were probably started on empty or outdated disks. \
     This node stops to protect its data: start the controllers on their original data directories, \
     then start it again (see docs/controllers.md)";
-
-/// Identifies a batch across histories: the checksum covers its timestamps and records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Anchor {
-    last_offset: Offset,
-    epoch: LeaderEpoch,
-    crc: u32,
-}
-
-impl Anchor {
-    pub(crate) fn of(batch: &CommittedBatch) -> Option<Anchor> {
-        Anchor::read(&batch.bytes)
-    }
-
-    /// The anchor of the first batch in `records`, if there is one.
-    fn read(records: &[u8]) -> Option<Anchor> {
-        let header = Header::parse(records).ok()?;
-        Some(Anchor {
-            last_offset: Offset(header.last_offset()),
-            epoch: LeaderEpoch(header.partition_leader_epoch),
-            crc: header.crc,
-        })
-    }
-}
 
 /// What a follower knows about its leader's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

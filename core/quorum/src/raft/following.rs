@@ -149,7 +149,7 @@ impl Quorum {
                 endpoint: endpoint.clone(),
             }));
         }
-        peers.retain(|peer| !self.awaits_fetch_from(peer));
+        peers.retain(|peer| !self.expects_fetch_from(peer));
         if peers.is_empty() {
             return;
         }
@@ -157,7 +157,7 @@ impl Quorum {
         self.ask_for_leader(peers.swap_remove(drawn as usize), fx, out);
     }
 
-    fn awaits_fetch_from(&self, peer: &Peer) -> bool {
+    fn expects_fetch_from(&self, peer: &Peer) -> bool {
         self.others.asked.values().any(|asked| {
             let fetches = asked.purpose.is_fetch() || asked.purpose == Purpose::Discover;
             fetches && asked.to.endpoint == peer.endpoint
@@ -184,7 +184,7 @@ impl Quorum {
         let seeks = matches!(self.others.role, Role::Unattached { .. });
         match leader {
             Some(leader) if seeks && epoch == self.state.epoch && leader.id != asked.to.id => {
-                if leader.id != Some(self.identity.node) && !self.awaits_fetch_from(&leader) {
+                if leader.id != Some(self.identity.node) && !self.expects_fetch_from(&leader) {
                     self.ask_for_leader(leader, fx, out);
                 }
             }

@@ -10,8 +10,8 @@ use ottla_machine::{
 };
 use ottla_protocol::{ErrorCode, Uuid};
 
+use crate::committed::Anchor;
 use crate::raft::catching_up::Survey;
-use crate::raft::continuity::Anchor;
 use crate::raft::role::{Role, Wanted};
 use crate::{
     Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, QuorumSettings, QuorumState,
