@@ -6,6 +6,8 @@
 //! same origin. A partition epoch that has gone back, or a registration at an offset where this node
 //! has seen none, shows a history that was rolled back.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use ottla_machine::NodeId;
 use ottla_metadata::Image;
@@ -18,6 +20,9 @@ use super::MetadataNode;
 #[derive(Clone, Debug, Default)]
 pub(super) struct SnapshotCheck {
     same_origin: bool,
+    /// Each broker's last registration. An earlier one may precede it, to record the epoch in which
+    /// the broker last served.
+    broker_epochs: BTreeMap<NodeId, i64>,
 }
 
 impl SnapshotCheck {
@@ -25,7 +30,7 @@ impl SnapshotCheck {
     fn compare(&mut self, known: &Image, node: NodeId, value: &[u8]) -> Result<(), String> {
         match MetadataRecord::decode(value) {
             Ok(MetadataRecord::RegisterBroker(record)) => {
-                return self.compare_broker(known, node, &record);
+                self.compare_broker(known, node, &record);
             }
             Ok(MetadataRecord::Topic(record)) => {
                 self.same_origin |= known.topic(record.topic_id).is_some();
@@ -45,22 +50,10 @@ impl SnapshotCheck {
         Ok(())
     }
 
-    fn compare_broker(
-        &mut self,
-        known: &Image,
-        node: NodeId,
-        record: &RegisterBrokerRecord<'_>,
-    ) -> Result<(), String> {
-        let own = known.broker(NodeId(record.broker_id));
-        // A broker epoch is the offset of the registration, so this node has seen the earlier ones.
-        let is_known = own.is_some_and(|own| own.epoch == record.broker_epoch);
-        if record.broker_epoch <= known.offset.0 && !is_known {
-            return Err(format!(
-                "it has another registration of broker {} at offset {}",
-                record.broker_id, record.broker_epoch
-            ));
-        }
-        let Some(own) = own else { return Ok(()) };
+    fn compare_broker(&mut self, known: &Image, node: NodeId, record: &RegisterBrokerRecord<'_>) {
+        let id = NodeId(record.broker_id);
+        self.broker_epochs.insert(id, record.broker_epoch);
+        let Some(own) = known.broker(id) else { return };
         // Kafka's brokers register with any controller that has their cluster id. A broker with data
         // at stake therefore relies on its own directories only.
         let counts = own.id == node || known.broker(node).is_none();
@@ -68,11 +61,19 @@ impl SnapshotCheck {
         let same_registration =
             (record.incarnation_id, record.broker_epoch) == (own.incarnation, own.epoch);
         self.same_origin |= same_registration || counts && same_directory;
-        Ok(())
     }
 
     /// The verdict after the last record. A node that knows no topics has nothing to lose.
     fn finish(&self, known: &Image) -> Result<(), String> {
+        for (id, epoch) in &self.broker_epochs {
+            // A broker epoch is the offset of the registration, so this node has seen earlier ones.
+            let is_known = known.broker(*id).is_some_and(|own| own.epoch == *epoch);
+            if *epoch <= known.offset.0 && !is_known {
+                return Err(format!(
+                    "it has another registration of broker {id} at offset {epoch}"
+                ));
+            }
+        }
         if self.same_origin || known.topic_count() == 0 {
             return Ok(());
         }
@@ -100,5 +101,48 @@ impl MetadataNode {
         verdict.map_err(|found| {
             format!("the controller's snapshot does not continue this node's metadata: {found}. {OTHER_HISTORY}")
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_machine::{LeaderEpoch, Offset};
+    use ottla_metadata::Fold;
+
+    use super::*;
+
+    fn registration(broker_epoch: i64) -> Bytes {
+        let record = MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id: 2,
+            broker_epoch,
+            ..RegisterBrokerRecord::default()
+        });
+        record.encode(record.max_version()).expect("a record")
+    }
+
+    /// Checks a snapshot with these registrations on a node that has seen those at 8 and 20.
+    fn check(epochs: &[i64]) -> Result<(), String> {
+        let mut fold = Fold::new();
+        for epoch in [8, 20] {
+            let applied = fold.apply(Offset(epoch), LeaderEpoch(1), &registration(epoch));
+            applied.expect("the record fits");
+        }
+        let mut check = SnapshotCheck::default();
+        for epoch in epochs {
+            check.compare(fold.image(), NodeId(2), &registration(*epoch))?;
+        }
+        check.finish(fold.image())
+    }
+
+    #[test]
+    fn snapshot_may_repeat_the_epoch_in_which_a_broker_last_served() {
+        assert_eq!(check(&[8, 20]), Ok(()));
+        assert_eq!(check(&[8, 30]), Ok(()));
+    }
+
+    #[test]
+    fn snapshot_that_ends_with_a_replaced_or_unseen_registration_is_rejected() {
+        assert!(check(&[8]).is_err());
+        assert!(check(&[8, 15]).is_err());
     }
 }
