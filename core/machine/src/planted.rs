@@ -2,7 +2,7 @@
 //!
 //! The simulator enables the `planted` feature, turns on one deliberate bug by name, and checks
 //! that its oracles detect it. Coverage sites count rare situations, which shows whether the
-//! simulated workloads and faults are varied enough. Without the feature, both macros compile to
+//! simulated workloads and faults are varied enough. Without the feature, the macros compile to
 //! nothing: no branch and no string remains.
 //!
 //! The switch and the counts live in [`crate::Effects`] rather than in statics, so simulations in
@@ -68,8 +68,32 @@ impl Switch {
     }
 }
 
-/// Whether the named planted bug is enabled. The first argument is a [`crate::Switch`] or any type
-/// that implements [`crate::Emit`].
+/// Plants a bug on a line of its own, so that the code is correct when that line is deleted.
+///
+/// The first argument is a [`crate::Switch`] or any type that implements [`crate::Emit`]. If the
+/// named bug is enabled, the first form replaces a variable and the second evaluates an expression:
+///
+/// ```text
+/// plant!(fx, "two-votes-in-an-epoch" => let may_vote = true);
+/// plant!(fx, "directory-not-synced" => return);
+/// ```
+#[macro_export]
+macro_rules! plant {
+    ($fx:expr, $name:literal => let $variable:ident = $wrong:expr) => {
+        let $variable = if $crate::planted!($fx, $name) {
+            $wrong
+        } else {
+            $variable
+        };
+    };
+    ($fx:expr, $name:literal => $wrong:expr) => {
+        if $crate::planted!($fx, $name) {
+            $wrong;
+        }
+    };
+}
+
+/// Whether the named planted bug is enabled. Production code uses [`crate::plant!`].
 #[cfg(feature = "planted")]
 #[macro_export]
 macro_rules! planted {
