@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parent.parent
-WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "tools/codectest/Cargo.toml")
+WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "tests/codec-comparison/Cargo.toml")
 
 # Whoever changes these changes everything.
 EVERYTHING = ("Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain*", "vectors/*")

@@ -1,6 +1,6 @@
 """Classic groups as Apache Kafka 4.3.1 answers for them: scripted requests, valid and invalid, whose recorded answers ours must be.
 
-In: the scripts and answers of tools/conversations, spoken by its tool. Out: a failure that shows every difference that is not
+In: the scripts and answers of tests/kafka-replay, spoken by its tool. Out: a failure that shows every difference that is not
 listed in its file `differences`, and everything listed there that differs no more.
 With OTTLA_TEST_BROKER=apache the recording itself is tried: Apache Kafka says the same again, with no difference.
 
@@ -16,8 +16,8 @@ import pytest
 
 import brokers
 
-TOOL = brokers.TARGET / "debug" / "ottla-conversations"
-SCRIPTS = sorted(path.stem for path in (brokers.ROOT / "tools" / "conversations" / "scripts").glob("*.script"))
+TOOL = brokers.TARGET / "debug" / "ottla-kafka-replay"
+SCRIPTS = sorted(path.stem for path in (brokers.ROOT / "tests" / "kafka-replay" / "scripts").glob("*.script"))
 
 # One partition of __consumer_offsets: who has waited for one coordinator has waited for all. No wait for more members than come.
 SETTINGS = {"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}

@@ -254,7 +254,7 @@ fn every_dependency_says_why() {
 }
 
 fn rust() -> Vec<Source> {
-    ["core", "io", "bindings", "server", "tools"]
+    ["core", "io", "bindings", "server", "tests", "tools"]
         .iter()
         .flat_map(|folder| sources(folder, ".rs"))
         .filter(|s| !s.is_generated())

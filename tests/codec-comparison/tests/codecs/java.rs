@@ -4,7 +4,7 @@
 //! In: samples. Out to one JVM (`java/Codec.java`): each sample behind its length; back: what Kafka's class wrote.
 
 use crate::{Ledger, Other};
-use ottla_codectest::{Place, Sample, samples, specs};
+use ottla_codec_comparison::{Place, Sample, samples, specs};
 use ottla_generator::workspace;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::process::{ChildStdin, Command, Stdio};
@@ -56,7 +56,7 @@ fn kafkas_own_classes_write_the_same_bytes() {
     let mut child = Command::new("java")
         .args(["-XX:+UseSerialGC", "-cp"])
         .arg(jars.join("*"))
-        .arg(workspace().join("tools/codectest/java/Codec.java"))
+        .arg(workspace().join("tests/codec-comparison/java/Codec.java"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

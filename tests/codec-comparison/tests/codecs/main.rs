@@ -7,12 +7,12 @@ mod java;
 mod kafka_protocol;
 mod kafka_wire;
 
-use ottla_codectest::{Place, Sample};
+use ottla_codec_comparison::{Place, Sample};
 use ottla_generator::{Message, workspace};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where another codec is known to be wrong: its name, message and version, and how we know, a line each.
-const DIFFERENCES: &str = "tools/codectest/differences.txt";
+const DIFFERENCES: &str = "tests/codec-comparison/differences.txt";
 
 /// What came of bytes in another codec.
 #[derive(Clone, Debug, PartialEq, Eq)]

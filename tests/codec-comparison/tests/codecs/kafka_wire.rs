@@ -4,7 +4,7 @@ use crate::{Ledger, Other};
 use ::kafka_wire::KafkaMessage;
 use bytes::{Bytes, BytesMut};
 use kafka_wire_core::{ApiVersion, DecodeLimits};
-use ottla_codectest::{Place, messages, samples, specs};
+use ottla_codec_comparison::{Place, messages, samples, specs};
 
 /// What the crate has or has not.
 trait Known {

@@ -3,8 +3,8 @@
 use std::fs;
 use std::panic::catch_unwind;
 
+use ottla_fuzz_targets::{TARGETS, Target, unhex};
 use ottla_machine::Rng;
-use ottla_targets::{TARGETS, Target, unhex};
 use ottla_testdisk::{sample, seed};
 
 #[test]

@@ -20,7 +20,7 @@ use transcript::{compared, read, read_differences, written};
 
 /// Scripted conversations with a broker.
 #[derive(Parser)]
-#[command(name = "ottla-conversations")]
+#[command(name = "ottla-kafka-replay")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -3,7 +3,7 @@
 use crate::{Ledger, Other};
 use ::kafka_protocol::protocol::{Decodable, Encodable, Message};
 use bytes::{Bytes, BytesMut};
-use ottla_codectest::{Place, messages, samples, specs};
+use ottla_codec_comparison::{Place, messages, samples, specs};
 
 /// What the crate has or has not.
 trait Known {
