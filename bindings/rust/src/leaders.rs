@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_broker::Held;
+use ottla_broker::ReplicaView;
 use ottla_machine::NodeId;
 use ottla_metadata::{Image, Partition};
 use ottla_protocol::ApiKey;
@@ -222,7 +222,7 @@ impl Wire for Broker {
         for member in self.heard()? {
             let logs = member.look(|broker| {
                 let logs = broker.logs().filter(|log| !log.leaving);
-                let end = |log: Held<'_>| {
+                let end = |log: ReplicaView<'_>| {
                     let partition = (log.topic.to_owned(), log.id.index);
                     (partition, log.leader_epoch, log.assigned.0)
                 };

@@ -1,4 +1,4 @@
-//! The requests that this node makes for its partitions ([`ottla_shard::Call`]), until they have a
+//! The requests that this node makes for its partitions ([`ottla_shard::PartitionCall`]), until they have a
 //! response. `api/own_calls` creates them and handles the responses.
 
 pub(crate) mod markers;

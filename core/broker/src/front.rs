@@ -100,7 +100,7 @@ impl Front {
         self.serving = false;
         self.heal();
         self.context.departures.give_up();
-        self.context.asks.push_back(ShardCommand::Dissolve);
+        self.context.asks.push_back(ShardCommand::AbortRebalances);
         self.context.connections.stop();
     }
 

@@ -51,6 +51,6 @@ pub use messages::{BrokerCommand, BrokerReply, Cause, QuorumSettings, StartBroke
 pub use metadata_node::MetadataLogView;
 pub use node::Broker;
 pub use ottla_log::{Phase, ProducerView};
-pub use ottla_shard::{Held, LOGS, PartitionId};
+pub use ottla_shard::{LOGS, PartitionId, ReplicaView};
 pub use quorum_view::{QuorumNode, QuorumReplica, QuorumView};
 pub use request_faults::{Harm, RequestFault, SPARED_CLIENT};

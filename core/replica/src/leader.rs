@@ -25,7 +25,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch, Time, planted};
+use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::followers::{Follower, Followers};
@@ -53,7 +53,7 @@ pub struct LeaderTerm {
 
 /// The outcome of an ISR proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IsrAnswer {
+pub enum IsrOutcome {
     /// Accepted, with the new ISR and partition epoch.
     Granted(Vec<NodeId>, i32),
     /// Rejected: the ISR is certainly unchanged.
@@ -79,7 +79,7 @@ pub struct Leader {
     proposed: Option<Vec<Follower>>,
     /// Its answer is not here yet.
     asked: bool,
-    /// Which mistake is planted.
+    /// Selects the planted bug in simulations.
     pub(crate) switch: Switch,
 }
 
@@ -124,9 +124,13 @@ impl Leader {
 
     /// The members of the maximal ISR are these now; what they have promised is kept.
     fn count_members(&mut self) {
-        let counts = !planted!(self.switch, "proposed-members-not-waited-for");
-        let proposed = self.proposed.iter().flatten().filter(|_| counts);
-        let members = self.term.isr.iter().chain(proposed.map(|it| &it.node));
+        let proposed = self.proposed.as_deref().unwrap_or_default();
+        plant!(self.switch, "proposed-members-not-waited-for" => let proposed = &proposed[..0]);
+        let members = self
+            .term
+            .isr
+            .iter()
+            .chain(proposed.iter().map(|it| &it.node));
         let (promised, followers) = (&self.promised, &self.followers);
         let known = |node: &NodeId| {
             let promised = promised.get(node).copied();
@@ -217,15 +221,16 @@ impl Leader {
         }
         if let Some(proposed) = &self.proposed {
             self.asked = true;
+            plant!(self.switch, "alter-partition-retried-with-newer-broker-epoch" => return Some(proposed.iter().map(|it| self.followers.in_life(it.node)).collect()));
             return Some(proposed.clone());
         }
-        let hasty = planted!(self.switch, "joined-below-the-epochs-start");
+        let epoch_start = self.start;
+        plant!(self.switch, "joined-below-the-epochs-start" => let epoch_start = Offset(0));
         let has_all = |node: NodeId| {
             let promised = self.followers.promised(node);
             self.followers.has_asked_since(node, since)
                 && self.followers.log_start(node) >= start
-                && promised
-                    .is_some_and(|to| to >= self.high_watermark && (to >= self.start || hasty))
+                && promised.is_some_and(|to| to >= self.high_watermark && to >= epoch_start)
         };
         let in_sync = |node: &NodeId| {
             *node == self.term.node
@@ -241,26 +246,28 @@ impl Leader {
             return None;
         }
         let members = wanted.iter().map(|node| self.followers.in_life(*node));
-        (self.proposed, self.asked) = (Some(members.collect()), true);
+        let members: Vec<Follower> = members.collect();
+        plant!(self.switch, "isr-proposed-without-broker-epochs" => let members = wanted.iter().map(|&node| Follower { node, epoch: -1 }).collect());
+        (self.proposed, self.asked) = (Some(members), true);
         self.count_members();
         self.proposed.clone()
     }
 
     /// Applies the outcome of an ISR proposal.
-    pub fn on_altered(&mut self, answer: IsrAnswer) {
+    pub fn on_altered(&mut self, answer: IsrOutcome) {
         self.asked = false;
         match answer {
-            IsrAnswer::Granted(isr, partition_epoch) => {
+            IsrOutcome::Granted(isr, partition_epoch) => {
                 self.proposed = None;
                 if partition_epoch >= self.term.partition_epoch {
                     (self.term.isr, self.term.partition_epoch) = (isr, partition_epoch);
                 }
             }
-            IsrAnswer::Refused => self.proposed = None,
-            IsrAnswer::Unknown if planted!(self.switch, "lost-isr-answer-taken-for-a-refusal") => {
-                self.proposed = None;
+            IsrOutcome::Refused => self.proposed = None,
+            IsrOutcome::Unknown => {
+                // The controller may have accepted the proposal, so its members still count.
+                plant!(self.switch, "lost-alter-partition-treated-as-rejected" => self.proposed = None);
             }
-            IsrAnswer::Unknown => {}
         }
         self.count_members();
     }
@@ -284,11 +291,10 @@ impl Leader {
         if !self.has_enough_replicas() {
             return false; // R3
         }
-        let hasty = planted!(self.switch, "members-behind-not-waited-for");
-        let waited = |to: &&Offset| !hasty || **to >= self.high_watermark;
+        let slowest = self.promised.values().min();
+        plant!(self.switch, "members-behind-not-waited-for" => let slowest = self.promised.values().filter(|to| **to >= self.high_watermark).min());
         let joining = self.joining.values().map(|(to, _)| to);
-        let members = self.promised.values().filter(waited);
-        let least = members.chain(joining).min().copied();
+        let least = joining.chain(slowest).min().copied();
         match least.filter(|least| *least > self.high_watermark) {
             Some(least) => {
                 self.high_watermark = least;
@@ -332,9 +338,10 @@ impl Leader {
     pub fn has_enough_replicas(&self) -> bool {
         let replicas = self.term.replicas.len();
         let demanded = self.term.min_insync_replicas.min(replicas).max(1);
+        plant!(self.switch, "committed-by-too-few" => let demanded = 0);
         // Who is only proposed does not count: until the controller knows of it, it may choose somebody who left when there were enough
         // (an eligible leader replica, KIP-966), and who has nothing that was acknowledged since.
-        self.term.isr.len() >= demanded || planted!(self.switch, "committed-by-too-few")
+        self.term.isr.len() >= demanded
     }
 
     /// Checks a client's leader epoch against this term. [`LeaderEpoch::NONE`] always passes
@@ -421,7 +428,7 @@ mod tests {
         assert!(!leader.on_fetch(Time(6), two, Offset(100), Offset(100)));
         assert!(!leader.has_enough_replicas());
         assert_eq!(leader.high_watermark(), Offset(4));
-        leader.on_altered(IsrAnswer::Granted(vec![NodeId(1), NodeId(2)], 1));
+        leader.on_altered(IsrOutcome::Granted(vec![NodeId(1), NodeId(2)], 1));
         assert!(leader.on_promise(NodeId(1), Offset(100)));
         assert_eq!(leader.high_watermark(), Offset(100));
         leader.check();
@@ -456,7 +463,7 @@ mod tests {
         leader.on_fetch(Time(7), two, Offset(30), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(20));
         let all = vec![NodeId(1), NodeId(2), NodeId(3)];
-        leader.on_altered(IsrAnswer::Granted(all, 1));
+        leader.on_altered(IsrOutcome::Granted(all, 1));
         leader.update(term(&[1, 2], 1));
         assert_eq!(leader.isr().count(), 3, "an older image says nothing new");
         leader.on_fetch(Time(9), three, Offset(30), Offset(30));
@@ -467,7 +474,7 @@ mod tests {
             nodes(leader.propose(Time(50), Offset(-1))),
             [(1, -1), (3, 7)]
         );
-        leader.on_altered(IsrAnswer::Refused);
+        leader.on_altered(IsrOutcome::Refused);
         assert_eq!(leader.isr().count(), 3, "it was refused");
         leader.check();
     }
@@ -481,7 +488,7 @@ mod tests {
         let mut leader = Leader::begin(Time::ZERO, term(&[1], 1), Offset(0), Offset(0));
         leader.on_fetch(Time(5), three, Offset(10), Offset(10));
         let proposed = leader.propose(Time::ZERO, Offset(-1)).expect("it has all");
-        leader.on_altered(IsrAnswer::Unknown);
+        leader.on_altered(IsrOutcome::Unknown);
         leader.on_promise(NodeId(1), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(10), "it could lead");
         assert_eq!(
@@ -510,7 +517,7 @@ mod tests {
         leader.on_fetch(Time(5), follower(3, 7), Offset(10), Offset(10));
         let first = leader.propose(Time::ZERO, Offset(-1));
         assert_eq!(first, Some(vec![follower(1, -1), follower(3, 7)]));
-        leader.on_altered(IsrAnswer::Unknown);
+        leader.on_altered(IsrOutcome::Unknown);
         // The follower restarts with three of the ten committed records.
         leader.on_fetch(Time(9), follower(3, 8), Offset(3), Offset(10));
         assert_eq!(leader.propose(Time::ZERO, Offset(-1)), first);

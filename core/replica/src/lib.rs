@@ -12,5 +12,5 @@ mod replica;
 mod waiters;
 
 pub use followers::Follower;
-pub use leader::{IsrAnswer, Leader, LeaderTerm};
+pub use leader::{IsrOutcome, Leader, LeaderTerm};
 pub use replica::{Acks, Promise, Released, Replica};

@@ -16,7 +16,7 @@
 
 use bytes::Bytes;
 use ottla_log::{Appended, EndTransaction, Log, Origin, Ready, Refusal, RefusalKind};
-use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Ticket, planted, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::{Header, Malformed};
 
@@ -162,7 +162,8 @@ impl Replica {
     /// Follows another leader, or none, in this epoch. The leader's high watermark is retained
     /// within an epoch, because a fetch session sends it only once (KIP-227).
     pub fn follow(&mut self, epoch: LeaderEpoch, fx: &mut impl Emit, out: &mut Vec<Released>) {
-        if epoch != self.followed || planted!(fx, "leaders-high-watermark-forgotten") {
+        plant!(fx, "leaders-high-watermark-forgotten" => self.followed = LeaderEpoch::NONE);
+        if epoch != self.followed {
             self.resign(fx, out);
             self.followed = epoch;
         }
@@ -189,15 +190,14 @@ impl Replica {
     /// Handles the rollback of all appends from offset `from` on.
     pub fn on_undone(&mut self, from: Offset, fx: &mut impl Emit, out: &mut Vec<Released>) {
         self.taken = self.taken.min(from);
+        plant!(fx, "undone-epoch-kept" => if self.leader.is_none() { return });
         match &mut self.leader {
             Some(leader) => leader.on_undone(from),
-            None if planted!(fx, "undone-epoch-kept") => {}
-            // A follower knows epochs by its batches alone: older ones than those that found no room may come again.
+            // A follower learns epochs only from batches, and may fetch batches that are older than
+            // the ones that were rolled back.
             None => self.log.end_epoch(),
         }
-        if planted!(fx, "offset-assigned-twice") {
-            return;
-        }
+        plant!(fx, "offset-assigned-twice" => return);
         let before = out.len();
         self.refuse_from(from, ErrorCode::KafkaStorageError, out);
         sometimes!(fx, "several producers lost their appends together", if out.len() > before + 1);
@@ -226,9 +226,7 @@ impl Replica {
     /// Checks that this node is the leader and that the client's `epoch` is current.
     pub fn validate_epoch(&self, epoch: LeaderEpoch) -> Result<&Leader, ErrorCode> {
         let leader = self.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if epoch < leader.epoch() && planted!(self.log.switch(), "old-leader-epoch-served") {
-            return Ok(leader);
-        }
+        plant!(self.log.switch(), "old-leader-epoch-served" => let epoch = epoch.max(leader.epoch()));
         leader.validate_epoch(epoch).map(|()| leader)
     }
 
@@ -305,11 +303,7 @@ impl Replica {
         if moved {
             self.log.set_high_watermark(high_watermark);
         }
-        let written = if planted!(fx, "acks-1-before-written") {
-            self.log.assigned()
-        } else {
-            self.log.written()
-        };
+        let written = self.log.written();
         let before = out.len();
         while let Some((ticket, appended)) = self.written.pop(written) {
             out.push(Released {
@@ -317,13 +311,9 @@ impl Replica {
                 result: Ok(appended),
             });
         }
-        let passed = if planted!(fx, "ack-before-flush") {
-            self.log.written()
-        } else {
-            high_watermark
-        };
+        plant!(fx, "ack-before-flush" => let high_watermark = written);
         let one = out.len();
-        while let Some((ticket, appended)) = self.all.pop(passed) {
+        while let Some((ticket, appended)) = self.all.pop(high_watermark) {
             let result = if enough {
                 Ok(appended)
             } else {
@@ -348,6 +338,7 @@ impl Replica {
     ) -> Result<(), Refusal> {
         assert!(self.leader.is_none(), "a leader does not follow");
         self.leaders = self.leaders.max(high_watermark);
+        plant!(self.log.switch(), "batch-of-later-epoch-replicated" => let epoch = LeaderEpoch(i32::MAX));
         while let Some(size) = next_batch_size(&batches, epoch)? {
             self.log.follow(now, batches.split_to(size))?;
         }
@@ -367,10 +358,8 @@ impl Replica {
     /// The offset below which this node has promised all records.
     pub fn promised(&self) -> Offset {
         match self.promise {
-            Promise::Flushed if !planted!(self.log.switch(), "high-watermark-over-written") => {
-                self.log.flushed()
-            }
-            Promise::Flushed | Promise::Written => self.log.written(),
+            Promise::Flushed => self.log.flushed(),
+            Promise::Written => self.log.written(),
         }
     }
 

@@ -14,7 +14,7 @@
 //!   sync.
 
 use ottla_log::{Deletions, LogProduct};
-use ottla_machine::{Effects, Emit, Now, Offset, Spend};
+use ottla_machine::{Effects, Emit, Now, Offset, Spend, plant};
 
 use crate::operations::OpKind;
 use crate::partition::Partition;
@@ -96,6 +96,7 @@ impl Shard {
             true => Deletions::Expire,
             false => Deletions::Retain, // J2
         };
+        plant!(fx, "markers-compacted-while-replica-out-of-isr" => let deletions = Deletions::Expire);
         match dirtiest.and_then(|(_, slot)| Some((slot, self.compacted(slot)?))) {
             Some((slot, log)) => {
                 let before = log.cleaned();

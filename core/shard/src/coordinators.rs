@@ -1,5 +1,5 @@
 //! The coordinator lifecycle. Requests carry a ticket, and decisions are appended to the
-//! partition's log. Responses and outgoing calls ([`crate::Call`]) are released once the high
+//! partition's log. Responses and outgoing calls ([`crate::PartitionCall`]) are released once the high
 //! watermark has passed the records they depend on.
 //!
 //! | stage | event | next |
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_coordinator::Groups;
 use ottla_coordinator::transaction::Transactions;
-use ottla_machine::{Effects, Emit, Now, Offset, Rng, Spend, Ticket, planted, sometimes};
+use ottla_machine::{Effects, Emit, Now, Offset, Rng, Spend, Ticket, sometimes};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
 use ottla_record::Compression;
@@ -103,17 +103,12 @@ impl Shard {
     /// Appends from `from` on never happened.
     pub(crate) fn coordinator_undone(&mut self, slot: u32, from: Offset, fx: &mut Effects<Shard>) {
         let coordinator = self.coordinator_mut(slot);
-        let Some(undone) = coordinator.filter(|it| from < it.hosted.end_offset()) else {
+        if coordinator.is_none_or(|it| it.hosted.end_offset() <= from) {
             return;
-        };
-        let kept = planted!(fx, "undone-records-of-groups-kept");
-        let kept = kept.then(|| undone.hosted.clone());
+        }
         sometimes!(fx, "a coordinator's records were undone");
         self.end_coordinator(slot, fx);
         self.begin_coordinator(slot);
-        if let (Some(undone), Some(begun)) = (kept, self.coordinator_mut(slot)) {
-            begun.hosted.keep_undone(&undone, from);
-        }
     }
 
     /// The node stops: who waits for others waits in vain. What waits for the disk is answered as it becomes durable.

@@ -5,7 +5,7 @@
 //! - I1: the response is sent after a checkpoint save that started later is durable, so a crash
 //!   cannot bring the records back.
 
-use ottla_machine::{Effects, Now, Offset, planted, sometimes};
+use ottla_machine::{Effects, Now, Offset, plant, sometimes};
 
 use crate::Shard;
 use crate::partition::Wait;
@@ -32,8 +32,9 @@ impl Shard {
         self.wake_replicas(slot, fx);
         let checkpoints = &self.dirs[dir].checkpoints;
         sometimes!(fx, "records were deleted while checkpoints were saved", if checkpoints.is_saving());
-        let early = planted!(fx, "deletion-answered-before-checkpoint");
-        let Some(save) = checkpoints.next_save().filter(|_| !early) else {
+        let save = checkpoints.next_save();
+        plant!(fx, "deletion-acked-before-checkpoint" => let save = None);
+        let Some(save) = save else {
             return self.ask(now, asked, fx);
         };
         self.schedule.checkpointing = true;

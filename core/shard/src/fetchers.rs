@@ -18,14 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::{Log, Refusal, RefusalKind};
 use ottla_machine::{
-    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, planted, sometimes,
+    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
 };
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Promise, Replica};
 
 use crate::checkpoints::Checkpoints;
 use crate::partition::Partition;
-use crate::{FetchRound, Fetched, PartitionId, Shard, ShardReply, Timer, Wanted, limits};
+use crate::{FetchPosition, FetchRound, Fetched, PartitionId, Shard, ShardReply, Timer, limits};
 
 /// The fetchers, by leader.
 #[derive(Clone, Debug, Default)]
@@ -150,7 +150,9 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         let replica = partition.replica().expect("who follows has a log");
         let end = replica.log().assigned();
-        if replica.promised() >= end || planted!(self.switch, "fetched-on-before-it-is-durable") {
+        let promised = replica.promised();
+        plant!(self.switch, "follower-fetches-before-sync" => let promised = end);
+        if promised >= end {
             fetcher.unpromised.remove(&slot);
         } else if fetcher.unpromised.insert(slot) {
             // What is promised once it is written needs no sync.
@@ -201,7 +203,7 @@ impl Shard {
                 let partition = self.partitions.get(slot)?;
                 wanted_by(partition, &self.dirs[partition.dir].checkpoints)
             });
-            let wanted: Vec<Wanted> = wanted.collect();
+            let wanted: Vec<FetchPosition> = wanted.collect();
             fetcher.asked = Some(number);
             fx.spend(Spend::Partitions, wanted.len());
             fx.reply(ShardReply::Fetch(FetchRound {
@@ -273,15 +275,11 @@ impl Shard {
             return;
         }
         if let Some(parted) = part.diverging {
-            if planted!(fx, "parted-log-not-cut") {
-                return;
-            }
+            plant!(fx, "diverged-log-not-truncated" => return);
             let replica = self.partitions[slot].replica();
             let replica = replica.expect("who follows has a log");
-            let mut end = parts_at(replica.log(), parted);
-            if planted!(fx, "cut-to-own-high-watermark") {
-                end = end.min(replica.high_watermark());
-            }
+            let end = parts_at(replica.log(), parted);
+            plant!(fx, "truncated-to-own-high-watermark" => let end = end.min(replica.high_watermark()));
             return self.cut_log(now, slot, end, fx);
         }
         self.count_fetched(now, slot, part.records.len());
@@ -362,8 +360,10 @@ fn parts_at(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
     match log.epoch_end(epoch) {
         (LeaderEpoch::NONE, _) => log.start_offset(),
         (known, own) if known == epoch => own.min(end),
-        (_, _) if planted!(log.switch(), "cut-where-the-leaders-epoch-ends") => end,
-        (_, own) => own,
+        (_, own) => {
+            plant!(log.switch(), "truncated-to-leaders-epoch-end" => return end);
+            own
+        }
     }
 }
 
@@ -376,10 +376,10 @@ pub fn is_out_of_range(error: ErrorCode) -> bool {
 }
 
 /// What a follower asks for.
-fn wanted_by(partition: &Partition, checkpoints: &Checkpoints) -> Option<Wanted> {
+fn wanted_by(partition: &Partition, checkpoints: &Checkpoints) -> Option<FetchPosition> {
     let log = partition.replica().map(Replica::log)?;
     let from = log.assigned().max(log.start_offset());
-    Some(Wanted {
+    Some(FetchPosition {
         partition: partition.id,
         leader_epoch: partition.metadata.leader_epoch,
         from,

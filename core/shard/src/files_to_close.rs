@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_machine::{DiskOp, Effects, File, Time, planted, sometimes};
+use ottla_machine::{DiskOp, Effects, File, Time, plant, sometimes};
 
 use crate::Shard;
 use crate::operations::OpKind;
@@ -47,11 +47,7 @@ impl Shard {
 
     /// Closes what nobody can name any more (H6).
     pub(crate) fn close_files(&mut self, oldest: Time, fx: &mut Effects<Shard>) {
-        let oldest = if planted!(fx, "file-closed-under-an-answer") {
-            Time::NEVER
-        } else {
-            oldest
-        };
+        plant!(fx, "file-closed-under-pending-response" => let oldest = Time::NEVER);
         while let Some(file) = self.files_to_close.unread(oldest) {
             let number = self.number();
             self.disk(OpKind::Close, number, DiskOp::Close(file), fx);

@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_machine::{
-    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Spend, Time, planted, sometimes,
+    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Spend, Time, plant, sometimes,
 };
-use ottla_replica::{Follower, IsrAnswer, Leader, Replica};
+use ottla_replica::{Follower, IsrOutcome, Leader, Replica};
 
 use crate::partition::{Partition, Wait};
-use crate::{IsrWish, PartitionId, Read, Shard, ShardReply, Timer, limits};
+use crate::{IsrProposal, PartitionId, Read, Shard, ShardReply, Timer, limits};
 
 /// The partitions with other replicas that this node leads, and where the look at them is.
 #[derive(Clone, Debug, Default)]
@@ -95,7 +95,8 @@ impl Shard {
         let Some(replica) = self.partitions[slot].replica_mut() else {
             return;
         };
-        let counts = agrees(replica, read) || planted!(fx, "promise-of-a-parted-log");
+        let counts = agrees(replica, read);
+        plant!(fx, "diverged-fetch-counted" => let counts = true);
         if replica.log().phase() != ottla_log::Phase::Open || !counts {
             return;
         }
@@ -178,7 +179,7 @@ impl Shard {
         let nodes: Vec<String> = isr.iter().map(|it| it.node.to_string()).collect();
         let text = format!("{name}: in sync are nodes {}", nodes.join(", "));
         fx.note(Level::Debug, text);
-        fx.reply(ShardReply::Alter(IsrWish {
+        fx.reply(ShardReply::Alter(IsrProposal {
             partition: id,
             leader_epoch: leader.epoch(),
             partition_epoch: leader.partition_epoch(),
@@ -192,7 +193,7 @@ impl Shard {
         now: Now,
         id: PartitionId,
         epoch: LeaderEpoch,
-        answer: IsrAnswer,
+        answer: IsrOutcome,
         fx: &mut Effects<Shard>,
     ) {
         let Some(slot) = self.by_id.get(&id).copied() else {
@@ -204,11 +205,11 @@ impl Shard {
             return;
         };
         let soon = now.mono.after_ms(limits::FETCH_PAUSE_MS);
-        let granted = matches!(answer, IsrAnswer::Granted(..));
+        let granted = matches!(answer, IsrOutcome::Granted(..));
         if !granted && self.replicated.slots.contains(&slot) {
             self.replicated.refused.insert(slot, soon);
         }
-        if answer == IsrAnswer::Unknown {
+        if answer == IsrOutcome::Unknown {
             self.schedule.timers.set(Timer::Isr, Some(soon));
         }
         leader.on_altered(answer);

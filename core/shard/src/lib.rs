@@ -109,7 +109,7 @@ use stop::Stopping;
 use tail::Tail;
 use throttle::Throttles;
 use tickets::{Claim, Tickets};
-pub use view::Held;
+pub use view::ReplicaView;
 
 /// The part of the machine under which operations of partitions' logs are known.
 pub const LOGS: u16 = 2;
@@ -279,8 +279,8 @@ impl Shard {
             ShardCommand::Image(image) => self.on_image(now, image),
             ShardCommand::Append(ticket, append) => self.on_append(now, ticket, append, fx),
             ShardCommand::Read(ticket, read) => self.on_question(now, ticket, What::Read(read), fx),
-            ShardCommand::Question(ticket, partition, question) => {
-                self.on_question(now, ticket, What::Question(partition, question), fx);
+            ShardCommand::Query(ticket, partition, question) => {
+                self.on_question(now, ticket, What::Query(partition, question), fx);
             }
             ShardCommand::Coordinate(ticket, partition, request) => {
                 self.on_coordinate(now, ticket, partition, Request::Group(request), fx);
@@ -292,12 +292,12 @@ impl Shard {
                 self.on_end_transaction(now, ticket, partition, end, fx);
             }
             ShardCommand::Called(call, result) => self.on_called(now, call, result, fx),
-            ShardCommand::Room(ticket, dir) => self.on_room_asked(ticket, dir, fx),
+            ShardCommand::DiskSpace(ticket, dir) => self.on_room_asked(ticket, dir, fx),
             ShardCommand::Upkeep => {
                 self.schedule.retaining = Some(0);
                 self.expire_commits(now, fx);
             }
-            ShardCommand::Dissolve => self.dissolve(fx),
+            ShardCommand::AbortRebalances => self.dissolve(fx),
             ShardCommand::Unwatch(key, partition) => {
                 let slot = self.by_id.get(&partition).copied();
                 if let Some(partition) = slot.and_then(|slot| self.partitions.get_mut(slot)) {

@@ -21,7 +21,7 @@
 use bytes::{Buf, Bytes};
 use ottla_machine::{
     DiskOp, DiskOutput, Effects, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, ProducerId,
-    Spend, planted, sometimes,
+    Spend, plant, sometimes,
 };
 use ottla_protocol::DecodeError;
 use ottla_record::{ABORT, Batch, COMMIT, Header, control_kind};
@@ -116,8 +116,13 @@ impl Shard {
 
     /// Whether the coordinator in `slot` still waits for this read. It does not if it was unloaded
     /// meanwhile, even if its successor now waits for another read.
-    fn expects_read(&mut self, slot: u32, number: u64) -> bool {
-        let stage = self.coordinator_mut(slot).map(|it| &it.stage);
+    fn expects_read(&self, slot: u32, number: u64) -> bool {
+        let coordinator = self
+            .partitions
+            .get(slot)
+            .and_then(|it| it.coordinator.as_ref());
+        let stage = coordinator.map(|it| &it.stage);
+        plant!(self.switch, "loader-accepts-read-of-earlier-epoch" => return matches!(stage, Some(Stage::Loading(Loading::Waiting(_)))));
         matches!(stage, Some(Stage::Loading(Loading::Waiting(expected))) if *expected == number)
     }
 
@@ -146,8 +151,14 @@ impl Shard {
             .map(|it| it.log().assigned());
         // Only the leading run of bytes, or the leading file range, is used. The next read starts
         // where that ends.
-        let next = match read.records.0.first() {
-            Some(Part::Bytes(_)) => Loading::Held(read.records.leading_bytes()),
+        let first = read.records.0.first();
+        plant!(fx, "loader-drops-bytes-before-file-range" => let first = read.records.0.iter().find(|it| matches!(it, Part::File { .. })).or(first));
+        let next = match first {
+            Some(Part::Bytes(_)) => {
+                let bytes = read.records.leading_bytes();
+                plant!(fx, "loader-drops-batch-split-across-parts" => let bytes = read.records.0.iter().map_while(|it| match it { Part::Bytes(part) => Some(part), Part::File { .. } => None }).flat_map(|part| part.slice(..ottla_record::Batches::new(part).map_while(Result::ok).map(|it| it.header().size()).sum::<usize>())).collect());
+                Loading::Held(bytes)
+            }
             Some(&Part::File {
                 file,
                 position: at,
@@ -322,13 +333,11 @@ impl Hosted {
                         continue;
                     }
                 };
-                let commit = commit || planted!(fx, "aborted-offsets-loaded");
+                plant!(fx, "aborted-offsets-loaded" => let commit = true);
                 self.load_marker(offset, producer, commit);
                 continue;
             }
-            if record.value.is_none() && planted!(fx, "loader-forgets-tombstones") {
-                continue;
-            }
+
             let key = record.key.unwrap_or_default();
             let producer = header.is_transactional().then_some(producer);
             if let Err(why) = self.load(offset, producer, key, record.value) {

@@ -1,6 +1,6 @@
 //! The messages between a shard and its owner: [`ShardCommand`] and [`ShardReply`].
 //!
-//! - W1: every `Append`, `Read`, `Question`, `Coordinate`, `Transact` and `EndTransaction` gets
+//! - W1: every `Append`, `Read`, `Query`, `Coordinate`, `Transact` and `EndTransaction` gets
 //!   exactly one `Answer` with its ticket, possibly in the same call, unless it was forgotten
 //!   first.
 //! - W3: every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
@@ -16,7 +16,7 @@ pub use ottla_log::{EndTransaction, ProducerEntry};
 use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
-pub use ottla_replica::{Follower, IsrAnswer};
+pub use ottla_replica::{Follower, IsrOutcome};
 
 /// A partition, by the identity that survives recreation under the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,9 +39,9 @@ pub enum ShardCommand {
     /// Read from an offset.
     Read(Ticket, Read),
     /// A query about a partition.
-    Question(Ticket, PartitionId, Question),
+    Query(Ticket, PartitionId, Query),
     /// Queries the disk space of a log directory.
-    Room(Ticket, Dir),
+    DiskSpace(Ticket, Dir),
     /// A request about groups, to the partition of `__consumer_offsets` that has them.
     Coordinate(Ticket, PartitionId, group::Request),
     /// A request about transactions, to the partition of `__transaction_state` that has them.
@@ -53,7 +53,7 @@ pub enum ShardCommand {
     /// The leader's response to the fetch with this number, or `None` if it is unreachable.
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
     /// The outcome of the ISR proposal made in this leader epoch.
-    Altered(PartitionId, LeaderEpoch, IsrAnswer),
+    Altered(PartitionId, LeaderEpoch, IsrOutcome),
     /// A fetch response has carried records to a consumer. Only metrics depend on this.
     Delivered(Delivered),
     /// The watch is given up.
@@ -66,7 +66,7 @@ pub enum ShardCommand {
     /// Runs retention and offset expiration now.
     Upkeep,
     /// Fails requests that wait for other group members, because the node is shutting down.
-    Dissolve,
+    AbortRebalances,
     /// Flushes, writes the state for a clean start, and replies `Stopped`.
     Stop,
 }
@@ -145,7 +145,7 @@ pub struct CallId(pub u64);
 
 /// A partition's request to another component, possibly on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum PartitionCall {
     /// A transaction is decided: every partition of it is to get its marker. Done when all have it.
     WriteMarkers(transaction::Markers),
     /// Ensures that the coordinator knows of the partition before a transaction starts in it.
@@ -190,14 +190,14 @@ pub struct FetchRound {
     pub number: u64,
     /// Partitions that are new or may have changed since the previous round. The others are fetched
     /// as before.
-    pub wanted: Vec<Wanted>,
+    pub wanted: Vec<FetchPosition>,
     /// Partitions to stop fetching. One that is also in `wanted` has started following again.
     pub forgotten: BTreeSet<PartitionId>,
 }
 
 /// A follower's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct FetchPosition {
     /// Of which partition.
     pub partition: PartitionId,
     /// In which epoch the leader is followed.
@@ -233,7 +233,7 @@ pub struct Fetched {
 
 /// The ISR that this node wants as the leader of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IsrWish {
+pub struct IsrProposal {
     /// Of which.
     pub partition: PartitionId,
     /// In which epoch it leads.
@@ -291,7 +291,7 @@ pub struct WatchKey {
 
 /// A query about one partition.
 #[derive(Clone, Copy, Debug)]
-pub enum Question {
+pub enum Query {
     /// ListOffsets. `timestamp` is a time, or -1 latest, -2 earliest, -3 maximum timestamp, -4
     /// earliest local, -5 latest tiered.
     ListOffset {
@@ -319,7 +319,7 @@ pub enum Question {
     /// DescribeProducers: recent producers and their open transactions.
     Producers,
     /// The partition's log directory and size.
-    Place,
+    Location,
     /// AlterReplicaLogDirs: moves the replica to this log directory, or creates it there later.
     Relocate(Dir),
 }
@@ -336,9 +336,9 @@ pub enum ShardReply {
     /// This node has become leader of a replicated partition, so its followers will fetch soon.
     Elected,
     /// An ISR proposal for the controller.
-    Alter(IsrWish),
+    Alter(IsrProposal),
     /// This is to be done elsewhere.
-    Call(CallId, Call),
+    Call(CallId, PartitionCall),
     /// The directories are read; replicas of the next image will be opened from them.
     Started,
     /// Replicas whose log directory differs from the metadata, each with its directory id or
@@ -360,7 +360,7 @@ pub enum Answer {
     Appended(Appended),
     /// Of `Read`.
     Read(ReadAnswer),
-    /// Of `Question::ListOffset`.
+    /// Of `Query::ListOffset`.
     Offset {
         /// -1 when there is none.
         timestamp: i64,
@@ -369,26 +369,26 @@ pub enum Answer {
         /// -1 when there is none.
         leader_epoch: LeaderEpoch,
     },
-    /// Of `Question::EpochEnd`.
+    /// Of `Query::EpochEnd`.
     EpochEnd {
         /// The largest epoch at or below the requested one, or -1.
         leader_epoch: LeaderEpoch,
         /// Its end; -1 when there is none.
         end_offset: Offset,
     },
-    /// Of `Question::DeleteRecords`.
+    /// Of `Query::DeleteRecords`.
     Deleted {
         /// Where the log starts now.
         low_watermark: Offset,
     },
-    /// Of `Question::Producers`.
+    /// Of `Query::Producers`.
     Producers(Vec<ProducerEntry>),
-    /// Of `Question::Place`.
-    Place(Place),
-    /// Of `Question::Relocate`: the move is done or in progress.
+    /// Of `Query::Location`.
+    Location(ReplicaLocation),
+    /// Of `Query::Relocate`: the move is done or in progress.
     Relocating,
-    /// Of `Room`; bytes.
-    Room {
+    /// Of `DiskSpace`; bytes.
+    DiskSpace {
         /// The free space.
         free: u64,
         /// The size of the disk.
@@ -404,7 +404,7 @@ pub enum Answer {
 
 /// A partition's location.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ReplicaLocation {
     /// Its topic's name.
     pub topic: Arc<str>,
     /// Its index in the topic.

@@ -5,7 +5,7 @@ use ottla_machine::{Offset, Ticket};
 use ottla_protocol::ErrorCode;
 
 use crate::tickets::Claim;
-use crate::{PartitionId, Question, Read};
+use crate::{PartitionId, Query, Read};
 
 /// Who is to be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum What {
     /// A read.
     Read(Read),
     /// Another question.
-    Question(PartitionId, Question),
+    Query(PartitionId, Query),
 }
 
 /// A question as it was asked, and how often it lacked something.
@@ -84,7 +84,7 @@ impl What {
     pub fn partition(&self) -> PartitionId {
         match self {
             What::Read(read) => read.partition,
-            What::Question(partition, _) => *partition,
+            What::Query(partition, _) => *partition,
         }
     }
 }

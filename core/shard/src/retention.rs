@@ -5,7 +5,7 @@
 //! The log decides what to delete: never data at or above the high watermark, and nothing by age or
 //! size in a compact-only topic.
 
-use ottla_machine::{Effects, Emit, Now, Spend, planted};
+use ottla_machine::{Effects, Emit, Now, Spend, plant};
 use ottla_replica::Promise;
 
 use crate::partition::Partition;
@@ -54,8 +54,8 @@ impl Shard {
             self.mark_dirty(slot);
         }
         self.schedule.retaining = (until < self.partitions.bound()).then_some(until);
+        plant!(fx, "retention-looks-once" => return);
         if self.schedule.retaining.is_none()
-            && !planted!(fx, "retention-looks-once")
             && let Some(start) = &self.start
         {
             let interval = match std::mem::take(&mut self.schedule.retention_waits) {

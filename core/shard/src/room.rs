@@ -99,7 +99,7 @@ impl Shard {
     ) {
         if let Some(claim) = self.asks_for_room.remove(&seq) {
             let answer = match *result {
-                Ok(DiskOutput::Space { free, total }) => Answer::Room { free, total },
+                Ok(DiskOutput::Space { free, total }) => Answer::DiskSpace { free, total },
                 _ => refused(ErrorCode::KafkaStorageError, None),
             };
             return self.answer(Asker::Waits(claim), answer, fx);

@@ -3,7 +3,7 @@
 //! log directory rewrites the files that changed.
 
 use ottla_log::Rewrite;
-use ottla_machine::{DiskOutput, Effects, Emit, Fault, Level, Now, Spend, planted, sometimes};
+use ottla_machine::{DiskOutput, Effects, Emit, Fault, Level, Now, Spend, plant, sometimes};
 
 use crate::checkpoints::Known;
 use crate::log_dir::LogDir;
@@ -44,9 +44,7 @@ impl Shard {
             }
         }
         self.schedule.checkpointing = false;
-        if !planted!(fx, "checkpoints-saved-once") {
-            self.checkpoint_within(now, i64::MAX);
-        }
+        self.checkpoint_within(now, i64::MAX);
     }
 
     /// The next checkpoint is made when it is due, or earlier.
@@ -75,15 +73,12 @@ impl Shard {
             return;
         }
         let known = Known {
-            recovery_point: if planted!(fx, "checkpoint-before-sync") {
-                log.written()
-            } else {
-                log.recovery_point()
-            },
+            recovery_point: log.recovery_point(),
             high_watermark: replica.high_watermark(),
             log_start: log.start_offset(),
             cleaned: log.cleaned(),
         };
+        plant!(fx, "checkpoint-before-sync" => let known = Known { recovery_point: log.written(), ..known });
         let (dir, key) = (partition.dir, partition.key());
         self.dirs[dir].checkpoints.put(&key, known);
     }

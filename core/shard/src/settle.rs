@@ -3,7 +3,7 @@
 //! - H4: a settle visits at most [`limits::VISITS`] partitions. The rest are handled by the next
 //!   settle, which follows immediately.
 
-use ottla_machine::{Effects, Emit, Now, Spend, planted};
+use ottla_machine::{Effects, Emit, Now, Spend};
 use ottla_protocol::ErrorCode;
 
 use crate::{Shard, Timer, limits};
@@ -16,7 +16,7 @@ impl Shard {
                 Timer::Log(slot) => self.mark_dirty(slot),
                 Timer::Flush(slot) => {
                     if let Some(partition) = self.partitions.get_mut(slot) {
-                        partition.flush_timer = planted!(self.switch, "flushed-by-time-once");
+                        partition.flush_timer = false;
                         let written = partition.replica().map(|replica| replica.log().written());
                         if let Some(written) = written {
                             partition.unflushed.want(written);

@@ -9,7 +9,7 @@ use crate::{PartitionId, Shard};
 
 /// One replica of this node.
 #[derive(Clone, Copy, Debug)]
-pub struct Held<'a> {
+pub struct ReplicaView<'a> {
     /// Which partition.
     pub id: PartitionId,
     /// Its topic's name.
@@ -37,11 +37,11 @@ pub struct Held<'a> {
     log: Option<&'a Log>,
 }
 
-impl<'a> Held<'a> {
-    fn of(partition: &'a Partition) -> Held<'a> {
+impl<'a> ReplicaView<'a> {
+    fn of(partition: &'a Partition) -> ReplicaView<'a> {
         let replica = partition.replica();
         let at = |offset: fn(&Log) -> Offset| replica.map_or(Offset(0), |r| offset(r.log()));
-        Held {
+        ReplicaView {
             id: partition.id,
             topic: &partition.topic,
             leaving: partition.leaving,
@@ -73,16 +73,16 @@ impl<'a> Held<'a> {
 
 impl Shard {
     /// Every replica that this shard holds.
-    pub fn logs(&self) -> impl Iterator<Item = Held<'_>> {
+    pub fn logs(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.partitions
             .iter()
-            .map(|(_, partition)| Held::of(partition))
+            .map(|(_, partition)| ReplicaView::of(partition))
     }
 
     /// The replicas that settled last, and those that are dirty since.
-    pub fn touched(&self) -> impl Iterator<Item = Held<'_>> {
+    pub fn touched(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.dirty_slots()
-            .filter_map(|slot| self.partitions.get(slot).map(Held::of))
+            .filter_map(|slot| self.partitions.get(slot).map(ReplicaView::of))
     }
 
     fn dirty_slots(&self) -> impl Iterator<Item = u32> {

@@ -12,7 +12,7 @@ use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::{PartitionId, Question};
+use ottla_shard::{PartitionId, Query};
 
 use super::{Api, Outcome, ask, refused, when_complete};
 use crate::cluster;
@@ -52,7 +52,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         let found = cluster::find_by_name(&context.image, topic, index);
         let found: Result<PartitionId, ErrorCode> =
             found.map_err(|_| ErrorCode::ReplicaNotAvailable);
-        ask(context, pending, found, dir.map(Question::Relocate));
+        ask(context, pending, found, dir.map(Query::Relocate));
     }
     Ok(when_complete(context, now, pending))
 }

@@ -14,7 +14,7 @@ use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::Question;
+use ottla_shard::Query;
 
 use super::{Api, Outcome, ask, refused, when_complete};
 use crate::cluster;
@@ -48,7 +48,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             let question = if cluster::is_internal(&topic.name) {
                 Err(refused(ErrorCode::InvalidTopicException, None))
             } else {
-                Ok(Question::DeleteRecords {
+                Ok(Query::DeleteRecords {
                     before: partition.offset,
                 })
             };

@@ -15,7 +15,7 @@ use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::{PartitionId, Question, ShardCommand};
+use ottla_shard::{PartitionId, Query, ShardCommand};
 
 use super::{Api, Outcome, ask, when_complete};
 use crate::cluster;
@@ -40,10 +40,10 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let dirs: Vec<Dir> = context.log_dirs.iter().map(|(dir, _)| *dir).collect();
     for dir in dirs {
         let ticket = context.pending.expect(pending);
-        context.asks.push_back(ShardCommand::Room(ticket, dir));
+        context.asks.push_back(ShardCommand::DiskSpace(ticket, dir));
     }
     for partition in partitions {
-        ask(context, pending, Ok(partition), Ok(Question::Place));
+        ask(context, pending, Ok(partition), Ok(Query::Location));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -88,7 +88,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     // By directory, then by topic.
     let mut found: BTreeMap<(Dir, String), Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for answer in answers {
-        let Answer::Shard(ottla_shard::Answer::Place(place)) = answer else {
+        let Answer::Shard(ottla_shard::Answer::Location(place)) = answer else {
             continue;
         };
         let here = (place.dir, place.size, false);
@@ -114,7 +114,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             is_cordoned,
             ..DescribeLogDirsResult::default()
         };
-        if let Answer::Shard(ottla_shard::Answer::Room { free, total }) = room {
+        if let Answer::Shard(ottla_shard::Answer::DiskSpace { free, total }) = room {
             said.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
             said.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
             let there = found.range((*dir, String::new())..);

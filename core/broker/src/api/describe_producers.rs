@@ -9,7 +9,7 @@ use ottla_protocol::messages::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::{ProducerEntry, Question};
+use ottla_shard::{ProducerEntry, Query};
 
 use super::coordinate::code;
 use super::{Api, Outcome, ask, when_complete};
@@ -34,7 +34,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     for topic in &request.topics {
         for index in &topic.partition_indexes {
             let found = cluster::find_by_name(&context.image, &topic.name, *index);
-            ask(context, pending, found, Ok(Question::Producers));
+            ask(context, pending, found, Ok(Query::Producers));
         }
     }
     Ok(when_complete(context, now, pending))

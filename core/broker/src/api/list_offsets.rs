@@ -18,7 +18,7 @@ use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::{Follower, Isolation, Question, Source};
+use ottla_shard::{Follower, Isolation, Query, Source};
 
 use super::{Api, Outcome, ask, epoch, isolation, refused, when_complete};
 use crate::cluster;
@@ -85,14 +85,14 @@ fn question(
     request: &ListOffsetsRequest<'_>,
     partition: &ListOffsetsPartition,
     version: i16,
-) -> Result<Question, Answer> {
+) -> Result<Query, Answer> {
     let timestamp = partition.timestamp;
     let special = SPECIAL.iter().find(|(value, _)| *value == timestamp);
     let known = timestamp >= -2 || special.is_some_and(|(_, first)| version >= *first);
     if !known {
         return Err(refused(ErrorCode::UnsupportedVersion, None));
     }
-    Ok(Question::ListOffset {
+    Ok(Query::ListOffset {
         current_leader_epoch: epoch(partition.current_leader_epoch),
         timestamp,
         // Every caller but a consumer sees the log end offset, committed or not.

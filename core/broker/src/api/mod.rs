@@ -68,7 +68,7 @@ pub(crate) mod write_txn_markers;
 use ottla_controller::Refusal;
 use ottla_machine::{LeaderEpoch, Now, Offset, Ticket};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
-use ottla_shard::{Isolation, PartitionId, Question, Refused, ShardCommand};
+use ottla_shard::{Isolation, PartitionId, Query, Refused, ShardCommand};
 
 use crate::connection::Reply;
 use crate::pending_request::{Call, PendingRequest};
@@ -268,14 +268,14 @@ fn ask(
     context: &mut RequestContext,
     pending: Ticket,
     found: Result<PartitionId, ErrorCode>,
-    question: Result<Question, Answer>,
+    question: Result<Query, Answer>,
 ) {
     match (found, question) {
         (Err(code), _) => context.pending.settle(pending, refused(code, None)),
         (Ok(_), Err(answer)) => context.pending.settle(pending, answer),
         (Ok(id), Ok(question)) => {
             let ticket = context.pending.expect(pending);
-            let asked = ShardCommand::Question(ticket, id, question);
+            let asked = ShardCommand::Query(ticket, id, question);
             context.asks.push_back(asked);
         }
     }

@@ -9,7 +9,7 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
-use ottla_shard::Question;
+use ottla_shard::Query;
 
 use super::{Api, Outcome, ask, epoch, when_complete};
 use crate::cluster;
@@ -34,7 +34,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     for topic in &request.topics {
         for partition in &topic.partitions {
             let found = cluster::find_by_name(&context.image, &topic.topic, partition.partition);
-            let question = Question::EpochEnd {
+            let question = Query::EpochEnd {
                 current_leader_epoch: epoch(partition.current_leader_epoch),
                 leader_epoch: epoch(partition.leader_epoch),
             };

@@ -1,4 +1,4 @@
-//! Turns the calls of this node's partitions ([`ottla_shard::Call`]) into requests to the broker that
+//! Turns the calls of this node's partitions ([`ottla_shard::PartitionCall`]) into requests to the broker that
 //! can serve them. A request to this node goes through the same API code, without a connection.
 
 pub(crate) mod markers;
@@ -6,7 +6,7 @@ pub(crate) mod markers;
 use ottla_machine::{Now, Part, Parts};
 use ottla_protocol::messages::{AddPartitionsToTxnResponse, ResponseHeader};
 use ottla_protocol::{ErrorCode, Reader};
-use ottla_shard::{AddPartition, Call, CallId, ShardCommand};
+use ottla_shard::{AddPartition, CallId, PartitionCall, ShardCommand};
 
 use super::transact;
 use crate::calls::{Purpose, local_version};
@@ -16,10 +16,10 @@ use crate::pending_request::RequestId;
 use crate::request_context::RequestContext;
 
 /// Starts a call of the shard.
-pub(crate) fn on_call(context: &mut RequestContext, now: Now, id: CallId, call: Call) {
+pub(crate) fn on_call(context: &mut RequestContext, now: Now, id: CallId, call: PartitionCall) {
     match call {
-        Call::WriteMarkers(decided) => markers::write(context, now, id, decided),
-        Call::AddPartition(add) => verify(context, now, id, add),
+        PartitionCall::WriteMarkers(decided) => markers::write(context, now, id, decided),
+        PartitionCall::AddPartition(add) => verify(context, now, id, add),
     }
 }
 

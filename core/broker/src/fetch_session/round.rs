@@ -154,9 +154,9 @@ impl Session {
             | Answer::Offset { .. }
             | Answer::EpochEnd { .. }
             | Answer::Deleted { .. }
-            | Answer::Place(_)
+            | Answer::Location(_)
             | Answer::Relocating
-            | Answer::Room { .. }
+            | Answer::DiskSpace { .. }
             | Answer::Producers(_)
             | Answer::Group(_)
             | Answer::Transaction(_) => {

@@ -9,13 +9,13 @@
 use ottla_controller::{IsrChange, IsrState, Request, Response};
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};
 use ottla_protocol::ErrorCode;
-use ottla_shard::{IsrAnswer, IsrWish, PartitionId};
+use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
 
 use super::controller_channel::ALTERING;
 use super::{MetadataNode, MetadataNodeEvent};
 
 /// What a wish has come to.
-pub(crate) type Altered = (PartitionId, LeaderEpoch, IsrAnswer);
+pub(crate) type Altered = (PartitionId, LeaderEpoch, IsrOutcome);
 
 /// So many partitions are altered by one request.
 const MOST: usize = 1000;
@@ -23,13 +23,13 @@ const MOST: usize = 1000;
 /// Wishes that wait, and those that the controller was asked for.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Altering {
-    waiting: Vec<IsrWish>,
+    waiting: Vec<IsrProposal>,
     asked: Vec<(PartitionId, LeaderEpoch)>,
 }
 
 impl Altering {
     /// One more.
-    pub fn want(&mut self, wish: IsrWish) {
+    pub fn want(&mut self, wish: IsrProposal) {
         self.waiting.retain(|it| it.partition != wish.partition);
         self.waiting.push(wish);
     }
@@ -40,7 +40,7 @@ impl Altering {
             return None;
         }
         let some = self.waiting.len().min(MOST);
-        let wishes: Vec<IsrWish> = self.waiting.drain(..some).collect();
+        let wishes: Vec<IsrProposal> = self.waiting.drain(..some).collect();
         let asked = wishes
             .iter()
             .map(|wish| (wish.partition, wish.leader_epoch));
@@ -71,7 +71,7 @@ impl Altering {
                 let state = states.iter().find(|state| {
                     state.topic_id == partition.topic_id && state.index == partition.index
                 });
-                (partition, epoch, state.map_or(IsrAnswer::Unknown, judge))
+                (partition, epoch, state.map_or(IsrOutcome::Unknown, judge))
             })
             .collect()
     }
@@ -79,7 +79,7 @@ impl Altering {
 
 impl MetadataNode {
     /// This node wants another ISR for a partition that it leads.
-    pub(crate) fn alter(&mut self, now: Now, wish: IsrWish, fx: &mut impl Emit) {
+    pub(crate) fn alter(&mut self, now: Now, wish: IsrProposal, fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
         self.altering.want(wish);
         self.ask_to_alter(now, fx);
@@ -100,10 +100,12 @@ impl MetadataNode {
 }
 
 /// B2
-fn judge(state: &IsrState) -> IsrAnswer {
+fn judge(state: &IsrState) -> IsrOutcome {
     match state.error {
-        None => IsrAnswer::Granted(state.isr.clone(), state.partition_epoch),
-        Some(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => IsrAnswer::Refused,
-        Some(_) => IsrAnswer::Unknown,
+        None => IsrOutcome::Granted(state.isr.clone(), state.partition_epoch),
+        Some(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
+            IsrOutcome::Refused
+        }
+        Some(_) => IsrOutcome::Unknown,
     }
 }

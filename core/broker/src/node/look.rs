@@ -6,7 +6,7 @@ use ottla_coordinator::Groups;
 use ottla_coordinator::transaction::Transactions;
 use ottla_machine::Offset;
 use ottla_metadata::Image;
-use ottla_shard::{Held, PartitionId};
+use ottla_shard::{PartitionId, ReplicaView};
 
 use crate::metadata_node::{MetadataLogView, MetadataNode};
 use crate::{Broker, cluster};
@@ -33,7 +33,7 @@ impl Broker {
     }
 
     /// Every replica that this node holds.
-    pub fn logs(&self) -> impl Iterator<Item = Held<'_>> {
+    pub fn logs(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.shard.logs()
     }
 
@@ -70,7 +70,7 @@ impl Broker {
     }
 
     /// The replicas visited by the last settle or touched since. May contain duplicates.
-    pub fn touched(&self) -> impl Iterator<Item = Held<'_>> {
+    pub fn touched(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.shard.touched()
     }
 

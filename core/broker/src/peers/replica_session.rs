@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::{LeaderEpoch, NodeId};
-use ottla_shard::{FetchRound, Fetched, PartitionId, Wanted};
+use ottla_shard::{FetchPosition, FetchRound, Fetched, PartitionId};
 
 /// The session epoch of a full fetch. It closes the session that it names, and asks for a new one.
 const FULL: i32 = 0;
@@ -29,7 +29,7 @@ pub(crate) struct ReplicaFetch {
     pub session_id: i32,
     pub session_epoch: i32,
     /// In the order in which they are to be served.
-    pub wanted: Vec<Wanted>,
+    pub wanted: Vec<FetchPosition>,
     pub forgotten: Vec<PartitionId>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct ReplicaSession {
     id: i32,
     /// Of the next fetch.
     epoch: i32,
-    partitions: BTreeMap<PartitionId, Wanted>,
+    partitions: BTreeMap<PartitionId, FetchPosition>,
     /// The first partition that brought records last time. A full fetch begins behind it: the leader fills an answer in the order of the request, and
     /// gives a batch above `replica.fetch.max.bytes` to the first one only.
     served: Option<PartitionId>,
@@ -115,7 +115,7 @@ mod tests {
 
     /// Partitions with their fetch offsets, and those that are forgotten.
     fn round(wanted: &[(i32, i64)], forgotten: &[i32]) -> FetchRound {
-        let wanted = wanted.iter().map(|(index, from)| Wanted {
+        let wanted = wanted.iter().map(|(index, from)| FetchPosition {
             partition: partition(*index),
             leader_epoch: LeaderEpoch(1),
             from: Offset(*from),

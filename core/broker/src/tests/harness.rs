@@ -19,7 +19,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Reader, Uuid, Writer};
 use ottla_record::{Builder, BuilderSettings, Header};
 use ottla_shard::{
-    Answer, Append, Appended, PartitionId, Place, Question, Read, ReadAnswer, Refused,
+    Answer, Append, Appended, PartitionId, Query, Read, ReadAnswer, Refused, ReplicaLocation,
     ShardCommand, ShardReply, WatchKey,
 };
 
@@ -449,12 +449,12 @@ impl Harness {
                 self.reads.push(read);
                 vec![ShardReply::Answer(ticket, self.read(read))]
             }
-            ShardCommand::Question(ticket, id, question) => {
+            ShardCommand::Query(ticket, id, question) => {
                 vec![ShardReply::Answer(ticket, self.question(id, question))]
             }
-            ShardCommand::Room(ticket, dir) => {
+            ShardCommand::DiskSpace(ticket, dir) => {
                 let answer = match dir == DIRS[0].0 {
-                    true => Answer::Room { free: 5, total: 10 },
+                    true => Answer::DiskSpace { free: 5, total: 10 },
                     false => refused(ErrorCode::KafkaStorageError),
                 };
                 vec![ShardReply::Answer(ticket, answer)]
@@ -475,7 +475,7 @@ impl Harness {
                 Vec::new()
             }
             // There are no groups in this harness, and no other nodes.
-            ShardCommand::Dissolve
+            ShardCommand::AbortRebalances
             | ShardCommand::Upkeep
             | ShardCommand::Fetched(..)
             | ShardCommand::Altered(..) => Vec::new(),
@@ -577,19 +577,19 @@ impl Harness {
         })
     }
 
-    fn question(&self, id: PartitionId, question: Question) -> Answer {
+    fn question(&self, id: PartitionId, question: Query) -> Answer {
         let end = self.logs.get(&id).map_or(0, Log::end);
         match question {
-            Question::ListOffset { .. } if self.refuses.is_some() => {
+            Query::ListOffset { .. } if self.refuses.is_some() => {
                 refused(self.refuses.unwrap_or(ErrorCode::None))
             }
-            Question::Producers => Answer::Producers(Vec::new()),
-            Question::ListOffset { timestamp, .. } => Answer::Offset {
+            Query::Producers => Answer::Producers(Vec::new()),
+            Query::ListOffset { timestamp, .. } => Answer::Offset {
                 timestamp: -1,
                 offset: Offset(if timestamp == -1 { end } else { 0 }),
                 leader_epoch: LeaderEpoch(0),
             },
-            Question::Place => Answer::Place(Place {
+            Query::Location => Answer::Location(ReplicaLocation {
                 topic: self
                     .fold
                     .image()
@@ -600,11 +600,11 @@ impl Harness {
                 size: 100,
                 future: Some((DIRS[1].0, 7)),
             }),
-            Question::Relocate(_) => Answer::Relocating,
-            Question::DeleteRecords { before } => Answer::Deleted {
+            Query::Relocate(_) => Answer::Relocating,
+            Query::DeleteRecords { before } => Answer::Deleted {
                 low_watermark: Offset(before),
             },
-            Question::EpochEnd { leader_epoch, .. } => Answer::EpochEnd {
+            Query::EpochEnd { leader_epoch, .. } => Answer::EpochEnd {
                 leader_epoch,
                 end_offset: Offset(end),
             },

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode, Uuid, data};
-use ottla_shard::{AddPartition, Answer, Call, CallId, ShardCommand, ShardReply};
+use ottla_shard::{AddPartition, Answer, CallId, PartitionCall, ShardCommand, ShardReply};
 
 use super::harness::{Harness, batch, opened, request};
 use super::produces::produce_as;
@@ -45,12 +45,15 @@ struct Sent {
 }
 
 impl Harness {
-    fn call(&mut self, id: u64, call: Call) {
+    fn call(&mut self, id: u64, call: PartitionCall) {
         self.tell(vec![ShardReply::Call(CallId(id), call)]);
     }
 
     fn write_markers(&mut self, producer_id: i64) {
-        self.call(producer_id as u64, Call::WriteMarkers(markers(producer_id)));
+        self.call(
+            producer_id as u64,
+            PartitionCall::WriteMarkers(markers(producer_id)),
+        );
     }
 
     fn sent_markers(&mut self) -> Option<Sent> {
@@ -124,7 +127,7 @@ fn markers_wait_for_the_request_in_flight_and_share_the_next() {
         harness.write_markers(producer_id);
     }
     // A reloaded coordinator repeats its call.
-    harness.call(9, Call::WriteMarkers(markers(2)));
+    harness.call(9, PartitionCall::WriteMarkers(markers(2)));
     let first = harness.sent_markers().expect("sent immediately");
     assert_eq!(first.producers, [1]);
     assert!(harness.sent_markers().is_none());
@@ -271,7 +274,7 @@ fn marker_that_is_not_replicated_times_out_before_its_sender_does() {
 
 #[test]
 fn verification_reports_why_the_coordinator_did_not_respond() {
-    let add = Call::AddPartition(AddPartition {
+    let add = PartitionCall::AddPartition(AddPartition {
         transactional_id: "tx".into(),
         producer_id: ProducerId(1),
         producer_epoch: 0,

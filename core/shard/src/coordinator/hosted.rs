@@ -11,7 +11,7 @@ use ottla_replicated::{Passed, Refused, Runtime};
 use crate::coordinator::log::CoordinatorLog;
 use crate::coordinator::tenant::{Begin, Stored, Tenant};
 use crate::settings::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::{Answer, Call, Shard};
+use crate::{Answer, PartitionCall, Shard};
 
 /// What a coordinator is asked.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ impl Request {
 #[derive(Default)]
 pub(crate) struct Outcome {
     pub answers: Vec<(Ticket, Answer)>,
-    pub calls: Vec<Call>,
+    pub calls: Vec<PartitionCall>,
 }
 
 /// See above.
@@ -225,13 +225,6 @@ impl Hosted {
     /// The high watermark of its log has moved.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) -> Outcome {
         each!(self, host => passed(host.runtime.on_high_watermark(high_watermark)))
-    }
-
-    /// A planted bug: retains the state of records rolled back from `from` on.
-    pub fn keep_undone(&mut self, undone: &Hosted, from: Offset) {
-        if let (Hosted::Groups(host), Some(groups)) = (self, undone.groups()) {
-            host.runtime.restart(groups.clone(), from);
-        }
     }
 }
 

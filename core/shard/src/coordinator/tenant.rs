@@ -10,7 +10,7 @@ use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode};
 
-use crate::{Answer, Call};
+use crate::{Answer, PartitionCall};
 
 /// What a leader term of a coordinator begins with.
 pub(crate) struct Begin<'a> {
@@ -40,7 +40,7 @@ pub(crate) trait Tenant:
     /// That there is no answer.
     fn refusal(error: ErrorCode) -> Answer;
     /// What is to be done elsewhere.
-    fn call(call: Self::Call) -> Call;
+    fn call(call: Self::Call) -> PartitionCall;
 }
 
 impl Stored for group::Record {
@@ -85,7 +85,7 @@ impl Tenant for group::Groups {
         Answer::Group(group::Response::Refused(error))
     }
 
-    fn call(never: Self::Call) -> Call {
+    fn call(never: Self::Call) -> PartitionCall {
         match never {}
     }
 }
@@ -112,7 +112,7 @@ impl Tenant for transaction::Transactions {
         Answer::Transaction(transaction::Response::Refused(error))
     }
 
-    fn call(markers: transaction::Markers) -> Call {
-        Call::WriteMarkers(markers)
+    fn call(markers: transaction::Markers) -> PartitionCall {
+        PartitionCall::WriteMarkers(markers)
     }
 }

@@ -13,7 +13,7 @@
 //! - A2: a validated append at the front of the queue has a replica to append to.
 
 use ottla_log::{BeginTransaction, LogJob, Origin, Prepared, Ready, Refusal, RefusalKind};
-use ottla_machine::{DiskOutput, Effects, Fault, Now, Offset, Owner, Ticket, planted, sometimes};
+use ottla_machine::{DiskOutput, Effects, Fault, Now, Offset, Owner, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Acks, Promise, Released};
 
@@ -57,6 +57,7 @@ impl Partition {
             let producer = key(&begin);
             let waits = self.verifications.is_asked_for(producer);
             let overtakes = self.admits(producer) && self.verifications.overtakes(&begin);
+            plant!(replica.log().switch(), "batch-overtakes-rejected-first" => let overtakes = false);
             if overtakes || (!waits && lacks_first(append, &begin)) {
                 let ticket = *ticket;
                 self.appends.pop();
@@ -80,9 +81,8 @@ impl Partition {
 
     /// Whether this producer's transaction may begin here (Y1 of `verification`).
     fn admits(&self, producer: Producer) -> bool {
-        let switch = self.replica().map(|replica| replica.log().switch());
+        plant!(self.replica().map(|it| it.log().switch()).unwrap_or_default(), "transaction-begun-unverified" => return true);
         self.verifications.admits(producer)
-            || planted!(switch.unwrap_or_default(), "transaction-begun-unverified")
     }
 
     /// Whether the append that a job has validated may still come in: much may have happened meanwhile.
@@ -290,11 +290,9 @@ impl Shard {
         let moved = replica.advance(fx, &mut released);
         let (flushed, written) = (replica.log().flushed(), replica.log().written());
         let (high_watermark, stable) = (replica.high_watermark(), replica.last_stable_offset());
-        let mut told = partition.watches.told(high_watermark, stable, written);
+        let told = partition.watches.told(high_watermark, stable, written);
         sometimes!(fx, "several watches of one partition were told together", if told.len() > 1);
-        if planted!(fx, "only-one-watch-told") {
-            told.truncate(1);
-        }
+        plant!(fx, "only-one-watch-fires" => let told = told.into_iter().take(1).collect());
         self.release_all(slot, released, fx);
         for key in told {
             fx.reply(ShardReply::Ready(key));

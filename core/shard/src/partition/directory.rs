@@ -20,7 +20,7 @@
 use ottla_log::checkpoint::parse_partition_metadata;
 use ottla_log::files::aside_name;
 use ottla_log::{Load, Loading};
-use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner, planted, sometimes};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner, plant, sometimes};
 
 use crate::limits;
 
@@ -159,8 +159,10 @@ impl DirectoryCheck {
                 Ok(id) if is_nearly(&id, &self.topic_id) => {
                     Checked::Damaged("a character of the topic's id is another".to_owned())
                 }
-                Ok(_) if planted!(fx, "deleted-topic-data-under-recreated-name") => Checked::Ours,
-                Ok(_) => self.make_way(fx),
+                Ok(_) => {
+                    plant!(fx, "deleted-topic-data-under-recreated-name" => return Checked::Ours);
+                    self.make_way(fx)
+                }
                 Err(why) => Checked::Damaged(why.to_string()),
             },
             Loading::Failed(Fault::Gone) => {

@@ -11,9 +11,7 @@ use std::ops::Bound;
 
 use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_log::{Log, LogConfig, Place, Start};
-use ottla_machine::{
-    Effects, Emit, Fault, Level, Name, Now, Owner, Spend, Time, planted, sometimes,
-};
+use ottla_machine::{Effects, Emit, Fault, Level, Name, Now, Owner, Spend, Time, plant, sometimes};
 use ottla_replica::{Promise, Replica};
 
 use crate::checkpoints::Known;
@@ -316,13 +314,10 @@ impl Shard {
                     let end = known.recovery_point;
                     Start::Clean { log_start, end }
                 } else {
-                    let forgotten = planted!(fx, "damage-cut-off");
+                    let from = known.recovery_point;
+                    plant!(fx, "durable-corruption-truncated" => let from = log_start);
                     Start::Recover {
-                        from: if forgotten {
-                            log_start
-                        } else {
-                            known.recovery_point
-                        },
+                        from,
                         log_start,
                         show: false,
                     }

@@ -12,7 +12,7 @@
 
 use ottla_log::{Absent, Found, Phase};
 use ottla_machine::{
-    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Parts, planted, sometimes,
+    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Parts, plant, sometimes,
 };
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, Promise, Replica};
@@ -22,8 +22,8 @@ use crate::operations::OpKind;
 use crate::partition::{Partition, Stage, Wait};
 use crate::question::{Asked, Asker, Lack, What};
 use crate::{
-    Answer, Isolation, Place, Question, Read, ReadAnswer, Refused, Shard, ShardReply, Source,
-    limits,
+    Answer, Isolation, Query, Read, ReadAnswer, Refused, ReplicaLocation, Shard, ShardReply,
+    Source, limits,
 };
 
 impl Shard {
@@ -36,7 +36,7 @@ impl Shard {
         }
         let id = asked.what.partition();
         let found = self.find(now, id, fx);
-        if let What::Question(_, Question::Relocate(to)) = asked.what {
+        if let What::Query(_, Query::Relocate(to)) = asked.what {
             let answer = match self.relocate(id, to) {
                 Ok(()) => Answer::Relocating,
                 Err(error) => refused(error, None),
@@ -106,9 +106,7 @@ impl Shard {
         }
         match &asked.what {
             What::Read(read) => self.answer_read(partition, replica, read, asked.end),
-            What::Question(_, question) => {
-                self.answer_question(partition, replica, *question, asked)
-            }
+            What::Query(_, question) => self.answer_question(partition, replica, *question, asked),
         }
     }
 
@@ -144,13 +142,9 @@ impl Shard {
         if !log.reaches(read.from) {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
-        let end = if planted!(log.switch(), "read-past-high-watermark") {
-            log.written()
-        } else if planted!(log.switch(), "read-past-last-stable-offset") {
-            replica.high_watermark()
-        } else {
-            visible(replica, read.isolation)
-        };
+        let end = visible(replica, read.isolation);
+        plant!(log.switch(), "read-past-high-watermark" => let end = log.written());
+        plant!(log.switch(), "read-past-last-stable-offset" => let end = end.max(replica.high_watermark()));
         if read.isolation == Isolation::ReadCommitted {
             answer.aborted = Some(Vec::new());
         }
@@ -159,8 +153,8 @@ impl Shard {
             return Ok(Answer::Read(answer));
         }
         let blocks = self.block_reads.held();
-        let first =
-            read.at_least_one && !planted!(log.switch(), "first-batch-not-returned-if-larger");
+        let first = read.at_least_one;
+        plant!(log.switch(), "first-batch-not-returned-if-larger" => let first = false);
         let slice = log.read(blocks, read.from, end, read.max_bytes, first)?;
         if slice.next >= end {
             demand_flush(replica, end, asked_end)?;
@@ -195,11 +189,11 @@ impl Shard {
         &self,
         partition: &Partition,
         replica: &Replica,
-        question: Question,
+        question: Query,
         asked: &Asked,
     ) -> Result<Answer, Lack> {
         match question {
-            Question::EpochEnd {
+            Query::EpochEnd {
                 current_leader_epoch,
                 leader_epoch,
             } => {
@@ -211,10 +205,10 @@ impl Shard {
                 })
             }
             // Followers respond too (KIP-664): a transaction can hang on one replica only.
-            Question::Producers => Ok(Answer::Producers(
+            Query::Producers => Ok(Answer::Producers(
                 replica.log().producer_entries().collect(),
             )),
-            Question::Place => Ok(Answer::Place(Place {
+            Query::Location => Ok(Answer::Location(ReplicaLocation {
                 topic: partition.topic.clone(),
                 index: partition.id.index,
                 dir: self.dirs[partition.dir].dir,
@@ -222,11 +216,9 @@ impl Shard {
                 future: self.relocations.future(&partition.id),
             })),
             // Answered before its log is looked at.
-            Question::Relocate(_) => Ok(Answer::Relocating),
-            Question::DeleteRecords { before } => {
-                answer_deletion(partition, replica, before, asked)
-            }
-            Question::ListOffset {
+            Query::Relocate(_) => Ok(Answer::Relocating),
+            Query::DeleteRecords { before } => answer_deletion(partition, replica, before, asked),
+            Query::ListOffset {
                 current_leader_epoch,
                 timestamp,
                 isolation,
@@ -258,11 +250,7 @@ impl Shard {
             LATEST_TIERED | EARLIEST_PENDING => Ok(listed(None)),
             LATEST => {
                 know_end(replica, isolation, end, asked_end)?;
-                let end = if planted!(log.switch(), "latest-offset-is-log-end") {
-                    log.assigned()
-                } else {
-                    end
-                };
+
                 Ok(listed(Some((end, NO_TIMESTAMP, epoch))))
             }
             MAX_TIMESTAMP => {
@@ -473,8 +461,8 @@ fn answer_deletion(
         return Err(ErrorCode::PolicyViolation.into());
     }
     if let Some(low_watermark) = asked.start {
-        let everywhere = leader.low_watermark() >= low_watermark
-            || planted!(replica.log().switch(), "deletion-answered-before-copies");
+        let everywhere = leader.low_watermark() >= low_watermark;
+        plant!(replica.log().switch(), "deletion-acked-before-followers" => let everywhere = true);
         return match everywhere {
             true => Ok(Answer::Deleted { low_watermark }),
             false => Err(Lack::Copies(low_watermark)),
@@ -488,8 +476,7 @@ fn answer_deletion(
     if to >= high_watermark {
         demand_flush(replica, high_watermark, asked.end)?;
     }
-    let outside = to < Offset(0) || to > high_watermark;
-    if outside && !planted!(replica.log().switch(), "deletion-beyond-the-end-accepted") {
+    if to < Offset(0) || to > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange.into());
     }
     Err(Lack::Delete(to))

@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 
 use ottla_log::Dirty;
 use ottla_machine::{
-    DiskOp, DiskOutput, Effects, Fault, File, Now, Offset, Time, planted, sometimes,
+    DiskOp, DiskOutput, Effects, Fault, File, Now, Offset, Time, plant, sometimes,
 };
 use ottla_replica::Promise;
 
@@ -251,9 +251,8 @@ impl Shard {
         fx: &mut Effects<Shard>,
     ) {
         let begun = self.ended(number);
-        if let Err(fault) = result
-            && !planted!(fx, "retried-sync")
-        {
+        plant!(fx, "retried-sync" => let result = Ok(DiskOutput::Done));
+        if let Err(fault) = result {
             let why = format!("a sync failed, what it covered may be lost; {fault}");
             return self.offline(begun.dir, why, fx); // H3
         }
@@ -268,11 +267,6 @@ impl Shard {
         if let Some(durable) = partition.unflushed.on_synced(number)
             && let Some(replica) = partition.replica_mut()
         {
-            let durable = if planted!(fx, "sync-credited-with-later-writes") {
-                replica.log().written()
-            } else {
-                durable
-            };
             replica.log_mut().on_durable(durable);
         }
         self.offsets_moved(begun.slot);

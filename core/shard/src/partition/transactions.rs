@@ -2,7 +2,7 @@
 //! and the marker that ends it, which is written like any batch.
 
 use ottla_log::BeginTransaction;
-use ottla_machine::{Effects, Now, Ticket, planted, sometimes};
+use ottla_machine::{Effects, Now, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Acks, Promise};
 
@@ -10,8 +10,8 @@ use crate::coordinator::Request;
 use crate::partition::append::refusal_of;
 use crate::partition::verification::{Producer, Verified, Write};
 use crate::{
-    AddPartition, Answer, Append, Call, CallId, EndTransaction, PartitionId, Shard, ShardReply,
-    Transactional, limits,
+    AddPartition, Answer, Append, CallId, EndTransaction, PartitionCall, PartitionId, Shard,
+    ShardReply, Transactional, limits,
 };
 
 /// Who waits for a call.
@@ -34,11 +34,11 @@ enum Called {
 
 impl Shard {
     /// Something is to be done elsewhere, for the partition in this slot.
-    pub(crate) fn call(&mut self, slot: u32, call: Call, fx: &mut Effects<Shard>) {
+    pub(crate) fn call(&mut self, slot: u32, call: PartitionCall, fx: &mut Effects<Shard>) {
         let number = self.number();
         let what = match &call {
-            Call::WriteMarkers(markers) => Called::Coordinator(markers.clone()),
-            Call::AddPartition(added) => {
+            PartitionCall::WriteMarkers(markers) => Called::Coordinator(markers.clone()),
+            PartitionCall::AddPartition(added) => {
                 let producer = (added.producer_id, added.producer_epoch);
                 let partition = &mut self.partitions[slot];
                 partition.verifications.ask(producer, number);
@@ -57,6 +57,7 @@ impl Shard {
     /// Keeps the results of an unloaded coordinator's calls from its successor. The successor sends
     /// the markers again, and must not complete a transaction while those are in flight.
     pub(crate) fn disown_marker_calls(&mut self, slot: u32) {
+        plant!(self.switch, "predecessors-markers-complete-transaction" => return);
         for caller in self.calls.values_mut() {
             if caller.slot == slot && matches!(caller.what, Called::Coordinator(_)) {
                 caller.what = Called::Unloaded;
@@ -169,7 +170,7 @@ impl Shard {
         fx: &mut Effects<Shard>,
     ) {
         let partition = &self.partitions[slot];
-        let call = Call::AddPartition(AddPartition {
+        let call = PartitionCall::AddPartition(AddPartition {
             transactional_id: claim.id.clone(),
             producer_id,
             producer_epoch,
@@ -275,20 +276,21 @@ impl Shard {
             partition.unflushed.want(appended.next);
         }
         // O2: what was committed with the transaction counts now, or never.
-        if let Some(coordinator) = &mut partition.coordinator
-            && !planted!(fx, "group-not-told-of-the-end")
-        {
+        let coordinator = partition.coordinator.as_mut();
+        plant!(fx, "group-misses-transaction-marker" => let coordinator = None);
+        if let Some(coordinator) = coordinator {
             let producer = (end.producer_id, end.producer_epoch);
             coordinator
                 .hosted
                 .load_marker(appended.base, producer, end.commit);
         }
-        if !planted!(fx, "verified-for-the-transaction-before") {
-            partition.verifications.on_ended(end.producer_id);
-        }
         self.counts.appends += 1;
         partition.cached_at = self.counts.appends;
         self.mark_dirty(slot);
+        plant!(fx, "verified-for-the-transaction-before" => return);
+        self.partitions[slot]
+            .verifications
+            .on_ended(end.producer_id);
     }
 }
 

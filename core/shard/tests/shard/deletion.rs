@@ -2,12 +2,12 @@
 
 use ottla_machine::Fault;
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Answer, Question, ShardCommand};
+use ottla_shard::{Answer, Query, ShardCommand};
 
 use crate::world::{Setting, World, list, partition};
 
-fn delete(before: i64) -> Question {
-    Question::DeleteRecords { before }
+fn delete(before: i64) -> Query {
+    Query::DeleteRecords { before }
 }
 
 fn filled(seed: u64) -> World {
@@ -121,11 +121,7 @@ fn no_crash_brings_back_what_was_answered() {
                 world.disk.write_fails = Some((0, Fault::Full));
             }
             let ticket = world.ticket();
-            world.ask(ShardCommand::Question(
-                ticket,
-                partition(1, 0),
-                delete(before),
-            ));
+            world.ask(ShardCommand::Query(ticket, partition(1, 0), delete(before)));
             for _ in 0..world.rng.below(40) {
                 world.turn();
             }
@@ -159,11 +155,7 @@ fn who_asks_while_the_checkpoints_are_saved_is_answered_as_well() {
         let mut tickets = Vec::new();
         for before in [3, 5, 5] {
             let ticket = world.ticket();
-            world.ask(ShardCommand::Question(
-                ticket,
-                partition(1, 0),
-                delete(before),
-            ));
+            world.ask(ShardCommand::Query(ticket, partition(1, 0), delete(before)));
             for _ in 0..world.rng.below(25) {
                 world.turn();
             }

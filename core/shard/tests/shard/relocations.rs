@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_machine::Dir;
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Answer, Question};
+use ottla_shard::{Answer, Query};
 
 use crate::cluster::Cluster;
 use crate::disk::ROOT;
@@ -26,14 +26,14 @@ fn cluster() -> Cluster {
 }
 
 fn place(world: &mut World) -> (Dir, bool) {
-    match world.question(1, 0, Question::Place) {
-        Answer::Place(place) => (place.dir, place.future.is_some()),
+    match world.question(1, 0, Query::Location) {
+        Answer::Location(place) => (place.dir, place.future.is_some()),
         other => panic!("{other:?}"),
     }
 }
 
 fn relocate(world: &mut World, to: Dir) {
-    let answer = world.question(1, 0, Question::Relocate(to));
+    let answer = world.question(1, 0, Query::Relocate(to));
     assert!(matches!(answer, Answer::Relocating), "{answer:?}");
 }
 
@@ -60,9 +60,9 @@ fn a_partition_moves_while_it_is_written_to() {
         let (from, _) = place(&mut world);
         let to = if from == ROOT { SECOND } else { ROOT };
         let ticket = world.ticket();
-        let wanted = Question::Relocate(to);
+        let wanted = Query::Relocate(to);
         let id = crate::world::partition(1, 0);
-        world.ask(ottla_shard::ShardCommand::Question(ticket, id, wanted));
+        world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
         for n in 0..40 {
             world.produce(1, 0, [-1, 1][n % 2], &format!("meanwhile-{n:0100}"));
             world.turn();
@@ -111,8 +111,8 @@ fn a_move_that_is_cut_off_loses_nothing_and_goes_on() {
         let to = if from == ROOT { SECOND } else { ROOT };
         let ticket = world.ticket();
         let id = crate::world::partition(1, 0);
-        let wanted = Question::Relocate(to);
-        world.ask(ottla_shard::ShardCommand::Question(ticket, id, wanted));
+        let wanted = Query::Relocate(to);
+        world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
         for n in 0..world.rng.below(400) {
             if n % 3 == 0 {
                 world.produce(1, 0, -1, &format!("meanwhile-{n:0100}"));
@@ -135,7 +135,7 @@ fn a_move_that_is_cut_off_loses_nothing_and_goes_on() {
 #[test]
 fn answers_to_bad_places() {
     let mut world = World::over(Media::new(1 << 30), cluster(), setting(1)).up();
-    let mut refused = |id, to| match world.question(id, 0, Question::Relocate(to)) {
+    let mut refused = |id, to| match world.question(id, 0, Query::Relocate(to)) {
         Answer::Refused(refused) => refused.error,
         other => panic!("{other:?}"),
     };
@@ -145,7 +145,7 @@ fn answers_to_bad_places() {
     world.cluster.topic("later", 7, 1);
     world.follow();
     world.run();
-    let Answer::Place(place) = world.question(7, 0, Question::Place) else {
+    let Answer::Location(place) = world.question(7, 0, Query::Location) else {
         panic!("it is there");
     };
     assert_eq!(place.dir, SECOND);
@@ -163,8 +163,8 @@ fn a_move_is_taken_back() {
         let id = crate::world::partition(1, 0);
         for to in [if from == ROOT { SECOND } else { ROOT }, from] {
             let ticket = world.ticket();
-            let wanted = Question::Relocate(to);
-            world.ask(ottla_shard::ShardCommand::Question(ticket, id, wanted));
+            let wanted = Query::Relocate(to);
+            world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
             for _ in 0..world.rng.below(12) {
                 world.turn();
             }
@@ -234,8 +234,8 @@ fn of_two_equal_directories_one_is_put_aside() {
         let (from, _) = place(&mut world);
         let ticket = world.ticket();
         let id = crate::world::partition(1, 0);
-        let wanted = Question::Relocate(if from == ROOT { SECOND } else { ROOT });
-        world.ask(ottla_shard::ShardCommand::Question(ticket, id, wanted));
+        let wanted = Query::Relocate(if from == ROOT { SECOND } else { ROOT });
+        world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
         let both = |world: &World| {
             let paths = ["t-0", "second/t-0"];
             paths.map(|path| world.disk.media.status(path).is_ok()) == [true; 2]

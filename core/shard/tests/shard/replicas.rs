@@ -7,7 +7,7 @@ use ottla_machine::{LeaderEpoch, Level, NodeId, Offset, Part};
 use ottla_protocol::ErrorCode;
 use ottla_record::{BuilderSettings, Compression};
 use ottla_shard::{
-    Answer, Fetched, Follower, Isolation, IsrAnswer, Question, Read, ShardCommand, Source,
+    Answer, Fetched, Follower, Isolation, IsrOutcome, Query, Read, ShardCommand, Source,
 };
 
 use crate::disk::Disk;
@@ -76,7 +76,7 @@ fn who_falls_behind_is_left_out_and_who_has_caught_up_comes_in() {
         None,
         "the controller has not said so yet"
     );
-    let granted = IsrAnswer::Granted(vec![NodeId(1)], 1);
+    let granted = IsrOutcome::Granted(vec![NodeId(1)], 1);
     let altered = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, granted);
     world.ask(altered);
     world.run();
@@ -120,7 +120,7 @@ fn who_has_died_keeps_nobody_out() {
     let mut world = world.up();
     world.answer_read(replicating(3, 0)).expect("an answer");
     let wish = world.wishes.pop().expect("it has everything");
-    let refused = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, IsrAnswer::Refused);
+    let refused = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, IsrOutcome::Refused);
     world.ask(refused);
     world.cluster.stops(3);
     world.follow();
@@ -678,8 +678,8 @@ fn a_deletion_is_answered_when_every_copy_in_sync_has_it() {
     world.run();
     world.answer_read(replicating(2, 1)).expect("an answer");
     let ticket = world.ticket();
-    let delete = Question::DeleteRecords { before: 1 };
-    world.ask(ShardCommand::Question(ticket, partition(1, 0), delete));
+    let delete = Query::DeleteRecords { before: 1 };
+    world.ask(ShardCommand::Query(ticket, partition(1, 0), delete));
     world.run();
     assert!(
         !world.answers.contains_key(&ticket),
@@ -755,7 +755,7 @@ fn follower_describes_its_producers() {
     };
     let records = batch(&["a", "b"], Compression::None, settings, 1000);
     give(&mut world, 0, |it| it.records = records);
-    let Answer::Producers(producers) = world.question(1, 0, Question::Producers) else {
+    let Answer::Producers(producers) = world.question(1, 0, Query::Producers) else {
         panic!("the follower rejected the request");
     };
     let found: Vec<_> = producers
@@ -770,7 +770,7 @@ fn follower_lists_offsets_only_for_the_debugging_replica() {
     let mut world = following(11);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
     let mut latest = |source, epoch| {
-        let question = Question::ListOffset {
+        let question = Query::ListOffset {
             current_leader_epoch: LeaderEpoch(epoch),
             timestamp: -1,
             isolation: by(-2),

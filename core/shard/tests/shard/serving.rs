@@ -3,7 +3,7 @@
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::ErrorCode;
 use ottla_record::{BuilderSettings, Compression};
-use ottla_shard::{Answer, Question, Read};
+use ottla_shard::{Answer, Query, Read};
 
 use crate::world::{Setting, World, batch, list, read_at};
 
@@ -215,7 +215,7 @@ fn offsets_by_time_and_epochs_by_number() {
         panic!("-7 is no question")
     };
     assert_eq!(refused.error, ErrorCode::UnsupportedVersion);
-    let end = Question::EpochEnd {
+    let end = Query::EpochEnd {
         current_leader_epoch: LeaderEpoch(1),
         leader_epoch: LeaderEpoch(0),
     };

@@ -7,7 +7,8 @@ use ottla_media::Media;
 use ottla_protocol::ErrorCode;
 use ottla_record::{BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value};
 use ottla_shard::{
-    Answer, Append, Call, CallId, EndTransaction, Isolation, Read, ShardCommand, Transactional,
+    Answer, Append, CallId, EndTransaction, Isolation, PartitionCall, Read, ShardCommand,
+    Transactional,
 };
 
 use crate::cluster::{Cluster, topic_id};
@@ -82,7 +83,9 @@ impl World {
     fn asked_for(&mut self) -> (CallId, String) {
         assert_eq!(self.calls.len(), 1, "one call for all");
         match self.calls.remove(0) {
-            (id, Call::AddPartition(add)) => (id, format!("{}-{}", add.topic, add.partition)),
+            (id, PartitionCall::AddPartition(add)) => {
+                (id, format!("{}-{}", add.topic, add.partition))
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -16,8 +16,8 @@ use ottla_metadata::METADATA_TOPIC;
 use ottla_protocol::ErrorCode;
 use ottla_record::{Batches, Builder, BuilderSettings, Compression};
 use ottla_shard::{
-    Answer, Append, Appended, Call, CallId, Isolation, PartitionId, Question, Read, ReadAnswer,
-    Shard, ShardCommand, ShardReply, Source, Start, WatchKey,
+    Answer, Append, Appended, CallId, Isolation, PartitionCall, PartitionId, Query, Read,
+    ReadAnswer, Shard, ShardCommand, ShardReply, Source, Start, WatchKey,
 };
 
 use crate::cluster::{Cluster, DIR_ID, NODE, topic_id};
@@ -98,8 +98,8 @@ pub struct World {
     pub answers: BTreeMap<Ticket, Answer>,
     pub sent: BTreeMap<Ticket, Sent>,
     pub ready: Vec<WatchKey>,
-    pub calls: Vec<(CallId, Call)>,
-    pub wishes: Vec<ottla_shard::IsrWish>,
+    pub calls: Vec<(CallId, PartitionCall)>,
+    pub wishes: Vec<ottla_shard::IsrProposal>,
     pub rounds: Vec<ottla_shard::FetchRound>,
     pub notes: Vec<(Level, String)>,
     pub offline: Vec<String>,
@@ -491,13 +491,9 @@ impl World {
         }
     }
 
-    pub fn question(&mut self, id: u8, index: i32, question: Question) -> Answer {
+    pub fn question(&mut self, id: u8, index: i32, question: Query) -> Answer {
         let ticket = self.ticket();
-        self.ask(ShardCommand::Question(
-            ticket,
-            partition(id, index),
-            question,
-        ));
+        self.ask(ShardCommand::Query(ticket, partition(id, index), question));
         self.run();
         self.answers
             .remove(&ticket)
@@ -640,8 +636,8 @@ pub fn watching(read: Read, slot: u32) -> (Read, WatchKey) {
     )
 }
 
-pub fn list(timestamp: i64) -> Question {
-    Question::ListOffset {
+pub fn list(timestamp: i64) -> Query {
+    Query::ListOffset {
         current_leader_epoch: LeaderEpoch::NONE,
         timestamp,
         isolation: Isolation::ReadUncommitted,
