@@ -45,7 +45,7 @@ pub struct BrokerConfig {
 impl BrokerConfig {
     /// How many connections may be open.
     pub fn max_connections(statics: &StaticConfig) -> usize {
-        usize::try_from(statics.whole("max.connections")).unwrap_or(usize::MAX)
+        usize::try_from(statics.integer("max.connections")).unwrap_or(usize::MAX)
     }
 
     /// Whether a listener is the controller's: it stands behind those for clients.
@@ -55,8 +55,8 @@ impl BrokerConfig {
 
     /// Types the settings. `node.id` must be set.
     pub fn new(statics: Arc<StaticConfig>, listeners: Vec<ListenerAddress>) -> BrokerConfig {
-        let size = |name: &str| usize::try_from(statics.whole(name)).ok();
-        let int = |name: &str| i32::try_from(statics.whole(name)).unwrap_or(i32::MAX);
+        let size = |name: &str| usize::try_from(statics.integer(name)).ok();
+        let int = |name: &str| i32::try_from(statics.integer(name)).unwrap_or(i32::MAX);
         BrokerConfig {
             node_id: NodeId(int("node.id")),
             listeners,
@@ -64,7 +64,7 @@ impl BrokerConfig {
             queued_max_request_bytes: size("queued.max.request.bytes")
                 .filter(|size| *size > 0)
                 .unwrap_or(limits::HELD_BYTES),
-            connections_max_idle_ms: statics.whole("connections.max.idle.ms"),
+            connections_max_idle_ms: statics.integer("connections.max.idle.ms"),
             max_connections: BrokerConfig::max_connections(&statics),
             fetch_max_bytes: size("fetch.max.bytes").unwrap_or(usize::MAX),
             max_incremental_fetch_session_cache_slots: size(

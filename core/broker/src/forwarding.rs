@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_controller::Refusal;
+use ottla_controller::ApiError;
 use ottla_machine::{Now, Time};
 use ottla_metadata::Resource;
 use ottla_protocol::messages::{
@@ -47,7 +47,7 @@ pub(crate) struct Rejected {
     /// Its position in the request.
     pub index: usize,
     pub resource: Resource,
-    pub refusal: Refusal,
+    pub refusal: ApiError,
 }
 
 /// The requests.

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use ottla_controller::{Controller, ControllerView, Response};
 use ottla_machine::{Emit, Endpoint, Now, Offset, Rng, Ticket, Time};
 use ottla_metadata::config::StaticConfig;
-use ottla_metadata::{Broker, Fold, Image};
+use ottla_metadata::{Broker, Image, ImageBuilder};
 use ottla_protocol::Uuid;
 use ottla_quorum::{
     Identity, LogSettings, PeerResponse, Place, Quorum, QuorumEvent, QuorumSettings, VoterEndpoint,
@@ -96,7 +96,7 @@ pub(crate) struct MetadataNode {
     quorum: Quorum,
     runtime: Runtime<Controller>,
     view: ControllerView,
-    fold: Fold,
+    fold: ImageBuilder,
     /// The fold has moved since the image was told.
     stale: bool,
     membership: Membership,
@@ -183,7 +183,7 @@ impl MetadataNode {
             quorum,
             runtime: Runtime::new(Controller::new(), Offset(0)),
             view,
-            fold: Fold::new(),
+            fold: ImageBuilder::new(),
             stale: false,
             shown: None,
             events: Vec::new(),

@@ -39,7 +39,7 @@ use ottla_machine::{
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
-use ottla_replicated::Refused;
+use ottla_replicated::AppendRejection;
 use ottla_shard::{Shard, ShardCommand, ShardReply};
 
 use crate::boot::founding::Founding;
@@ -318,9 +318,9 @@ impl Broker {
             }
             while let Some((ticket, request)) = self.front_mut().context.requests.pop_front() {
                 moved = true;
-                let travels = request.is_nodes() && !self.front_mut().is_of_node(ticket);
+                let travels = request.is_node_request() && !self.front_mut().is_of_node(ticket);
                 let Some(node) = &mut self.metadata_node else {
-                    let refused = Response::Refused(refusal(Refused::NotLeader));
+                    let refused = Response::Refused(refusal(AppendRejection::NotLeader));
                     self.front_mut().on_controller(now, ticket, refused);
                     continue;
                 };
@@ -503,7 +503,7 @@ impl Machine for Broker {
 }
 
 fn fetch_settings(settings: &StaticConfig) -> FetchSettings {
-    let int = |name: &str| i32::try_from(settings.whole(name)).unwrap_or(i32::MAX);
+    let int = |name: &str| i32::try_from(settings.integer(name)).unwrap_or(i32::MAX);
     FetchSettings {
         wait_max_ms: int("replica.fetch.wait.max.ms"),
         min_bytes: int("replica.fetch.min.bytes"),

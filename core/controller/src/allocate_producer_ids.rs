@@ -9,7 +9,7 @@ use ottla_protocol::messages::{MetadataRecord, ProducerIdsRecord};
 use crate::draft::Draft;
 use crate::membership::registered;
 use crate::view::At;
-use crate::{Refusal, limits};
+use crate::{ApiError, limits};
 
 /// The ids that were leased.
 pub(crate) fn decide(
@@ -17,7 +17,7 @@ pub(crate) fn decide(
     at: &At<'_>,
     broker: NodeId,
     epoch: i64,
-) -> Result<Range<i64>, Refusal> {
+) -> Result<Range<i64>, ApiError> {
     let broker = registered(draft.image(), broker, epoch)?;
     let first = draft.image().next_producer_id();
     let Some(next) = first.checked_add(limits::PRODUCER_IDS) else {

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::config::{
-    BadConfig, Kind, Layers, Scope, check_broker, check_client_metrics, check_group, check_topic,
-    entries, lookup, normalize,
+    BadConfig, ConfigType, Layers, Scope, check_broker, check_client_metrics, check_group,
+    check_topic, entries, lookup, normalize,
 };
 use ottla_metadata::{Image, Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -19,7 +19,7 @@ use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::topic_name::check_topic_name;
 use crate::view::At;
-use crate::{ConfigAlteration, ConfigChange, Refusal, limits};
+use crate::{ApiError, ConfigAlteration, ConfigChange, limits};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -28,7 +28,7 @@ pub(crate) fn decide(
     draft: &mut Draft,
     at: &At<'_>,
     alterations: &[ConfigAlteration],
-) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+) -> Result<Vec<Result<(), ApiError>>, ApiError> {
     let changes: usize = alterations.iter().map(|it| it.changes.len()).sum();
     if changes > limits::CONFIGS_PER_REQUEST {
         let most = limits::CONFIGS_PER_REQUEST;
@@ -39,7 +39,7 @@ pub(crate) fn decide(
     Ok(alterations.iter().map(alter).collect())
 }
 
-fn alter(draft: &mut Draft, at: &At<'_>, wanted: &ConfigAlteration) -> Result<(), Refusal> {
+fn alter(draft: &mut Draft, at: &At<'_>, wanted: &ConfigAlteration) -> Result<(), ApiError> {
     let resource = &wanted.resource;
     let before = draft.image().config(resource).cloned().unwrap_or_default();
     let scope = scope(resource)?;
@@ -98,7 +98,7 @@ pub(crate) fn write<'a>(
     }
 }
 
-fn scope(resource: &Resource) -> Result<Scope, Refusal> {
+fn scope(resource: &Resource) -> Result<Scope, ApiError> {
     match resource.kind {
         resource_type::TOPIC => Ok(Scope::Topic),
         resource_type::BROKER => Ok(Scope::Broker),
@@ -117,14 +117,14 @@ fn changed_value(
     name: &str,
     before: Option<&String>,
     change: &ConfigChange,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, ApiError> {
     let (verb, given) = match change {
         ConfigChange::Set(value) => return Ok(Some(value.clone())),
         ConfigChange::Delete => return Ok(None),
         ConfigChange::Append(given) => ("APPEND", given),
         ConfigChange::Subtract(given) => ("SUBTRACT", given),
     };
-    let key = lookup(scope, name).filter(|key| key.kind == Kind::List);
+    let key = lookup(scope, name).filter(|key| key.kind == ConfigType::List);
     let Some(key) = key else {
         let why = format!("Can't {verb} to key {name} because its type is not LIST.");
         return Err((ErrorCode::InvalidConfig, why));
@@ -158,7 +158,7 @@ fn judge(
     scope: Scope,
     name: &str,
     values: &BTreeMap<String, String>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let statics = &at.view.statics;
     if name.is_empty() {
         let why = match scope {
@@ -192,7 +192,7 @@ fn judge_broker(
     image: &Image,
     resource: &Resource,
     changed: &[(&String, Option<String>)],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let for_all = resource.name.is_empty();
     let elr = image.feature(ELR_VERSION) > 0;
     for (name, value) in changed {
@@ -219,7 +219,7 @@ fn judge_broker(
 }
 
 /// Kafka's codes: a broker judges its own configs before the controller does.
-fn refusal(scope: Scope, bad: &BadConfig) -> Refusal {
+fn refusal(scope: Scope, bad: &BadConfig) -> ApiError {
     let code = match (scope, bad) {
         (Scope::Broker, _)
         | (Scope::ClientMetrics, BadConfig::Unknown(..) | BadConfig::Conflict(_)) => {

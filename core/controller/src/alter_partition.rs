@@ -15,7 +15,7 @@ use crate::draft::Draft;
 use crate::election::{Rules, change};
 use crate::membership::{is_online, registered, rules};
 use crate::view::At;
-use crate::{IsrChange, IsrState, Refusal, internal_topics};
+use crate::{ApiError, IsrChange, IsrState, internal_topics};
 
 /// What became of each partition.
 pub(crate) fn decide(
@@ -24,7 +24,7 @@ pub(crate) fn decide(
     broker: NodeId,
     epoch: i64,
     partitions: Vec<IsrChange>,
-) -> Result<Vec<IsrState>, Refusal> {
+) -> Result<Vec<IsrState>, ApiError> {
     registered(draft.image(), broker, epoch)?;
     let states = partitions.into_iter().map(|wanted| {
         let state = alter(draft, at, broker, &wanted);

@@ -12,7 +12,7 @@ use crate::membership::{is_online, rules};
 use crate::placement::judge_replicas;
 use crate::reassignment::{Assignment, without};
 use crate::view::At;
-use crate::{Reassignment, Refusal};
+use crate::{ApiError, Reassignment};
 
 /// What became of each.
 pub(crate) fn decide(
@@ -20,7 +20,7 @@ pub(crate) fn decide(
     at: &At<'_>,
     partitions: &[Reassignment],
     factor_may_change: bool,
-) -> Vec<Result<(), Refusal>> {
+) -> Vec<Result<(), ApiError>> {
     let each = partitions.iter();
     each.map(|wanted| reassign(draft, at, wanted, factor_may_change))
         .collect()
@@ -31,7 +31,7 @@ fn reassign(
     at: &At<'_>,
     wanted: &Reassignment,
     factor_may_change: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let Reassignment { topic, index, .. } = wanted;
     let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
     let image = draft.image().clone();
@@ -74,7 +74,7 @@ fn cancel(
     index: i32,
     partition: &Partition,
     rules: &Rules<'_>,
-) -> Result<(Assignment, Vec<NodeId>), Refusal> {
+) -> Result<(Assignment, Vec<NodeId>), ApiError> {
     if !Assignment::of(partition).moves() {
         let why = "No partition reassignment is in progress.";
         return Err((ErrorCode::NoReassignmentInProgress, why.to_owned()));

@@ -5,7 +5,7 @@ use ottla_machine::NodeId;
 use ottla_metadata::Partition;
 use ottla_protocol::Uuid;
 
-use crate::Refusal;
+use crate::ApiError;
 use crate::draft::Draft;
 use crate::membership::{lose, place, registered};
 use crate::view::At;
@@ -16,7 +16,7 @@ pub(crate) fn decide(
     broker: NodeId,
     epoch: i64,
     partitions: &[(Uuid, i32, Uuid)],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let broker = registered(draft.image(), broker, epoch)?;
     for (topic, index, dir) in partitions {
         if broker.dirs.contains(dir) {

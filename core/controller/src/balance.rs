@@ -11,23 +11,28 @@ use ottla_metadata::{Image, Partition};
 use crate::draft::Draft;
 use crate::elect_leaders::elect;
 use crate::membership::{is_online, rules};
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::view::{At, Deadlines, Timer};
-use crate::{Election, limits};
+use crate::{ElectionType, limits};
 
 /// There is more than one broker, or will be.
-pub(crate) fn begin(soft: &mut Soft, at: &At<'_>, timers: &mut Deadlines) {
+pub(crate) fn begin(soft: &mut ControllerSoftState, at: &At<'_>, timers: &mut Deadlines) {
     if std::mem::replace(&mut soft.balances, true) {
         return;
     }
     if at.view.statics.is("auto.leader.rebalance.enable") {
-        timers.push(next(at, Election::Preferred));
+        timers.push(next(at, ElectionType::Preferred));
     }
-    timers.push(next(at, Election::Unclean));
+    timers.push(next(at, ElectionType::Unclean));
 }
 
 /// It is time to look. What is too much for one batch is done in the next one, at once.
-pub(crate) fn decide(draft: &mut Draft, at: &At<'_>, election: Election, timers: &mut Deadlines) {
+pub(crate) fn decide(
+    draft: &mut Draft,
+    at: &At<'_>,
+    election: ElectionType,
+    timers: &mut Deadlines,
+) {
     let image = draft.image().clone();
     let due = due(&image, at, election);
     let mut elected = 0;
@@ -41,13 +46,13 @@ pub(crate) fn decide(draft: &mut Draft, at: &At<'_>, election: Election, timers:
     });
 }
 
-fn next(at: &At<'_>, election: Election) -> (Timer, Option<ottla_machine::Time>) {
-    let whole = |name| at.view.statics.whole(name);
+fn next(at: &At<'_>, election: ElectionType) -> (Timer, Option<ottla_machine::Time>) {
+    let whole = |name| at.view.statics.integer(name);
     let ms = match election {
-        Election::Preferred => {
+        ElectionType::Preferred => {
             whole("leader.imbalance.check.interval.seconds").saturating_mul(1_000)
         }
-        Election::Unclean => whole("unclean.leader.election.interval.ms"),
+        ElectionType::Unclean => whole("unclean.leader.election.interval.ms"),
     };
     (Timer::Elect(election), Some(at.now.mono.after_ms(ms)))
 }
@@ -56,7 +61,7 @@ fn next(at: &At<'_>, election: Election) -> (Timer, Option<ottla_machine::Time>)
 fn due<'a>(
     image: &'a Image,
     at: &'a At<'_>,
-    election: Election,
+    election: ElectionType,
 ) -> impl Iterator<Item = (&'a str, i32)> {
     let can = move |partition: &Partition, node: &NodeId| is_online(image, partition, *node);
     let deserted = move |partition: &Partition| {
@@ -69,11 +74,11 @@ fn due<'a>(
         })
     };
     image.topics().flat_map(move |topic| {
-        let looks = election == Election::Preferred || rules(image, at, topic).unclean;
+        let looks = election == ElectionType::Preferred || rules(image, at, topic).unclean;
         let partitions = topic.partitions.iter().enumerate().filter(move |_| looks);
         let due = partitions.filter(move |(_, partition)| match election {
-            Election::Preferred => displaced(partition),
-            Election::Unclean => deserted(partition),
+            ElectionType::Preferred => displaced(partition),
+            ElectionType::Unclean => deserted(partition),
         });
         due.map(|(index, _)| (&*topic.name, index as i32))
     })

@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
     FeatureLevelRecord, MetadataRecord,
 };
 
-use crate::Refusal;
+use crate::ApiError;
 use crate::draft::Draft;
 use crate::features::{ELR_VERSION, unreadable};
 use crate::view::At;
@@ -26,7 +26,7 @@ pub(crate) fn decide(
     at: &At<'_>,
     in_transaction: bool,
     records: Result<Vec<Bytes>, String>,
-) -> Result<bool, Refusal> {
+) -> Result<bool, ApiError> {
     let refused = |why: String| (ErrorCode::UnsupportedVersion, why);
     if let Some(why) = unreadable(draft.image().features()) {
         return Err(refused(why));
@@ -125,7 +125,7 @@ fn feature(name: &str, feature_level: i16) -> MetadataRecord<'_> {
 
 /// The features of a fresh cluster as the values of records, for its `bootstrap.checkpoint`.
 pub fn feature_values(features: &[(&str, i16)]) -> Vec<Bytes> {
-    let fold = ottla_metadata::Fold::new();
+    let fold = ottla_metadata::ImageBuilder::new();
     let mut draft = Draft::new(&fold, Offset(0));
     for (name, level) in features.iter().filter(|(_, level)| *level > 0) {
         draft.push(feature(name, *level));

@@ -7,18 +7,18 @@ use ottla_protocol::messages::{BrokerRegistrationChangeRecord, MetadataRecord};
 
 use crate::draft::Draft;
 use crate::membership::{fence, hand_over, leave, registered, unfence};
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::view::{At, Deadlines};
-use crate::{Heartbeat, HeartbeatAnswer, Refusal};
+use crate::{ApiError, Heartbeat, HeartbeatReply};
 
 /// What the broker is now.
 pub(crate) fn decide(
     draft: &mut Draft,
-    soft: &mut Soft,
+    soft: &mut ControllerSoftState,
     at: &At<'_>,
     beat: &Heartbeat,
     timers: &mut Deadlines,
-) -> Result<HeartbeatAnswer, Refusal> {
+) -> Result<HeartbeatReply, ApiError> {
     let broker = registered(draft.image(), beat.broker, beat.epoch)?;
     soft.sessions.touch(broker.id, at, timers);
     soft.sessions.applied(broker.id, beat.metadata_offset);
@@ -43,7 +43,7 @@ pub(crate) fn decide(
         .image()
         .broker(broker.id)
         .is_none_or(|broker| broker.fenced);
-    Ok(HeartbeatAnswer {
+    Ok(HeartbeatReply {
         caught_up,
         fenced,
         should_shut_down,
@@ -51,7 +51,7 @@ pub(crate) fn decide(
 }
 
 /// A session has ended.
-pub(crate) fn expire(draft: &mut Draft, soft: &mut Soft, at: &At<'_>, node: NodeId) {
+pub(crate) fn expire(draft: &mut Draft, soft: &mut ControllerSoftState, at: &At<'_>, node: NodeId) {
     soft.sessions.forget(node);
     let broker = draft.image().broker(node).cloned();
     if let Some(broker) = broker.filter(|broker| !broker.fenced) {
@@ -61,7 +61,12 @@ pub(crate) fn expire(draft: &mut Draft, soft: &mut Soft, at: &At<'_>, node: Node
 }
 
 /// From the first wish on its partitions are handed over; once it leads none and everybody knows, it may stop.
-fn shut_down(draft: &mut Draft, soft: &mut Soft, at: &At<'_>, broker: &Broker) -> bool {
+fn shut_down(
+    draft: &mut Draft,
+    soft: &mut ControllerSoftState,
+    at: &At<'_>,
+    broker: &Broker,
+) -> bool {
     let begins = !broker.in_controlled_shutdown;
     if begins {
         let change = BrokerRegistrationChangeRecord {

@@ -7,12 +7,12 @@ use ottla_machine::{
     Cause, Decision, Emit, Entry, LeaderEpoch, NoJob, Now, Offset, Release, Replicated, planted,
 };
 use ottla_metadata::levels::METADATA_VERSION;
-use ottla_metadata::{Fold, Image, Unfit};
+use ottla_metadata::{Image, ImageBuilder, ReplayError};
 use ottla_protocol::ErrorCode;
 
 use crate::draft::Draft;
 use crate::sessions::Sessions;
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::view::{At, ControllerView, Deadlines, Timer};
 use crate::{
     Request, Response, allocate_producer_ids, alter_configs, alter_partition,
@@ -24,10 +24,10 @@ use crate::{
 /// The metadata to the tail of its log, and the decisions about it.
 #[derive(Clone, Debug, Default)]
 pub struct Controller {
-    fold: Fold,
+    fold: ImageBuilder,
     /// Where the next append will be (C5).
     next: Offset,
-    unfit: Option<Unfit>,
+    unfit: Option<ReplayError>,
 }
 
 impl Controller {
@@ -37,7 +37,7 @@ impl Controller {
     }
 
     /// Creates a controller from already replayed committed records.
-    pub fn from_committed(fold: Fold) -> Controller {
+    pub fn from_committed(fold: ImageBuilder) -> Controller {
         let next = fold.image().offset.plus(1);
         Controller {
             fold,
@@ -53,7 +53,7 @@ impl Controller {
 
     /// The first inconsistent record of the log. Such a log must not be used, and no decision is
     /// made on it.
-    pub fn unfit(&self) -> Option<&Unfit> {
+    pub fn unfit(&self) -> Option<&ReplayError> {
         self.unfit.as_ref()
     }
 
@@ -66,7 +66,7 @@ impl Controller {
     fn answer(
         &self,
         draft: &mut Draft,
-        soft: &mut Soft,
+        soft: &mut ControllerSoftState,
         at: &At<'_>,
         request: Request,
         timers: &mut Deadlines,
@@ -128,7 +128,7 @@ impl Controller {
     fn change(
         &self,
         draft: &mut Draft,
-        soft: &mut Soft,
+        soft: &mut ControllerSoftState,
         at: &At<'_>,
         request: Request,
     ) -> Response {
@@ -196,12 +196,12 @@ impl Replicated for Controller {
     type Response = Response;
     type Record = Bytes;
     type View = ControllerView;
-    type Soft = Soft;
+    type Soft = ControllerSoftState;
     type Call = Infallible;
     type Timer = Timer;
     type Job = NoJob;
 
-    fn begin(&self, now: Now, view: &ControllerView) -> (Soft, Deadlines) {
+    fn begin(&self, now: Now, view: &ControllerView) -> (ControllerSoftState, Deadlines) {
         // Each leader term draws from a stream of its own: the log has grown since the last one began.
         let rng = view.rng.child(self.next.0 as u64);
         let mut sessions = Sessions::default();
@@ -211,7 +211,7 @@ impl Replicated for Controller {
         for broker in self.image().brokers().filter(|it| !it.fenced && expects) {
             sessions.touch(broker.id, &At { now, view }, &mut deadlines);
         }
-        let mut soft = Soft {
+        let mut soft = ControllerSoftState {
             rng,
             sessions,
             balances: false,
@@ -224,7 +224,7 @@ impl Replicated for Controller {
 
     fn decide(
         &self,
-        soft: &mut Soft,
+        soft: &mut ControllerSoftState,
         now: Now,
         view: &ControllerView,
         cause: Cause<Controller>,
@@ -269,7 +269,7 @@ impl Replicated for Controller {
         }
         let applied = match entry {
             Entry::Record { record, .. } => self.fold.apply(offset, LeaderEpoch::NONE, record),
-            Entry::Marker { .. } => Err(Unfit {
+            Entry::Marker { .. } => Err(ReplayError {
                 offset,
                 why: "it ends a transaction of a producer".to_owned(),
             }),
@@ -282,5 +282,5 @@ impl Replicated for Controller {
         self.next = end;
     }
 
-    fn committed(&self, _: &mut Soft, _: Offset, _: &mut Vec<Infallible>) {}
+    fn committed(&self, _: &mut ControllerSoftState, _: Offset, _: &mut Vec<Infallible>) {}
 }

@@ -12,15 +12,15 @@ use ottla_protocol::messages::MetadataRecord;
 use crate::draft::Draft;
 use crate::internal_topics::is_internal;
 use crate::placement::{judge, new_partition, spread};
-use crate::soft::Soft;
-use crate::{MorePartitions, Refusal, limits};
+use crate::soft::ControllerSoftState;
+use crate::{ApiError, NewPartitions, limits};
 
 /// What became of each.
 pub(crate) fn decide(
     draft: &mut Draft,
-    soft: &mut Soft,
-    topics: &[MorePartitions],
-) -> Vec<(String, Result<(), Refusal>)> {
+    soft: &mut ControllerSoftState,
+    topics: &[NewPartitions],
+) -> Vec<(String, Result<(), ApiError>)> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in topics {
         *times.entry(&topic.name).or_default() += 1;
@@ -44,9 +44,9 @@ pub(crate) fn decide(
 fn add(
     draft: &mut Draft,
     rng: &mut Rng,
-    wanted: &MorePartitions,
+    wanted: &NewPartitions,
     room: &mut usize,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let name = &wanted.name;
     let Some(topic) = draft.image().topic_named(name).cloned() else {
         let why = "This server does not host this topic-partition.";
@@ -94,7 +94,7 @@ fn add(
 }
 
 /// By how many partitions a topic is to grow.
-fn how_many(topic: &Topic, wanted: i32) -> Result<usize, Refusal> {
+fn how_many(topic: &Topic, wanted: i32) -> Result<usize, ApiError> {
     let name = &topic.name;
     let there = topic.partitions.len();
     let why = match usize::try_from(wanted) {

@@ -15,10 +15,10 @@ use ottla_protocol::{ErrorCode, Uuid};
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::placement::{judge, new_partition, spread};
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::topic_name::check_topic_name;
 use crate::view::At;
-use crate::{Created, NewTopic, Refusal, internal_topics, limits};
+use crate::{ApiError, CreatedTopic, NewTopic, internal_topics, limits};
 
 /// The log that keeps the metadata; its directory is beside those of the topics.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
@@ -26,10 +26,10 @@ const CLUSTER_METADATA: &str = "__cluster_metadata";
 /// What became of each.
 pub(crate) fn decide(
     draft: &mut Draft,
-    soft: &mut Soft,
+    soft: &mut ControllerSoftState,
     at: &At<'_>,
     mut topics: Vec<NewTopic>,
-) -> Vec<(String, Result<Created, Refusal>)> {
+) -> Vec<(String, Result<CreatedTopic, ApiError>)> {
     for topic in &mut topics {
         internal_topics::choose_replication(draft.image(), at, topic);
     }
@@ -59,7 +59,7 @@ fn create(
     at: &At<'_>,
     topic: &NewTopic,
     room: &mut usize,
-) -> Result<Created, Refusal> {
+) -> Result<CreatedTopic, ApiError> {
     check_name(draft.image(), &topic.name)?;
     let invalid = |bad: BadConfig| (ErrorCode::InvalidConfig, bad.to_string());
     let configs = given(&topic.configs).map_err(invalid)?;
@@ -71,7 +71,7 @@ fn create(
     check_topic(&layers).map_err(invalid)?;
     let placed = place(draft.image(), rng, at, topic, *room)?;
     *room -= placed.len();
-    let created = Created {
+    let created = CreatedTopic {
         id: if planted!(at.view.switch, "topic-recreated-keeps-id") {
             unused_id(draft.image(), &mut at.view.rng.clone())
         } else {
@@ -105,7 +105,7 @@ fn create(
     Ok(created)
 }
 
-fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
+fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     check_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, why))?;
     if name == CLUSTER_METADATA {
         let why = format!("{name} is the cluster's own log");
@@ -115,7 +115,7 @@ fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
         let why = format!("Topic '{name}' already exists.");
         return Err((ErrorCode::TopicAlreadyExists, why));
     }
-    if let Some(other) = image.alike(name) {
+    if let Some(other) = image.colliding_topic(name) {
         let why = format!(
             "topic {name} would be taken for {other} in metrics, where '.' and '_' are the same"
         );
@@ -131,7 +131,7 @@ fn place(
     at: &At<'_>,
     topic: &NewTopic,
     room: usize,
-) -> Result<Vec<Vec<NodeId>>, Refusal> {
+) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let too_many = (
         ErrorCode::PolicyViolation,
         format!(
@@ -157,7 +157,7 @@ fn place(
     }
     let statics = &at.view.statics;
     let partitions = match topic.partitions {
-        -1 => i32::try_from(statics.whole("num.partitions")).unwrap_or(i32::MAX),
+        -1 => i32::try_from(statics.integer("num.partitions")).unwrap_or(i32::MAX),
         given if given > 0 => given,
         _ => {
             let why = "Number of partitions was set to an invalid non-positive value.";
@@ -165,7 +165,7 @@ fn place(
         }
     };
     let factor = match topic.replication_factor {
-        -1 => i16::try_from(statics.whole("default.replication.factor")).unwrap_or(i16::MAX),
+        -1 => i16::try_from(statics.integer("default.replication.factor")).unwrap_or(i16::MAX),
         given if given > 0 => given,
         _ => {
             let why = "Replication factor must be larger than 0, or -1 to use the default value.";

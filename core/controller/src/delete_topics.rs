@@ -7,10 +7,10 @@ use ottla_protocol::messages::{MetadataRecord, RemoveTopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
-use crate::{Deleted, Refusal};
+use crate::{ApiError, DeletedTopic};
 
 /// What became of each.
-pub(crate) fn decide(draft: &mut Draft, topics: Vec<(Option<String>, Uuid)>) -> Vec<Deleted> {
+pub(crate) fn decide(draft: &mut Draft, topics: Vec<(Option<String>, Uuid)>) -> Vec<DeletedTopic> {
     let mut asked = BTreeSet::new();
     let mut twice = BTreeSet::new();
     for topic in &topics {
@@ -42,7 +42,7 @@ fn find(
     name: Option<&str>,
     id: Uuid,
     is_twice: bool,
-) -> Result<(String, Uuid), Refusal> {
+) -> Result<(String, Uuid), ApiError> {
     let invalid = |why: &str| Err((ErrorCode::InvalidRequest, why.to_owned()));
     if is_twice {
         return invalid("the request names this topic more than once");

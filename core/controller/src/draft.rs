@@ -5,19 +5,19 @@
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::levels::{self, METADATA_VERSION};
-use ottla_metadata::{Fold, Image};
+use ottla_metadata::{Image, ImageBuilder};
 use ottla_protocol::messages::{BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
 
 /// What is about to be decided.
 pub(crate) struct Draft {
-    fold: Fold,
+    fold: ImageBuilder,
     first: Offset,
     records: Vec<Bytes>,
 }
 
 impl Draft {
     /// Nothing yet; the first record will be appended at `first`.
-    pub(crate) fn new(fold: &Fold, first: Offset) -> Draft {
+    pub(crate) fn new(fold: &ImageBuilder, first: Offset) -> Draft {
         Draft {
             fold: fold.clone(),
             first,

@@ -9,15 +9,15 @@ use crate::draft::Draft;
 use crate::election::{Rules, change};
 use crate::membership::{is_online, rules};
 use crate::view::At;
-use crate::{Elected, Election, Refusal};
+use crate::{ApiError, ElectionResult, ElectionType};
 
 /// What became of each partition; of all of them (`None`), only where something was to be done.
 pub(crate) fn decide(
     draft: &mut Draft,
     at: &At<'_>,
-    election: Election,
+    election: ElectionType,
     partitions: Option<Vec<(String, i32)>>,
-) -> Vec<Elected> {
+) -> Vec<ElectionResult> {
     let of_all = partitions.is_none();
     let partitions = partitions.unwrap_or_else(|| {
         let topics = draft.image().topics();
@@ -42,10 +42,10 @@ pub(crate) fn decide(
 pub(crate) fn elect(
     draft: &mut Draft,
     at: &At<'_>,
-    election: Election,
+    election: ElectionType,
     name: &str,
     index: i32,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let image = draft.image().clone();
     let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
     let topic = image.topic_named(name);
@@ -56,7 +56,7 @@ pub(crate) fn elect(
     let preferred = partition.replicas.first().copied().unwrap_or(NodeId(-1));
     let may_lead = |node| is_online(&image, partition, node);
     let (needed, elected) = match election {
-        Election::Preferred => {
+        ElectionType::Preferred => {
             let can = partition.isr.contains(&preferred) && may_lead(preferred);
             let record = PartitionChangeRecord {
                 leader: preferred.0,
@@ -64,7 +64,7 @@ pub(crate) fn elect(
             };
             (partition.leader != preferred, can.then_some(record))
         }
-        Election::Unclean => {
+        ElectionType::Unclean => {
             let rules = Rules {
                 unclean: true,
                 may_lead: &may_lead,
@@ -88,11 +88,11 @@ pub(crate) fn elect(
             ErrorCode::ElectionNotNeeded,
             "Leader election not needed for topic partition.",
         ),
-        (.., Election::Preferred) => (
+        (.., ElectionType::Preferred) => (
             ErrorCode::PreferredLeaderNotAvailable,
             "The preferred leader was not available.",
         ),
-        (.., Election::Unclean) => (
+        (.., ElectionType::Unclean) => (
             ErrorCode::EligibleLeadersNotAvailable,
             "Eligible topic partition leaders are not available.",
         ),

@@ -86,7 +86,9 @@ fn assign(
     let replicas = assignment.as_ref().map(|it| &it.replicas);
     let replicas = replicas.unwrap_or(&partition.replicas);
     let adding = assignment.as_ref().map(|it| it.adding.len());
-    let settled = adding.map_or(partition.settled(), |adding| replicas.len() - adding);
+    let settled = adding.map_or(partition.replication_factor(), |adding| {
+        replicas.len() - adding
+    });
     let mut next = Next {
         replicas,
         enough: rules.min_isr.min(settled),

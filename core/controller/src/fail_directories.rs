@@ -5,7 +5,7 @@ use ottla_machine::NodeId;
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{BrokerRegistrationChangeRecord, MetadataRecord};
 
-use crate::Refusal;
+use crate::ApiError;
 use crate::draft::Draft;
 use crate::membership::{fence, leave, leave_failed, registered};
 use crate::view::At;
@@ -16,7 +16,7 @@ pub(crate) fn decide(
     broker: NodeId,
     epoch: i64,
     failed: &[Uuid],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let broker = registered(draft.image(), broker, epoch)?;
     let left = broker.dirs.iter().filter(|dir| !failed.contains(dir));
     let left: Vec<Uuid> = left.copied().collect();

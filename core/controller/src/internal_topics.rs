@@ -11,7 +11,7 @@ use ottla_metadata::{Image, Partition, Resource, Topic};
 use crate::draft::Draft;
 use crate::reassignment::{Assignment, without};
 use crate::view::At;
-use crate::{NewTopic, Reassignment, Refusal, alter_configs, alter_partition_reassignments};
+use crate::{ApiError, NewTopic, Reassignment, alter_configs, alter_partition_reassignments};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -87,13 +87,13 @@ pub fn internal_topic(name: &str, statics: &StaticConfig) -> Option<NewTopic> {
     let configs = topic.configs.iter().map(|(key, value)| {
         let value = match value {
             Value::Fixed(text) => (*text).to_owned(),
-            Value::Setting(name) => statics.whole(name).to_string(),
+            Value::Setting(name) => statics.integer(name).to_string(),
         };
         ((*key).to_owned(), Some(value))
     });
     Some(NewTopic {
         name: name.to_owned(),
-        partitions: i32::try_from(statics.whole(topic.partitions)).unwrap_or(i32::MAX),
+        partitions: i32::try_from(statics.integer(topic.partitions)).unwrap_or(i32::MAX),
         replication_factor: if automatic { AUTOMATIC } else { replicas },
         assignments: Vec::new(),
         configs: configs.collect(),
@@ -102,7 +102,7 @@ pub fn internal_topic(name: &str, statics: &StaticConfig) -> Option<NewTopic> {
 
 impl InternalTopic {
     fn replicas(&self, statics: &StaticConfig) -> i16 {
-        i16::try_from(statics.whole(self.replication_factor)).unwrap_or(i16::MAX)
+        i16::try_from(statics.integer(self.replication_factor)).unwrap_or(i16::MAX)
     }
 }
 
@@ -121,14 +121,14 @@ pub(crate) fn choose_replication(image: &Image, at: &At<'_>, request: &mut NewTo
         let is_minimal =
             |it: &&mut (String, Option<String>)| it.0 == MIN_ISR && it.1.as_deref() == Some("1");
         if let Some((_, value)) = request.configs.iter_mut().find(is_minimal) {
-            *value = Some(statics.whole(TRANSACTION_MIN_ISR).to_string());
+            *value = Some(statics.integer(TRANSACTION_MIN_ISR).to_string());
         }
     }
 }
 
 /// Adds a newly registered broker to the internal partitions that had too few brokers to choose
 /// from. A partition that is missing from an older broker was limited on purpose and is left alone.
-pub(crate) fn extend_to(draft: &mut Draft, at: &At<'_>, new: NodeId) -> Result<(), Refusal> {
+pub(crate) fn extend_to(draft: &mut Draft, at: &At<'_>, new: NodeId) -> Result<(), ApiError> {
     let image = draft.image();
     let older = image.brokers().map(|broker| broker.id);
     let older: Vec<NodeId> = older.filter(|id| *id != new).collect();
@@ -174,9 +174,9 @@ pub(crate) fn raise_min_isr(draft: &mut Draft, at: &At<'_>, topic: &Topic, befor
             .all(|it| it.replicas.len() >= INTERNAL_TOPIC_REPLICAS && !Assignment::of(it).moves())
     });
     let statics = at.view.statics.for_cluster_size(INTERNAL_TOPIC_REPLICAS);
-    let min_isr = statics.whole(TRANSACTION_MIN_ISR);
+    let min_isr = statics.integer(TRANSACTION_MIN_ISR);
     let layers = image.layers(Some(&topic.name), at.view.node, &statics);
-    if !has_grown || layers.whole(MIN_ISR) >= min_isr {
+    if !has_grown || layers.integer(MIN_ISR) >= min_isr {
         return;
     }
     let value = Some(min_isr.to_string());

@@ -67,10 +67,10 @@ pub use controller::Controller;
 pub use features::{FRESH_FEATURES, READABLE_FEATURES};
 pub use internal_topics::internal_topic;
 pub use messages::{
-    ConfigAlteration, ConfigChange, Created, Deleted, Elected, Election, FeatureChange,
-    FeatureUpdate, Heartbeat, HeartbeatAnswer, IsrChange, IsrState, MorePartitions, NewTopic,
-    QuorumMembers, Reassignment, Refusal, Registration, Request, Response, refusal,
+    ApiError, ConfigAlteration, ConfigChange, CreatedTopic, DeletedTopic, ElectionResult,
+    ElectionType, FeatureChange, FeatureUpdate, Heartbeat, HeartbeatReply, IsrChange, IsrState,
+    NewPartitions, NewTopic, QuorumMembers, Reassignment, Registration, Request, Response, refusal,
 };
-pub use soft::Soft;
+pub use soft::ControllerSoftState;
 pub use topic_name::check_topic_name;
 pub use view::{ControllerView, Timer};

@@ -7,17 +7,17 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::Refusal;
+use crate::ApiError;
 use crate::draft::Draft;
 use crate::election::{Rules, change};
 use crate::features::ELR_VERSION;
 use crate::placement::UNASSIGNED;
 use crate::reassignment::without;
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::view::At;
 
 /// The broker of this number, if the request comes from its present life (C5).
-pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Broker, Refusal> {
+pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Broker, ApiError> {
     match image.broker(node) {
         Some(broker) if broker.epoch == epoch => Ok(Broker::clone(broker)),
         Some(broker) => Err((
@@ -99,7 +99,7 @@ pub(crate) fn leave(draft: &mut Draft, at: &At<'_>, node: NodeId, uncleanly: boo
 
 /// It is about to stop: it is in no ISR from now on, and others lead. Where nobody else has everything, but somebody is there who can come to have it, it goes
 /// on leading until then. (Apache Kafka leaves such a partition without a leader until the node is back.)
-pub(crate) fn hand_over(draft: &mut Draft, soft: &Soft, at: &At<'_>, node: NodeId) {
+pub(crate) fn hand_over(draft: &mut Draft, soft: &ControllerSoftState, at: &At<'_>, node: NodeId) {
     let image = draft.image().clone();
     let comes = |other: &NodeId| {
         let broker = image.broker(*other);
@@ -167,7 +167,7 @@ fn each_partition(
 pub(crate) fn rules<'a>(image: &'a Image, at: &At<'_>, topic: &Topic) -> Rules<'a> {
     let layers = image.layers(Some(&topic.name), at.view.node, &at.view.statics);
     Rules {
-        min_isr: usize::try_from(layers.whole("min.insync.replicas")).unwrap_or(1),
+        min_isr: usize::try_from(layers.integer("min.insync.replicas")).unwrap_or(1),
         elr: image.feature(ELR_VERSION) > 0,
         unclean: layers.is("unclean.leader.election.enable")
             || planted!(at.view.switch, "any-replica-elected"),

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange, Resource};
 use ottla_protocol::{ErrorCode, Uuid};
-use ottla_replicated::Refused;
+use ottla_replicated::AppendRejection;
 
 /// An error code and message.
-pub type Refusal = (ErrorCode, String);
+pub type ApiError = (ErrorCode, String);
 
 /// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub enum Request {
     /// Add partitions to topics.
     CreatePartitions {
         /// Each name once.
-        topics: Vec<MorePartitions>,
+        topics: Vec<NewPartitions>,
         /// Validate without applying.
         validate_only: bool,
     },
@@ -67,7 +67,7 @@ pub enum Request {
     /// Other leaders for these partitions, or for all.
     ElectLeaders {
         /// Which ones.
-        election: Election,
+        election: ElectionType,
         /// Topic and index of each.
         partitions: Option<Vec<(String, i32)>>,
     },
@@ -133,7 +133,7 @@ impl Request {
     }
 
     /// Whether a node may send this request on its own behalf, which includes topic auto-creation.
-    pub fn is_nodes(&self) -> bool {
+    pub fn is_node_request(&self) -> bool {
         match self {
             Request::CreateTopics { validate_only, .. } => !validate_only,
             Request::Bootstrap { .. } => false,
@@ -164,7 +164,7 @@ pub struct QuorumMembers {
 
 /// Which leader an administrator wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Election {
+pub enum ElectionType {
     /// The first of the replicas, when it is in sync.
     Preferred,
     /// Elects any replica of a leaderless partition. It may be missing records.
@@ -172,45 +172,45 @@ pub enum Election {
 }
 
 /// The topic, index and result of one partition's election.
-pub type Elected = (String, i32, Result<(), Refusal>);
+pub type ElectionResult = (String, i32, Result<(), ApiError>);
 
 /// A controller response: the variant named after the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
     /// Whether the cluster was fresh.
-    Bootstrap(Result<bool, Refusal>),
+    Bootstrap(Result<bool, ApiError>),
     /// Written.
-    RegisterController(Result<(), Refusal>),
+    RegisterController(Result<(), ApiError>),
     /// The broker's epoch.
-    RegisterBroker(Result<i64, Refusal>),
+    RegisterBroker(Result<i64, ApiError>),
     /// The broker's current state.
-    BrokerHeartbeat(Result<HeartbeatAnswer, Refusal>),
+    BrokerHeartbeat(Result<HeartbeatReply, ApiError>),
     /// Each name once.
-    CreateTopics(Vec<(String, Result<Created, Refusal>)>),
+    CreateTopics(Vec<(String, Result<CreatedTopic, ApiError>)>),
     /// Results in request order.
-    DeleteTopics(Vec<Deleted>),
+    DeleteTopics(Vec<DeletedTopic>),
     /// Each name once.
-    CreatePartitions(Vec<(String, Result<(), Refusal>)>),
+    CreatePartitions(Vec<(String, Result<(), ApiError>)>),
     /// Results in request order.
-    AlterConfigs(Vec<Result<(), Refusal>>),
+    AlterConfigs(Vec<Result<(), ApiError>>),
     /// Each partition.
-    ElectLeaders(Vec<Elected>),
+    ElectLeaders(Vec<ElectionResult>),
     /// Results in request order.
-    AlterPartitionReassignments(Vec<Result<(), Refusal>>),
+    AlterPartitionReassignments(Vec<Result<(), ApiError>>),
     /// The result of the removal.
-    UnregisterBroker(Result<(), Refusal>),
+    UnregisterBroker(Result<(), ApiError>),
     /// All of them, or none.
-    UpdateFeatures(Result<(), Refusal>),
+    UpdateFeatures(Result<(), ApiError>),
     /// Written.
-    FailDirectories(Result<(), Refusal>),
+    FailDirectories(Result<(), ApiError>),
     /// Written.
-    AssignReplicasToDirs(Result<(), Refusal>),
+    AssignReplicasToDirs(Result<(), ApiError>),
     /// Results in request order.
-    AlterPartition(Result<Vec<IsrState>, Refusal>),
+    AlterPartition(Result<Vec<IsrState>, ApiError>),
     /// The ids that were leased.
-    AllocateProducerIds(Result<Range<i64>, Refusal>),
+    AllocateProducerIds(Result<Range<i64>, ApiError>),
     /// The entire request was rejected.
-    Refused(Refusal),
+    Refused(ApiError),
 }
 
 /// The ISR that a partition's leader wants.
@@ -283,7 +283,7 @@ pub struct Heartbeat {
 
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatReply {
     /// It has applied its own registration.
     pub caught_up: bool,
     /// It is fenced.
@@ -321,7 +321,7 @@ impl NewTopic {
 
 /// A topic that is to have more partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MorePartitions {
+pub struct NewPartitions {
     /// Its name.
     pub name: String,
     /// How many it is to have in all.
@@ -389,7 +389,7 @@ pub enum FeatureChange {
 
 /// A topic that was created, or would have been.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Created {
+pub struct CreatedTopic {
     /// Its id; zero when it was only validated.
     pub id: Uuid,
     /// How many partitions.
@@ -399,20 +399,20 @@ pub struct Created {
 }
 
 /// The result of a topic deletion, with the name and id if known.
-pub type Deleted = (Option<String>, Uuid, Result<(), Refusal>);
+pub type DeletedTopic = (Option<String>, Uuid, Result<(), ApiError>);
 
 /// The client error for a rejected append to the metadata log.
-pub fn refusal(refused: Refused) -> Refusal {
+pub fn refusal(refused: AppendRejection) -> ApiError {
     match refused {
-        Refused::NotLeader => (
+        AppendRejection::NotLeader => (
             ErrorCode::NotController,
             "this node is not the controller any more".to_owned(),
         ),
-        Refused::TooLarge => (
+        AppendRejection::TooLarge => (
             ErrorCode::PolicyViolation,
             "the request makes more metadata than fits one batch; split it".to_owned(),
         ),
-        Refused::Full => (
+        AppendRejection::Full => (
             ErrorCode::KafkaStorageError,
             "the metadata log has no room".to_owned(),
         ),

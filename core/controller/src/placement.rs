@@ -14,7 +14,7 @@ use ottla_metadata::{Broker, Image, Partition};
 use ottla_protocol::messages::PartitionRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::Refusal;
+use crate::ApiError;
 
 /// Places `count` partitions that follow the topic's `existing` ones. Each list of replicas starts
 /// with the preferred leader.
@@ -24,7 +24,7 @@ pub(crate) fn spread(
     count: usize,
     replication_factor: i16,
     rng: &mut Rng,
-) -> Result<Vec<Vec<NodeId>>, Refusal> {
+) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let refused = |why: String| {
         let why = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
         Err((ErrorCode::InvalidReplicationFactor, why))
@@ -141,7 +141,7 @@ pub(crate) fn judge(
     first: i32,
     factor: Option<usize>,
     assignments: &[(i32, Vec<i32>)],
-) -> Result<Vec<Vec<NodeId>>, Refusal> {
+) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let refused = |why: String| Err((ErrorCode::InvalidReplicaAssignment, why));
     let mut placed: BTreeMap<i32, Vec<NodeId>> = BTreeMap::new();
     let mut factor = factor;
@@ -174,7 +174,7 @@ pub(crate) fn judge_replicas(
     image: &Image,
     replicas: &[i32],
     factor: Option<usize>,
-) -> Result<Vec<NodeId>, Refusal> {
+) -> Result<Vec<NodeId>, ApiError> {
     let refused = |why: String| {
         let why = format!("The manual partition assignment includes {why}");
         Err((ErrorCode::InvalidReplicaAssignment, why))

@@ -15,18 +15,18 @@ use crate::balance;
 use crate::draft::Draft;
 use crate::features::unsupported;
 use crate::membership::{fence, leave};
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::view::{At, Deadlines};
-use crate::{Refusal, Registration, internal_topics};
+use crate::{ApiError, Registration, internal_topics};
 
 /// The broker's epoch.
 pub(crate) fn decide(
     draft: &mut Draft,
-    soft: &mut Soft,
+    soft: &mut ControllerSoftState,
     at: &At<'_>,
     broker: &Registration,
     timers: &mut Deadlines,
-) -> Result<i64, Refusal> {
+) -> Result<i64, ApiError> {
     check_dirs(draft, broker)?;
     check_features(draft, broker)?;
     let is_new = draft.image().broker(broker.id).is_none();
@@ -64,7 +64,7 @@ pub(crate) fn decide(
     Ok(epoch)
 }
 
-fn check_dirs(draft: &Draft, broker: &Registration) -> Result<(), Refusal> {
+fn check_dirs(draft: &Draft, broker: &Registration) -> Result<(), ApiError> {
     let invalid = |why: String| Err((ErrorCode::InvalidRegistration, why));
     let dirs = &broker.dirs;
     if dirs.is_empty() {
@@ -87,7 +87,7 @@ fn check_dirs(draft: &Draft, broker: &Registration) -> Result<(), Refusal> {
 }
 
 /// One of an older release would end at the first record that it cannot read.
-fn check_features(draft: &Draft, broker: &Registration) -> Result<(), Refusal> {
+fn check_features(draft: &Draft, broker: &Registration) -> Result<(), ApiError> {
     let mut features = draft.image().features();
     let found = features.find_map(|(name, level)| {
         let why = unsupported(&broker.features, name, level)?;
@@ -102,11 +102,11 @@ fn check_features(draft: &Draft, broker: &Registration) -> Result<(), Refusal> {
 /// Ends the registration of an earlier life.
 fn retire(
     draft: &mut Draft,
-    soft: &Soft,
+    soft: &ControllerSoftState,
     at: &At<'_>,
     old: &Broker,
     new: &Registration,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     // Kafka waits until the earlier life's session ends (9 s). But a broker locks its directories: who has one of the earlier life's has outlived it,
     // and only another machine that was given the same number has to wait.
     let outlives = at.is_own(old.id) || new.dirs.iter().any(|dir| old.dirs.contains(dir));

@@ -3,10 +3,10 @@
 use ottla_metadata::ControllerNode;
 use ottla_protocol::messages::MetadataRecord;
 
-use crate::Refusal;
+use crate::ApiError;
 use crate::draft::Draft;
 
-pub(crate) fn decide(draft: &mut Draft, node: &ControllerNode) -> Result<(), Refusal> {
+pub(crate) fn decide(draft: &mut Draft, node: &ControllerNode) -> Result<(), ApiError> {
     let known = draft.image().controllers().any(|known| **known == *node);
     if !known {
         draft.push(MetadataRecord::RegisterController(node.record()));

@@ -27,7 +27,7 @@ impl Sessions {
     pub(crate) fn touch(&mut self, node: NodeId, at: &At<'_>, timers: &mut Deadlines) {
         self.contacts.entry(node).or_default();
         if !at.is_own(node) {
-            let session = at.view.statics.whole("broker.session.timeout.ms");
+            let session = at.view.statics.integer("broker.session.timeout.ms");
             let deadline = at.now.mono.after_ms(session);
             timers.push((Timer::Session(node), Some(deadline)));
         }

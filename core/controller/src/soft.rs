@@ -6,7 +6,7 @@ use crate::sessions::Sessions;
 
 /// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
-pub struct Soft {
+pub struct ControllerSoftState {
     pub(crate) rng: Rng,
     pub(crate) sessions: Sessions,
     /// Leaders are looked after from time to time.

@@ -5,18 +5,18 @@ use ottla_machine::NodeId;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, UnregisterBrokerRecord};
 
-use crate::Refusal;
+use crate::ApiError;
 use crate::draft::Draft;
 use crate::membership::leave;
-use crate::soft::Soft;
+use crate::soft::ControllerSoftState;
 use crate::view::At;
 
 pub(crate) fn decide(
     draft: &mut Draft,
-    soft: &mut Soft,
+    soft: &mut ControllerSoftState,
     at: &At<'_>,
     node: NodeId,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let Some(broker) = draft.image().broker(node).cloned() else {
         let why = format!("Broker ID {node} is not currently registered");
         return Err((ErrorCode::BrokerIdNotRegistered, why));

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{ConfigRecord, FeatureLevelRecord, MetadataRecord}
 use crate::draft::Draft;
 use crate::features::{ELR_VERSION, READABLE_FEATURES, unsupported};
 use crate::view::At;
-use crate::{FeatureChange, FeatureUpdate, QuorumMembers, Refusal};
+use crate::{ApiError, FeatureChange, FeatureUpdate, QuorumMembers};
 
 /// The quorum's own: its level lies in the log's control records, where the quorum writes it once this has been judged.
 const KRAFT_VERSION: &str = "kraft.version";
@@ -32,7 +32,7 @@ pub(crate) fn decide(
     updates: &[FeatureUpdate],
     kraft_version: i16,
     quorum: &QuorumMembers,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     for update in updates {
         let valid = judge(draft, at, updates, update, kraft_version);
         valid.and_then(|()| check_controllers(draft, at, update, quorum)).map_err(|why| {

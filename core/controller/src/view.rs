@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_machine::{NodeId, Now, Rng, Switch, Time};
 use ottla_metadata::config::StaticConfig;
 
-use crate::Election;
+use crate::ElectionType;
 
 /// The external inputs of controller decisions.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub enum Timer {
     /// A broker's session has expired.
     Session(NodeId),
     /// Partitions may want other leaders.
-    Elect(Election),
+    Elect(ElectionType),
 }
 
 /// Deadlines to set or cancel.

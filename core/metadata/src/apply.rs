@@ -19,7 +19,7 @@ use crate::kept::{Keeping, keeping};
 use crate::{Broker, ControllerNode, Image, Partition, Resource, Topic};
 
 impl Image {
-    /// Applies one record; `value` is the record as it stands in the log. Frames of transactions are [`crate::Fold`]'s.
+    /// Applies one record; `value` is the record as it stands in the log. Frames of transactions are [`crate::ImageBuilder`]'s.
     pub(crate) fn apply(
         &mut self,
         record: &MetadataRecord<'_>,

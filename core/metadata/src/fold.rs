@@ -13,20 +13,20 @@
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::messages::MetadataRecord;
 
-use crate::{Image, Unfit};
+use crate::{Image, ReplayError};
 
 /// An image on its way through the log.
 #[derive(Clone, Debug, Default)]
-pub struct Fold {
+pub struct ImageBuilder {
     image: Image,
     /// The image and the changes of the transaction that is open.
     open: Option<Image>,
 }
 
-impl Fold {
+impl ImageBuilder {
     /// Nothing folded yet.
-    pub fn new() -> Fold {
-        Fold::default()
+    pub fn new() -> ImageBuilder {
+        ImageBuilder::default()
     }
 
     /// Starts from a snapshot's record values, and the offset and epoch of the last entry it
@@ -35,20 +35,20 @@ impl Fold {
         values: impl IntoIterator<Item = V>,
         last: Offset,
         epoch: LeaderEpoch,
-    ) -> Result<Fold, Unfit> {
-        let mut fold = Fold::new();
+    ) -> Result<ImageBuilder, ReplayError> {
+        let mut fold = ImageBuilder::new();
         for (index, value) in values.into_iter().enumerate() {
             fold.apply(Offset(index as i64), epoch, value.as_ref())?;
         }
-        fold.stands_at(last, epoch)?;
+        fold.finish_snapshot(last, epoch)?;
         Ok(fold)
     }
 
     /// Ends a snapshot, whose records count from 0, and moves to the last entry it covers.
-    pub fn stands_at(&mut self, last: Offset, epoch: LeaderEpoch) -> Result<(), Unfit> {
+    pub fn finish_snapshot(&mut self, last: Offset, epoch: LeaderEpoch) -> Result<(), ReplayError> {
         if self.open.is_some() {
             let why = "a snapshot ends within a transaction".to_owned();
-            return Err(Unfit { offset: last, why });
+            return Err(ReplayError { offset: last, why });
         }
         self.image.offset = last;
         self.image.epoch = epoch;
@@ -66,8 +66,13 @@ impl Fold {
     }
 
     /// Takes a record in, as its value stands in the log.
-    pub fn apply(&mut self, offset: Offset, epoch: LeaderEpoch, value: &[u8]) -> Result<(), Unfit> {
-        let unfit = |why: String| Unfit { offset, why };
+    pub fn apply(
+        &mut self,
+        offset: Offset,
+        epoch: LeaderEpoch,
+        value: &[u8],
+    ) -> Result<(), ReplayError> {
+        let unfit = |why: String| ReplayError { offset, why };
         let record = MetadataRecord::decode(value).map_err(|error| unfit(error.to_string()))?;
         let last = self.open.as_ref().unwrap_or(&self.image).offset;
         if offset <= last {
@@ -89,12 +94,12 @@ impl Fold {
             }
             record => self.current().apply(&record, value).map_err(unfit)?,
         }
-        self.passed(offset, epoch);
+        self.advance_to(offset, epoch);
         Ok(())
     }
 
     /// The log went on to `offset` without changing anything: a control batch.
-    pub fn passed(&mut self, offset: Offset, epoch: LeaderEpoch) {
+    pub fn advance_to(&mut self, offset: Offset, epoch: LeaderEpoch) {
         let current = self.current();
         assert!(offset >= current.offset, "O2: {offset} was passed already");
         current.offset = offset;

@@ -1,4 +1,4 @@
-//! The cluster's metadata as of one record of the metadata log. [`crate::Fold`] builds it. It is
+//! The cluster's metadata as of one record of the metadata log. [`crate::ImageBuilder`] builds it. It is
 //! immutable, and clones share all data.
 //!
 //! - M1: every topic can be found by id and by name, and these indexes contain nothing else.
@@ -13,7 +13,7 @@ use ottla_protocol::Uuid;
 
 use crate::config::{Layers, StaticConfig};
 use crate::kept::ACCESS_CONTROL_ENTRY;
-use crate::{Broker, ControllerNode, Kept, Partition, Topic};
+use crate::{Broker, ControllerNode, Partition, RetainedKey, Topic};
 
 /// A map whose clones share their entries, in the order of its keys.
 pub(crate) type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
@@ -70,14 +70,14 @@ impl Resource {
 /// A record that is inconsistent with earlier ones. It cannot be skipped safely, so the log must
 /// not be used further.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unfit {
+pub struct ReplayError {
     /// Where it is.
     pub offset: Offset,
     /// The error message.
     pub why: String,
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for ReplayError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -87,7 +87,7 @@ impl fmt::Display for Unfit {
     }
 }
 
-impl std::error::Error for Unfit {}
+impl std::error::Error for ReplayError {}
 
 /// The cluster's metadata.
 #[derive(Clone)]
@@ -105,7 +105,7 @@ pub struct Image {
     pub(crate) alike: Map<String, Arc<str>>,
     pub(crate) configs: Map<Resource, Arc<BTreeMap<String, String>>>,
     pub(crate) producer_ids: Option<ProducerIds>,
-    pub(crate) kept: Map<Kept, Bytes>,
+    pub(crate) kept: Map<RetainedKey, Bytes>,
 }
 
 /// The last lease of producer ids.
@@ -188,7 +188,7 @@ impl Image {
     }
 
     /// Another topic whose name differs only in `.` and `_`, which collide in Kafka's metrics.
-    pub fn alike(&self, name: &str) -> Option<&str> {
+    pub fn colliding_topic(&self, name: &str) -> Option<&str> {
         let other = self.alike.get(&looks(name)?)?;
         (**other != *name).then_some(&**other)
     }
@@ -232,13 +232,13 @@ impl Image {
     }
 
     /// Records that are kept without being served, as they came.
-    pub fn kept(&self) -> impl Iterator<Item = (&Kept, &Bytes)> {
+    pub fn retained(&self) -> impl Iterator<Item = (&RetainedKey, &Bytes)> {
         self.kept.iter()
     }
 
     /// How many ACLs are among them: a cluster that has any was meant to be protected.
     pub fn acls(&self) -> usize {
-        self.kept()
+        self.retained()
             .filter(|(kept, _)| kept.record == ACCESS_CONTROL_ENTRY)
             .count()
     }

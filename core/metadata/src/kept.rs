@@ -5,7 +5,7 @@ use ottla_protocol::messages::{ClientQuotaRecord, MetadataRecord};
 
 /// The key of a retained record: its type, and its subject within that type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Kept {
+pub struct RetainedKey {
     /// 10 delegation token, 11 SCRAM credential, 14 client quota, 18 ACL, 21 ZooKeeper migration.
     pub record: u16,
     /// Its identity among those.
@@ -15,14 +15,14 @@ pub struct Kept {
 /// What a record does to what is kept.
 pub(crate) enum Keeping {
     /// It is kept, in place of an older one.
-    Keep(Kept),
+    Keep(RetainedKey),
     /// One is forgotten; whether it must be there.
-    Forget(Kept, bool),
+    Forget(RetainedKey, bool),
 }
 
-impl Kept {
-    fn new(record: u16, of: impl Into<Vec<u8>>) -> Kept {
-        Kept {
+impl RetainedKey {
+    fn new(record: u16, of: impl Into<Vec<u8>>) -> RetainedKey {
+        RetainedKey {
             record,
             of: of.into(),
         }
@@ -42,33 +42,36 @@ pub(crate) fn keeping(record: &MetadataRecord<'_>) -> Option<Keeping> {
     let scram = |name: &str, mechanism: i8| {
         let mut of = vec![mechanism as u8];
         of.extend_from_slice(name.as_bytes());
-        Kept::new(SCRAM_CREDENTIAL, of)
+        RetainedKey::new(SCRAM_CREDENTIAL, of)
     };
     Some(match record {
-        R::AccessControlEntry(acl) => Keeping::Keep(Kept::new(ACCESS_CONTROL_ENTRY, acl.id.0)),
+        R::AccessControlEntry(acl) => {
+            Keeping::Keep(RetainedKey::new(ACCESS_CONTROL_ENTRY, acl.id.0))
+        }
         R::RemoveAccessControlEntry(acl) => {
-            Keeping::Forget(Kept::new(ACCESS_CONTROL_ENTRY, acl.id.0), true)
+            Keeping::Forget(RetainedKey::new(ACCESS_CONTROL_ENTRY, acl.id.0), true)
         }
         R::UserScramCredential(user) => Keeping::Keep(scram(&user.name, user.mechanism)),
         R::RemoveUserScramCredential(user) => {
             Keeping::Forget(scram(&user.name, user.mechanism), true)
         }
-        R::DelegationToken(token) => {
-            Keeping::Keep(Kept::new(DELEGATION_TOKEN, token.token_id.as_bytes()))
-        }
+        R::DelegationToken(token) => Keeping::Keep(RetainedKey::new(
+            DELEGATION_TOKEN,
+            token.token_id.as_bytes(),
+        )),
         R::RemoveDelegationToken(token) => Keeping::Forget(
-            Kept::new(DELEGATION_TOKEN, token.token_id.as_bytes()),
+            RetainedKey::new(DELEGATION_TOKEN, token.token_id.as_bytes()),
             false,
         ),
         R::ClientQuota(quota) if quota.remove => Keeping::Forget(quota_key(quota), false),
         R::ClientQuota(quota) => Keeping::Keep(quota_key(quota)),
-        R::ZkMigrationState(_) => Keeping::Keep(Kept::new(ZK_MIGRATION_STATE, [])),
+        R::ZkMigrationState(_) => Keeping::Keep(RetainedKey::new(ZK_MIGRATION_STATE, [])),
         _ => return None,
     })
 }
 
 /// The entity's parts in order of their types, so that the same entity is the same key however it was written.
-fn quota_key(quota: &ClientQuotaRecord<'_>) -> Kept {
+fn quota_key(quota: &ClientQuotaRecord<'_>) -> RetainedKey {
     let mut parts: Vec<(&str, Option<&str>)> = quota
         .entity
         .iter()
@@ -87,7 +90,7 @@ fn quota_key(quota: &ClientQuotaRecord<'_>) -> Kept {
         }
     }
     push(&mut of, &quota.key);
-    Kept::new(CLIENT_QUOTA, of)
+    RetainedKey::new(CLIENT_QUOTA, of)
 }
 
 /// With its length, so that no two lists of texts look the same.

@@ -1,6 +1,6 @@
 //! Cluster metadata: the state built from the records of `__cluster_metadata`.
 //!
-//! A [`Fold`] applies records in log order and produces an immutable [`Image`] that is cheap to
+//! A [`ImageBuilder`] applies records in log order and produces an immutable [`Image`] that is cheap to
 //! clone. A [`Delta`] is the difference between two images. [`config`] defines Kafka's configs.
 #![forbid(unsafe_code)]
 
@@ -21,8 +21,8 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub use broker::{Broker, ControllerNode, Endpoint, FeatureRange};
 pub use delta::{Delta, TopicChange};
-pub use fold::Fold;
-pub use image::{Image, Resource, Unfit, resource_type};
-pub use kept::Kept;
-pub use print::Records;
+pub use fold::ImageBuilder;
+pub use image::{Image, ReplayError, Resource, resource_type};
+pub use kept::RetainedKey;
+pub use print::SnapshotRecords;
 pub use topic::{Partition, RecoveryState, Topic};

@@ -21,7 +21,7 @@ use crate::kept::{
     ACCESS_CONTROL_ENTRY, CLIENT_QUOTA, DELEGATION_TOKEN, SCRAM_CREDENTIAL, ZK_MIGRATION_STATE,
 };
 use crate::levels::{self, METADATA_VERSION};
-use crate::{Image, Kept, Partition, Resource};
+use crate::{Image, Partition, Resource, RetainedKey};
 
 /// Parts of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,19 +56,19 @@ enum Done {
     /// This topic, and so many of its partitions.
     Topic(Arc<str>, usize),
     Config(Resource),
-    Kept(Kept),
+    Kept(RetainedKey),
 }
 
 /// The values of the records that make an image, on their way.
 #[derive(Clone, Debug)]
-pub struct Records {
+pub struct SnapshotRecords {
     image: Image,
     part: usize,
     done: Done,
     switch: Switch,
 }
 
-impl Records {
+impl SnapshotRecords {
     /// The next ones: about `most`, or `most_bytes` long. None only at the end.
     pub fn slice(&mut self, most: usize, most_bytes: usize) -> Vec<Bytes> {
         let (mut records, mut bytes, mut seen) = (Vec::new(), 0, 0);
@@ -87,7 +87,7 @@ impl Records {
     }
 
     /// Whether all of them were given.
-    pub fn is_over(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.part == ORDER.len()
     }
 
@@ -162,7 +162,7 @@ impl Records {
     fn step_kept(&mut self, record: u16, records: &mut Vec<Bytes>) -> bool {
         let after = match &self.done {
             Done::Kept(kept) => Bound::Excluded(kept.clone()),
-            _ => Bound::Included(Kept {
+            _ => Bound::Included(RetainedKey {
                 record,
                 of: Vec::new(),
             }),
@@ -179,8 +179,8 @@ impl Records {
 
 impl Image {
     /// The values of the records that make this image, a slice at a time.
-    pub fn records(&self, switch: Switch) -> Records {
-        Records {
+    pub fn records(&self, switch: Switch) -> SnapshotRecords {
+        SnapshotRecords {
             image: self.clone(),
             part: 0,
             done: Done::Nothing,

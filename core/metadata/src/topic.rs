@@ -87,7 +87,7 @@ impl Partition {
     }
 
     /// The replication factor apart from a reassignment in progress. It caps the required ISR size.
-    pub fn settled(&self) -> usize {
+    pub fn replication_factor(&self) -> usize {
         let coming = |node: &&NodeId| self.adding.contains(node);
         self.replicas.len() - self.replicas.iter().filter(coming).count()
     }

@@ -13,8 +13,8 @@ mod parking;
 mod runtime;
 mod tail;
 
-pub use runtime::{Outcome, Passed, Runtime};
-pub use tail::{Refused, Tail};
+pub use runtime::{CommitOutcome, Runtime, StepOutcome};
+pub use tail::{AppendRejection, Tail};
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! Runs one replicated state machine.
 //!
 //! The owner of the log (the shard or the quorum) passes in causes, and the runtime appends records
-//! through the owner's [`Tail`]. It returns responses either immediately in an [`Outcome`], or in
-//! [`Passed`] once their records are committed.
+//! through the owner's [`Tail`]. It returns responses either immediately in an [`StepOutcome`], or in
+//! [`CommitOutcome`] once their records are committed.
 //!
 //! The runtime is *idle* while it follows the log and *leading* during a leader term. It is *stale*
 //! after a term that replayed records which may never be committed.
@@ -34,22 +34,22 @@ use ottla_machine::{
 };
 
 use crate::parking::Parking;
-use crate::{Refused, Tail, limits};
+use crate::{AppendRejection, Tail, limits};
 
 /// The immediate results of a step.
 #[must_use]
-pub struct Outcome<R: Replicated> {
+pub struct StepOutcome<R: Replicated> {
     /// Responses that depend on no uncommitted record.
     pub replies: Vec<(Ticket, R::Response)>,
     /// Rejected requests. Nothing was appended for them, and the caller must respond to them.
-    pub refused: Vec<(Ticket, Refused)>,
+    pub refused: Vec<(Ticket, AppendRejection)>,
     /// Jobs to offload. The caller passes their results back as [`Cause::Computed`].
     pub jobs: Vec<R::Job>,
 }
 
-impl<R: Replicated> Default for Outcome<R> {
-    fn default() -> Outcome<R> {
-        Outcome {
+impl<R: Replicated> Default for StepOutcome<R> {
+    fn default() -> StepOutcome<R> {
+        StepOutcome {
             replies: Vec::new(),
             refused: Vec::new(),
             jobs: Vec::new(),
@@ -59,7 +59,7 @@ impl<R: Replicated> Default for Outcome<R> {
 
 /// The responses and calls released by an advance of the high watermark.
 #[must_use]
-pub struct Passed<R: Replicated> {
+pub struct CommitOutcome<R: Replicated> {
     /// Responses, in the order of the offsets that they waited for.
     pub replies: Vec<(Ticket, R::Response)>,
     /// External actions that are now due. The caller reports each completion as
@@ -67,9 +67,9 @@ pub struct Passed<R: Replicated> {
     pub calls: Vec<R::Call>,
 }
 
-impl<R: Replicated> Default for Passed<R> {
-    fn default() -> Passed<R> {
-        Passed {
+impl<R: Replicated> Default for CommitOutcome<R> {
+    fn default() -> CommitOutcome<R> {
+        CommitOutcome {
             replies: Vec::new(),
             calls: Vec::new(),
         }
@@ -172,7 +172,7 @@ impl<R: Replicated> Runtime<R> {
 
     /// Starts a leader term. The caller must have loaded the log to its end and reported the high
     /// watermark.
-    pub fn begin(&mut self, now: Now, view: &R::View) -> Passed<R> {
+    pub fn begin(&mut self, now: Now, view: &R::View) -> CommitOutcome<R> {
         assert!(self.term.is_none(), "R4: one leader term at a time");
         assert!(!self.stale, "R5: hard state must be replaced first");
         let (soft, deadlines) = self.state.begin(now, view);
@@ -182,7 +182,7 @@ impl<R: Replicated> Runtime<R> {
             parked: Parking::new(),
         };
         set(&mut term.timers, deadlines);
-        let mut passed = Passed::default();
+        let mut passed = CommitOutcome::default();
         if self.high_watermark > Offset(0) {
             self.state.committed(
                 &mut term.soft,
@@ -203,8 +203,8 @@ impl<R: Replicated> Runtime<R> {
         cause: Cause<R>,
         tail: &mut impl Tail<R::Record>,
         fx: &mut impl Emit,
-    ) -> Outcome<R> {
-        let mut outcome = Outcome::default();
+    ) -> StepOutcome<R> {
+        let mut outcome = StepOutcome::default();
         self.decide(now, view, cause, tail, &mut outcome, fx);
         outcome
     }
@@ -217,8 +217,8 @@ impl<R: Replicated> Runtime<R> {
         view: &R::View,
         tail: &mut impl Tail<R::Record>,
         fx: &mut impl Emit,
-    ) -> Outcome<R> {
-        let mut outcome = Outcome::default();
+    ) -> StepOutcome<R> {
+        let mut outcome = StepOutcome::default();
         for _ in 0..limits::EXPIRED {
             let due = match &mut self.term {
                 Some(term) => term.timers.due(now.mono),
@@ -237,8 +237,8 @@ impl<R: Replicated> Runtime<R> {
 
     /// Marks all offsets below `high_watermark` as committed, and returns the responses and
     /// external calls that this releases.
-    pub fn on_high_watermark(&mut self, high_watermark: Offset) -> Passed<R> {
-        let mut passed = Passed::default();
+    pub fn on_high_watermark(&mut self, high_watermark: Offset) -> CommitOutcome<R> {
+        let mut passed = CommitOutcome::default();
         if self.stale || high_watermark <= self.high_watermark {
             return passed;
         }
@@ -305,7 +305,7 @@ impl<R: Replicated> Runtime<R> {
         view: &R::View,
         cause: Cause<R>,
         tail: &mut impl Tail<R::Record>,
-        outcome: &mut Outcome<R>,
+        outcome: &mut StepOutcome<R>,
         fx: &mut impl Emit,
     ) {
         let Some(term) = &mut self.term else {
@@ -314,7 +314,7 @@ impl<R: Replicated> Runtime<R> {
         if let Cause::Request(ticket, _) = &cause
             && term.parked.len() >= limits::PARKED
         {
-            outcome.refused.push((*ticket, Refused::Full));
+            outcome.refused.push((*ticket, AppendRejection::Full));
             return;
         }
         let Decision {
@@ -350,8 +350,8 @@ impl<R: Replicated> Runtime<R> {
     fn answer(
         &mut self,
         replies: Vec<(Ticket, R::Response, Release)>,
-        appended: Result<(), Refused>,
-        outcome: &mut Outcome<R>,
+        appended: Result<(), AppendRejection>,
+        outcome: &mut StepOutcome<R>,
     ) {
         let Some(term) = &mut self.term else {
             return;

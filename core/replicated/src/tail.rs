@@ -17,12 +17,12 @@ pub trait Tail<Record> {
         records: &[Record],
         atomic: bool,
         producer: Option<(ProducerId, i16)>,
-    ) -> Result<Offset, Refused>;
+    ) -> Result<Offset, AppendRejection>;
 }
 
 /// The reason an append was rejected. Hard state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum AppendRejection {
     /// The disk or the queue is full, or too few replicas are in sync. The caller may retry.
     Full,
     /// The records do not fit in one batch. Retrying will not help.

@@ -6,7 +6,7 @@ use ottla_machine::{
     Replicated, Ticket, Time, WallMs,
 };
 
-use crate::{Refused, Runtime, Tail, limits};
+use crate::{AppendRejection, Runtime, Tail, limits};
 
 /// Sums the added values. Its soft state counts the requests in the current leader term.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -98,7 +98,7 @@ impl Replicated for Counter {
 #[derive(Default)]
 struct Log {
     records: Vec<i64>,
-    refuse: Option<Refused>,
+    refuse: Option<AppendRejection>,
 }
 
 impl Tail<i64> for Log {
@@ -107,7 +107,7 @@ impl Tail<i64> for Log {
         records: &[i64],
         _: bool,
         _: Option<(ProducerId, i16)>,
-    ) -> Result<Offset, Refused> {
+    ) -> Result<Offset, AppendRejection> {
         if let Some(refused) = self.refuse {
             return Err(refused);
         }
@@ -118,7 +118,7 @@ impl Tail<i64> for Log {
 }
 
 /// Responses and rejections, by ticket number.
-type Answers = (Vec<(u32, Told)>, Vec<(u32, Refused)>);
+type Answers = (Vec<(u32, Told)>, Vec<(u32, AppendRejection)>);
 
 struct World {
     runtime: Runtime<Counter>,
@@ -229,7 +229,11 @@ fn an_answer_without_records_waits_for_all_it_may_have_seen() {
 fn a_refused_append_changes_nothing() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![5]));
-    for refused in [Refused::Full, Refused::TooLarge, Refused::NotLeader] {
+    for refused in [
+        AppendRejection::Full,
+        AppendRejection::TooLarge,
+        AppendRejection::NotLeader,
+    ] {
         world.log.refuse = Some(refused);
         let mine = world.asked + 1;
         let asked = world.ask(Ask::ResetAt(Time::ZERO));
@@ -339,7 +343,7 @@ fn too_many_waiting_answers_refuse_the_next_request() {
             .step(at(0), &(), cause, &mut world.log, &mut Forgets);
         assert!(outcome.replies.is_empty());
     }
-    assert_eq!(world.ask(Ask::Peek).1, vec![(2, Refused::Full)]);
+    assert_eq!(world.ask(Ask::Peek).1, vec![(2, AppendRejection::Full)]);
     assert_eq!(world.commit(1).len(), limits::PARKED);
     assert_eq!(world.ask(Ask::Peek).0.len(), 1);
 }

@@ -47,7 +47,7 @@ pub(crate) struct Coordinators {
 
 impl Coordinators {
     pub(crate) fn new(statics: &StaticConfig) -> Coordinators {
-        let codec = i16::try_from(statics.whole("offsets.topic.compression.codec"));
+        let codec = i16::try_from(statics.integer("offsets.topic.compression.codec"));
         let codec = codec.ok().and_then(|it| Compression::from_bits(it).ok());
         Coordinators {
             loading: VecDeque::new(),

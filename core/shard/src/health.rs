@@ -39,10 +39,10 @@ impl Shard {
             let min_isr = partition
                 .settings
                 .min_insync_replicas
-                .min(it.settled())
+                .min(it.replication_factor())
                 .max(1);
             led += 1;
-            under_replicated += i64::from(it.isr.len() < it.settled());
+            under_replicated += i64::from(it.isr.len() < it.replication_factor());
             under_min += i64::from(it.isr.len() < min_isr);
             at_min += i64::from(it.isr.len() == min_isr);
             moving += i64::from(!(it.adding.is_empty() && it.removing.is_empty()));

@@ -85,10 +85,10 @@ impl Shard {
         let Some(start) = &mut self.start else {
             return;
         };
-        start.producer_id_expiration_ms = running.whole("producer.id.expiration.ms");
+        start.producer_id_expiration_ms = running.integer("producer.id.expiration.ms");
         start.cleaner_bytes =
-            usize::try_from(running.whole("log.cleaner.dedupe.buffer.size")).unwrap_or(0);
-        let backoff_ms = running.whole("log.cleaner.backoff.ms");
+            usize::try_from(running.integer("log.cleaner.dedupe.buffer.size")).unwrap_or(0);
+        let backoff_ms = running.integer("log.cleaner.backoff.ms");
         if start.cleaner_backoff_ms != backoff_ms {
             start.cleaner_backoff_ms = backoff_ms;
             self.wake_cleaner(now);
@@ -388,7 +388,7 @@ impl Shard {
             min_insync_replicas: partition
                 .settings
                 .min_insync_replicas
-                .min(metadata.settled()),
+                .min(metadata.replication_factor()),
         };
         let replica = partition.replica_mut().expect("an open one has a log");
         let epoch = |leader: Option<&Leader>| leader.map_or(LeaderEpoch::NONE, Leader::epoch);

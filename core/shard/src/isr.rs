@@ -48,7 +48,7 @@ impl Shard {
 
     /// `replica.lag.time.max.ms`.
     fn lag(&self) -> Duration {
-        let ms = self.statics.whole("replica.lag.time.max.ms");
+        let ms = self.statics.integer("replica.lag.time.max.ms");
         Duration::from_millis(u64::try_from(ms).unwrap_or(0))
     }
 

@@ -113,8 +113,8 @@ impl Settings {
         Settings {
             log: Arc::new(log),
             min_insync_replicas: whole(topic.min_insync_replicas) as usize,
-            flush_messages: layers.whole("flush.messages"),
-            flush_ms: layers.whole("flush.ms"),
+            flush_messages: layers.integer("flush.messages"),
+            flush_ms: layers.integer("flush.ms"),
             throttled_leading: throttled("leader.replication.throttled.replicas"),
             throttled_following: throttled("follower.replication.throttled.replicas"),
         }

@@ -10,7 +10,7 @@ use std::path::Path;
 use bytes::Bytes;
 use ottla_broker::MetaProperties;
 use ottla_machine::Offset;
-use ottla_metadata::{Fold, Image};
+use ottla_metadata::{Image, ImageBuilder};
 use ottla_quorum::{CommittedBatch, QuorumState, Snapshot, SnapshotId, VoterSet};
 use ottla_record::{Batch, Header, control_kind};
 use ottla_shard::DirectoryName;
@@ -28,7 +28,7 @@ const RESTORE: &str = "restore the directory from a backup";
 /// What is known while the log is read.
 struct Reading<'a> {
     findings: &'a mut Findings,
-    fold: Option<Fold>,
+    fold: Option<ImageBuilder>,
     voters: VoterSet,
     /// Below it the snapshot counts.
     covered: Offset,
@@ -64,8 +64,8 @@ pub fn look(
     let (newest, snapshot) = look_at_snapshots(&dir, &names, findings);
     let covered = newest.map_or(Offset(0), |id| id.end);
     let begun = match newest.filter(|id| id.end.0 > 0) {
-        Some(id) => Fold::snapshot(&snapshot.values, id.end.plus(-1), id.epoch),
-        None => Ok(Fold::new()),
+        Some(id) => ImageBuilder::snapshot(&snapshot.values, id.end.plus(-1), id.epoch),
+        None => Ok(ImageBuilder::new()),
     };
     let mut reading = Reading {
         findings,
@@ -276,7 +276,7 @@ impl Reading<'_> {
             return Ok(());
         };
         if batch.control {
-            fold.passed(batch.next_offset.plus(-1), batch.epoch);
+            fold.advance_to(batch.next_offset.plus(-1), batch.epoch);
             return Ok(());
         }
         for (offset, _, value) in batch.records().map_err(|why| why.to_string())? {

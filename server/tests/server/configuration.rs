@@ -83,7 +83,7 @@ fn replication_factor_above_one_warns_on_a_single_node() {
         .collect();
     assert!(about.len() == 1 && about[0].starts_with(&said), "{about:?}");
     assert!(about[0].ends_with("set it to 1"), "{about:?}");
-    assert_eq!(found.statics.whole(key), 3, "it is what was said");
+    assert_eq!(found.statics.integer(key), 3, "it is what was said");
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn defaults_cause_no_warnings() {
         Some("1")
     );
     assert_eq!(found.statics.configured("node.id"), Some("1"));
-    assert_eq!(found.statics.whole("group.initial.rebalance.delay.ms"), 0);
+    assert_eq!(found.statics.integer("group.initial.rebalance.delay.ms"), 0);
     assert!(!found.unprotected && found.metrics.is_none());
 }
 
@@ -196,10 +196,10 @@ fn variables_of_kafkas_images_are_settings() {
         ("CLUSTER_ID", "x"),
     ];
     let found = gather("x.toml", "num.partitions = 2", &variables, Serve::default()).unwrap();
-    assert_eq!(found.statics.whole("num.partitions"), 6);
+    assert_eq!(found.statics.integer("num.partitions"), 6);
     assert_eq!(found.statics.configured("cluster.id"), Some("x"));
     assert!(!found.statics.is("auto.create.topics.enable"));
-    assert_eq!(found.statics.whole("min.insync.replicas"), 1);
+    assert_eq!(found.statics.integer("min.insync.replicas"), 1);
     assert_eq!(
         found.data,
         Data::Directories(vec!["/var/lib/kafka/data".into()])
@@ -231,7 +231,7 @@ fn removed_kafka_settings_are_reported_with_advice() {
 fn a_file_of_kafkas_has_kafkas_rebalance_delay() {
     let delay = |name: &str, text: &str| {
         let found = gather(name, text, &[], Serve::default()).unwrap();
-        found.statics.whole("group.initial.rebalance.delay.ms")
+        found.statics.integer("group.initial.rebalance.delay.ms")
     };
     assert_eq!(delay("server.properties", "num.partitions=1"), 3000);
     let said = "group.initial.rebalance.delay.ms=7";
@@ -413,7 +413,7 @@ fn roles_and_voters_use_kafkas_settings() {
     assert_eq!(one_of_three.quorum.settings.voters.len(), 3);
     let copies = one_of_three
         .statics
-        .whole("offsets.topic.replication.factor");
+        .integer("offsets.topic.replication.factor");
     assert_eq!(copies, 3);
     refusal("node.id=1\nbroker.id=2", &[], &["broker.id=2", "node.id=1"]);
     assert_eq!(properties("broker.id=7", &[]).unwrap().node, 7);
@@ -425,7 +425,7 @@ fn a_toml_file_says_both_kinds_of_names() {
     let found = gather("ottla.toml", text, &[], Serve::default()).unwrap();
     assert_eq!(found.listeners.client.len(), 2);
     assert_eq!(found.metrics.unwrap().0.port, 3);
-    assert_eq!(found.statics.whole("num.partitions"), 4);
+    assert_eq!(found.statics.integer("num.partitions"), 4);
 }
 
 #[test]
@@ -444,7 +444,7 @@ fn toml_file_holds_the_log_level_beside_log_settings() {
     ] {
         let found = gather("ottla.toml", text, &[], Serve::default()).unwrap();
         assert_eq!(found.log.unwrap().value, "info", "{text}");
-        assert_eq!(found.statics.whole("log.retention.hours"), 24, "{text}");
+        assert_eq!(found.statics.integer("log.retention.hours"), 24, "{text}");
     }
 }
 

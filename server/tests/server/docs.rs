@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use ottla::configuration::Configuration;
 use ottla::settings::{Settings, Source};
-use ottla_metadata::config::{Definition, Mode, Scope, StaticConfig, definitions};
+use ottla_metadata::config::{Definition, Scope, StaticConfig, UpdateMode, definitions};
 use ottla_server::metrics_help::HELP;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -65,7 +65,7 @@ fn row(setting: &Definition, defaults: &StaticConfig) -> String {
         (single, cluster) if single == cluster => single,
         (single, cluster) => format!("{cluster} ({single} on a single node)"),
     };
-    let dynamic = setting.mode != Mode::ReadOnly && !setting.name.starts_with("listener");
+    let dynamic = setting.mode != UpdateMode::ReadOnly && !setting.name.starts_with("listener");
     let allowed = setting.allowed().replace('*', "\\*");
     let allowed = allowed.trim_start_matches("a ").trim_start_matches("an ");
     let row = format!(

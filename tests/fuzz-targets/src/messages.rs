@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use ottla_generator::{read_specs, workspace};
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_metadata::Fold;
+use ottla_metadata::ImageBuilder;
 use ottla_protocol::messages::MetadataRecord;
 use ottla_protocol::{ApiKey, Reader, RequestHeader, versions};
 
@@ -63,7 +63,7 @@ pub fn request(bytes: &[u8]) {
 
 /// Values of the metadata log, each behind its length in a byte, folded one after another.
 pub fn metadata(bytes: &[u8]) {
-    let mut fold = Fold::new();
+    let mut fold = ImageBuilder::new();
     let (mut rest, mut offset) = (bytes, 0);
     while let Some((len, behind)) = rest.split_first() {
         let (value, behind) = behind.split_at(behind.len().min((*len).into()));
@@ -78,7 +78,7 @@ pub fn metadata(bytes: &[u8]) {
         if fold.apply(Offset(offset), LeaderEpoch(1), value).is_err() {
             return;
         }
-        fold.passed(Offset(offset), LeaderEpoch(1));
+        fold.advance_to(Offset(offset), LeaderEpoch(1));
         offset += 1;
     }
 }

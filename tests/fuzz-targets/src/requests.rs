@@ -3,7 +3,7 @@
 //! type. Input byte 0 always selects the plausible value.
 
 use ottla_generator::{Field, Message, Type};
-use ottla_metadata::config::{Definition, Kind, Mode, Scope, definitions};
+use ottla_metadata::config::{ConfigType, Definition, Scope, UpdateMode, definitions};
 use ottla_protocol::{EncodeError, Uuid, Writer};
 use ottla_record::{Builder, BuilderSettings, HEADER_LEN, Header, crc32c};
 
@@ -27,7 +27,7 @@ pub(crate) struct Known {
 
 pub(crate) fn integer_settings(scope: Scope) -> impl Iterator<Item = &'static Definition> {
     let all = definitions(scope).iter();
-    all.filter(|it| matches!(it.kind, Kind::Int | Kind::Long))
+    all.filter(|it| matches!(it.kind, ConfigType::Int | ConfigType::Long))
 }
 
 /// Writes the body of one request.
@@ -188,7 +188,8 @@ impl Generator<'_, '_> {
         let usual = match name {
             "ResourceName" if self.scope == Scope::Broker => "",
             "Name" if is_config => {
-                let dynamic = integer_settings(self.scope).filter(|it| it.mode != Mode::ReadOnly);
+                let dynamic =
+                    integer_settings(self.scope).filter(|it| it.mode != UpdateMode::ReadOnly);
                 // With a backoff of 1 ms, a run would spend all its time waking the cleaner.
                 let dynamic = dynamic.filter(|it| it.name != "log.cleaner.backoff.ms");
                 return self.pick(&dynamic.collect::<Vec<_>>()).name.to_owned();

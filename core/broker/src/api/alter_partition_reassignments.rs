@@ -5,7 +5,7 @@
 //!
 //! Version notes: 1: `allow_replication_factor_change` (KIP-860); earlier versions always allow it.
 
-use ottla_controller::{Reassignment, Refusal, Request, Response};
+use ottla_controller::{ApiError, Reassignment, Request, Response};
 use ottla_machine::{Level, Now};
 use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
 use ottla_protocol::messages::alter_partition_reassignments_response::{
@@ -103,7 +103,7 @@ fn say(
     call: &Call,
     partition: &str,
     replicas: Option<&[i32]>,
-    result: &Result<(), Refusal>,
+    result: &Result<(), ApiError>,
 ) {
     if let Err((code, _)) = result {
         return context.counters.error(call.key, *code);

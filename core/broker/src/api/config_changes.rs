@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_controller::{ConfigAlteration, ConfigChange, Refusal, Request, Response};
+use ottla_controller::{ApiError, ConfigAlteration, ConfigChange, Request, Response};
 use ottla_machine::{Level, NodeId, Ticket};
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -17,11 +17,11 @@ pub(super) struct Wanted {
     pub(super) resource: Resource,
     /// What is not named goes back to its default.
     pub(super) replaces: bool,
-    pub(super) changes: Vec<(String, Result<ConfigChange, Refusal>)>,
+    pub(super) changes: Vec<(String, Result<ConfigChange, ApiError>)>,
 }
 
 /// No value, where one is needed.
-pub(super) fn null(key: &str) -> Refusal {
+pub(super) fn null(key: &str) -> ApiError {
     let why = format!("Null value not supported for : {key}");
     (ErrorCode::InvalidRequest, why)
 }
@@ -53,7 +53,7 @@ pub(super) fn results(
     pending: PendingRequest<Answer>,
     wanted: Vec<Wanted>,
     validate_only: bool,
-) -> Vec<(Resource, Result<(), Refusal>)> {
+) -> Vec<(Resource, Result<(), ApiError>)> {
     let named: Vec<Resource> = wanted.iter().map(|it| it.resource.clone()).collect();
     let judged = judge(wanted, asked_broker(context, &pending.call));
     let (mut told, otherwise) = match pending.answers.into_iter().next().flatten() {
@@ -115,7 +115,7 @@ fn asked_broker(context: &RequestContext, call: &Call) -> Option<NodeId> {
 pub(super) fn judge(
     wanted: Vec<Wanted>,
     node: Option<NodeId>,
-) -> Vec<Result<ConfigAlteration, Refusal>> {
+) -> Vec<Result<ConfigAlteration, ApiError>> {
     let mut times: BTreeMap<Resource, usize> = BTreeMap::new();
     for it in &wanted {
         *times.entry(it.resource.clone()).or_default() += 1;
@@ -133,7 +133,7 @@ pub(super) fn judge(
             check_broker(&it.resource.name, node)?;
         }
         let changes = it.changes.into_iter();
-        let changes: Result<_, Refusal> = changes.map(|(key, it)| Ok((key, it?))).collect();
+        let changes: Result<_, ApiError> = changes.map(|(key, it)| Ok((key, it?))).collect();
         Ok(ConfigAlteration {
             resource: it.resource,
             replaces: it.replaces,
@@ -143,7 +143,7 @@ pub(super) fn judge(
     judged.collect()
 }
 
-fn check_broker(name: &str, node: Option<NodeId>) -> Result<(), Refusal> {
+fn check_broker(name: &str, node: Option<NodeId>) -> Result<(), ApiError> {
     let why = match (name.parse::<i32>(), node) {
         (Ok(id), Some(node)) if id != node.0 => {
             format!("Unexpected broker id, expected {node}, but received {name}")

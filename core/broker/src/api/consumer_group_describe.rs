@@ -6,7 +6,7 @@
 //!
 //! Version notes: 1: each member's protocol.
 
-use ottla_coordinator::{Consumer, Consumers, Request, Response};
+use ottla_coordinator::{ConsumerGroupDescription, ConsumerGroupMember, Request, Response};
 use ottla_machine::Now;
 use ottla_metadata::Image;
 use ottla_protocol::messages::ConsumerGroupDescribeRequest;
@@ -94,11 +94,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say<'a>(context: &RequestContext, group: Consumers) -> DescribedGroup<'a> {
+fn say<'a>(context: &RequestContext, group: ConsumerGroupDescription) -> DescribedGroup<'a> {
     let assignors = context.config.statics.list("group.consumer.assignors");
     let members = group.members.into_iter();
     DescribedGroup {
-        group_state: group.progress.name().into(),
+        group_state: group.state.name().into(),
         group_epoch: group.epoch,
         assignment_epoch: group.assignment_epoch,
         assignor_name: match group.assignor {
@@ -113,7 +113,7 @@ fn say<'a>(context: &RequestContext, group: Consumers) -> DescribedGroup<'a> {
     }
 }
 
-fn member<'a>(image: &Image, member: Consumer) -> Member<'a> {
+fn member<'a>(image: &Image, member: ConsumerGroupMember) -> Member<'a> {
     let topics = member.topics.iter();
     Member {
         member_id: member.id.to_string().into(),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ottla_coordinator::{Identity, Request, Response, partition_of};
+use ottla_coordinator::{MemberIdentity, Request, Response, partition_of};
 use ottla_machine::{Now, Ticket, Time, planted};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{PartitionId, ShardCommand};
@@ -60,7 +60,7 @@ pub(super) fn heard(answer: Option<Answer>, too_large: ErrorCode) -> Response {
 /// Until when a write of a coordinator is waited for: `offsets.commit.timeout.ms`.
 pub(super) fn patience(context: &RequestContext, now: Now) -> Time {
     now.mono
-        .after_ms(context.config.statics.whole("offsets.commit.timeout.ms"))
+        .after_ms(context.config.statics.integer("offsets.commit.timeout.ms"))
 }
 
 /// Counts an error, and gives its number.
@@ -77,8 +77,8 @@ pub(super) fn identity(
     generation: i32,
     member: &str,
     instance: Option<&Cow<'_, str>>,
-) -> Identity {
-    Identity {
+) -> MemberIdentity {
+    MemberIdentity {
         group: group.into(),
         generation,
         member: member.into(),

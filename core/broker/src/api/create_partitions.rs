@@ -5,7 +5,7 @@
 //!
 //! Version notes: 2: flexible.
 
-use ottla_controller::{MorePartitions, Refusal, Request, Response};
+use ottla_controller::{ApiError, NewPartitions, Request, Response};
 use ottla_machine::{Level, Now};
 use ottla_protocol::messages::CreatePartitionsRequest;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -41,9 +41,9 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-fn more(wanted: &CreatePartitionsTopic<'_>) -> MorePartitions {
+fn more(wanted: &CreatePartitionsTopic<'_>) -> NewPartitions {
     let assignments = wanted.assignments.as_ref();
-    MorePartitions {
+    NewPartitions {
         name: wanted.name.to_string(),
         count: wanted.count,
         assignments: assignments.map(|it| it.iter().map(|one| one.broker_ids.clone()).collect()),
@@ -58,11 +58,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     else {
         return Reply::Close;
     };
-    let all = |refusal: Refusal| {
+    let all = |refusal: ApiError| {
         let named = request.topics.iter().map(|topic| topic.name.to_string());
         named.map(|name| (name, Err(refusal.clone()))).collect()
     };
-    let results: Vec<(String, Result<(), Refusal>)> = match answers.into_iter().next().flatten() {
+    let results: Vec<(String, Result<(), ApiError>)> = match answers.into_iter().next().flatten() {
         Some(Answer::Controller(Response::CreatePartitions(results))) => results,
         Some(Answer::Controller(Response::Refused(refusal))) => all(refusal),
         _ => all(late()),

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_controller::{Created, NewTopic, Refusal, Request, Response};
+use ottla_controller::{ApiError, CreatedTopic, NewTopic, Request, Response};
 use ottla_machine::{Level, Now};
 use ottla_metadata::config::{Layers, describe_topic};
 use ottla_protocol::messages::CreateTopicsRequest;
@@ -137,7 +137,7 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer
 fn say<'a>(
     context: &mut RequestContext,
     topic: &CreatableTopic<'a>,
-    result: Result<Created, Refusal>,
+    result: Result<CreatedTopic, ApiError>,
 ) -> CreatableTopicResult<'a> {
     let none = CreatableTopicResult {
         name: topic.name.clone(),

@@ -6,7 +6,7 @@
 //! Version notes: 3 and 4: TOPIC_DELETION_DISABLED if `delete.topic.enable` is false (earlier:
 //! INVALID_REQUEST). 5: error messages. 6: by name or by id.
 
-use ottla_controller::{Deleted, Refusal, Request, Response};
+use ottla_controller::{ApiError, DeletedTopic, Request, Response};
 use ottla_machine::{Level, Now};
 use ottla_protocol::messages::DeleteTopicsRequest;
 use ottla_protocol::messages::delete_topics_response::{
@@ -73,7 +73,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 }
 
 /// Every topic of the request is refused.
-fn all(call: &Call, refusal: &Refusal) -> Vec<Deleted> {
+fn all(call: &Call, refusal: &ApiError) -> Vec<DeletedTopic> {
     // It was read once before, so it can be read again.
     let topics = read(call).unwrap_or_default();
     let refused = topics
@@ -82,7 +82,7 @@ fn all(call: &Call, refusal: &Refusal) -> Vec<Deleted> {
     refused.collect()
 }
 
-fn say(context: &mut RequestContext, call: &Call, results: Vec<Deleted>) -> Reply {
+fn say(context: &mut RequestContext, call: &Call, results: Vec<DeletedTopic>) -> Reply {
     let mut response = DeleteTopicsResponse::default();
     for (name, topic_id, result) in results {
         let mut said = DeletableTopicResult {

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_machine::Now;
 use ottla_metadata::Resource;
 use ottla_metadata::config::{
-    Entry, Layers, describe_broker, describe_client_metrics, describe_cluster, describe_group,
-    describe_topic,
+    ConfigEntry, Layers, describe_broker, describe_client_metrics, describe_cluster,
+    describe_group, describe_topic,
 };
 use ottla_metadata::resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use ottla_protocol::messages::DescribeConfigsRequest;
@@ -82,7 +82,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
 fn entries(
     context: &RequestContext,
     resource: &DescribeConfigsResource<'_>,
-) -> Result<Vec<Entry>, (ErrorCode, String)> {
+) -> Result<Vec<ConfigEntry>, (ErrorCode, String)> {
     let name = &*resource.resource_name;
     let node = context.config.node_id;
     match resource.resource_type {
@@ -139,7 +139,7 @@ fn entries(
 }
 
 fn describe(
-    entry: Entry,
+    entry: ConfigEntry,
     synonyms: bool,
     documentation: bool,
 ) -> DescribeConfigsResourceResult<'static> {

@@ -5,7 +5,7 @@
 //! Version notes: 3: authorized operations. 4: group instance ids. 6: GROUP_ID_NOT_FOUND, with an
 //! error message.
 
-use ottla_coordinator::{Described, Request, Response, Undescribed};
+use ottla_coordinator::{ClassicGroupDescription, DescribeError, Request, Response};
 use ottla_machine::Now;
 use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_protocol::messages::describe_groups_response::{
@@ -83,14 +83,14 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 }
 
 /// Kafka's sentence about a group that is not described.
-pub(super) fn why_not(group: &str, why: Undescribed, kind: &str) -> String {
+pub(super) fn why_not(group: &str, why: DescribeError, kind: &str) -> String {
     match why {
-        Undescribed::NotFound => format!("Group {group} not found."),
-        Undescribed::OtherKind => format!("Group {group} is not a {kind} group."),
+        DescribeError::NotFound => format!("Group {group} not found."),
+        DescribeError::OtherKind => format!("Group {group} is not a {kind} group."),
     }
 }
 
-fn say<'a>(described: Described) -> DescribedGroup<'a> {
+fn say<'a>(described: ClassicGroupDescription) -> DescribedGroup<'a> {
     let members = described.members.into_iter();
     DescribedGroup {
         group_state: described.state.name().into(),

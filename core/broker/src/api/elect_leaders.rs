@@ -4,7 +4,7 @@
 //!
 //! Version notes: 0: preferred leaders only (KIP-460 came with 1). 2: flexible.
 
-use ottla_controller::{Elected, Election, Refusal, Request, Response};
+use ottla_controller::{ApiError, ElectionResult, ElectionType, Request, Response};
 use ottla_machine::Now;
 use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_response::{
@@ -30,8 +30,8 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let body = call.body.clone();
     let request = ElectLeadersRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let election = match request.election_type {
-        0 => Election::Preferred,
-        1 => Election::Unclean,
+        0 => ElectionType::Preferred,
+        1 => ElectionType::Unclean,
         other => {
             let why = format!("Unknown election type {other}");
             let refusal = (ErrorCode::InvalidRequest, why);
@@ -71,7 +71,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 }
 
 /// Nothing was done. Version 0 can say so of each partition only.
-fn refuse(context: &mut RequestContext, call: &Call, refusal: &Refusal) -> Reply {
+fn refuse(context: &mut RequestContext, call: &Call, refusal: &ApiError) -> Reply {
     let body = call.body.clone();
     // It was read once before, so it can be read again.
     let Ok(request) = ElectLeadersRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -87,7 +87,7 @@ fn answer(
     context: &mut RequestContext,
     call: &Call,
     code: ErrorCode,
-    elected: Vec<Elected>,
+    elected: Vec<ElectionResult>,
 ) -> Reply {
     let mut response = ElectLeadersResponse::default();
     if code != ErrorCode::None {

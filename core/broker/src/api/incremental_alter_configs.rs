@@ -6,7 +6,7 @@
 //!
 //! Version notes: 1: flexible.
 
-use ottla_controller::{ConfigChange, Refusal};
+use ottla_controller::{ApiError, ConfigChange};
 use ottla_machine::Now;
 use ottla_metadata::Resource;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
@@ -51,7 +51,7 @@ pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
     Ok((wanted.collect(), request.validate_only))
 }
 
-fn change(config: &AlterableConfig<'_>) -> Result<ConfigChange, Refusal> {
+fn change(config: &AlterableConfig<'_>) -> Result<ConfigChange, ApiError> {
     let made: fn(String) -> ConfigChange = match config.config_operation {
         0 => ConfigChange::Set,
         1 => return Ok(ConfigChange::Delete),

@@ -6,7 +6,7 @@
 //! Version notes: 1: rebalance timeout. 4: a new member must rejoin with its assigned id. 5: static
 //! members. 7: protocol type, and no protocol on error. 9: the leader may skip the assignment.
 
-use ottla_coordinator::{Join, Joined, Request, Response};
+use ottla_coordinator::{JoinGroup, JoinGroupResult, Request, Response};
 use ottla_machine::Now;
 use ottla_protocol::messages::JoinGroupRequest;
 use ottla_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
@@ -41,7 +41,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         _ => request.session_timeout_ms,
     };
     let protocols = request.protocols.iter();
-    let join = Join {
+    let join = JoinGroup {
         group: (*request.group_id).into(),
         member: (*request.member_id).into(),
         instance: request.group_instance_id.as_deref().map(Into::into),
@@ -86,12 +86,12 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     let answer = answers.into_iter().next().flatten();
     let joined = match heard(answer, ErrorCode::UnknownServerError) {
         Response::Joined(joined) => *joined,
-        Response::Refused(error) => Joined {
+        Response::Refused(error) => JoinGroupResult {
             error: Some(error),
             generation: -1,
             protocol: Some("".into()),
             member: (*request.member_id).into(),
-            ..Joined::default()
+            ..JoinGroupResult::default()
         },
         _ => return Reply::Close,
     };

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::transaction::{Filter, Request, Response, Status};
+use ottla_coordinator::transaction::{Request, Response, TransactionFilter, TransactionStatus};
 use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::ListTransactionsRequest;
 use ottla_protocol::messages::list_transactions_response::{
@@ -43,7 +43,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     }
     let states = request.state_filters.iter().map(|it| it.to_string());
     let producers = request.producer_id_filters.iter().copied().map(ProducerId);
-    let filter = Filter {
+    let filter = TransactionFilter {
         states: states.collect(),
         producers: producers.collect(),
         duration_ms: request.duration_filter,
@@ -102,7 +102,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             _ => return Reply::Close,
         }
     }
-    let is_known = |name: &str| Status::ALL.iter().any(|status| status.name() == name);
+    let is_known = |name: &str| {
+        TransactionStatus::ALL
+            .iter()
+            .any(|status| status.name() == name)
+    };
     let unknown = request.state_filters.into_iter().filter(|it| !is_known(it));
     response.unknown_state_filters = unknown.collect();
     context.encode(&call, |w, version| response.encode(w, version))

@@ -65,7 +65,7 @@ pub(crate) mod unregister_broker;
 pub(crate) mod update_features;
 pub(crate) mod write_txn_markers;
 
-use ottla_controller::Refusal;
+use ottla_controller::ApiError;
 use ottla_machine::{LeaderEpoch, Now, Offset, Ticket};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
 use ottla_shard::{Isolation, PartitionId, Query, Refused, ShardCommand};
@@ -292,7 +292,7 @@ fn refused(error: ErrorCode, message: Option<&str>) -> Answer {
 }
 
 /// The controller has said nothing in time.
-fn late() -> Refusal {
+fn late() -> ApiError {
     let why = "The controller has not answered in time.";
     (ErrorCode::RequestTimedOut, why.to_owned())
 }

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::{CommitOffsets, NewCommit, Request, Response, Said};
+use ottla_coordinator::{CommitOffsets, NewCommit, OffsetResult, Request, Response};
 use ottla_machine::Now;
 use ottla_metadata::{Image, Topic};
 use ottla_protocol::messages::OffsetCommitRequest;
@@ -176,7 +176,7 @@ pub(super) fn results<'a>(
         };
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let is_it = |said: &Said| {
+            let is_it = |said: &OffsetResult| {
                 let same = match by_id {
                     true => said.topic_id == topic.topic_id,
                     false => *said.topic == *topic.name,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::{Request, Response, Said};
+use ottla_coordinator::{OffsetResult, Request, Response};
 use ottla_machine::Now;
 use ottla_protocol::messages::OffsetDeleteRequest;
 use ottla_protocol::messages::offset_delete_response::{
@@ -74,7 +74,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         for partition in &topic.partitions {
             let index = partition.partition_index;
             // What was not known when it was asked was not passed on, whatever is known by now.
-            let is_it = |said: &Said| *said.topic == *topic.name && said.partition == index;
+            let is_it = |said: &OffsetResult| *said.topic == *topic.name && said.partition == index;
             let said = said.next_if(is_it);
             let error = said.map_or(ErrorCode::UnknownTopicOrPartition, |said| said.error);
             answer.partitions.push(OffsetDeleteResponsePartition {

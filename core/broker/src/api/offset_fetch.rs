@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::{Fetched, Request, Response};
+use ottla_coordinator::{FetchedOffset, Request, Response};
 use ottla_machine::Now;
 use ottla_metadata::Image;
 use ottla_protocol::messages::OffsetFetchRequest;
@@ -112,7 +112,7 @@ fn name_of(image: &Image, topic: &AskedTopic) -> Option<Arc<str>> {
 struct Said {
     name: Arc<str>,
     id: Uuid,
-    partitions: Vec<(i32, Result<Fetched, ErrorCode>)>,
+    partitions: Vec<(i32, Result<FetchedOffset, ErrorCode>)>,
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
@@ -259,11 +259,14 @@ fn among_many<'a>(
 /// What is said of a partition. The versions before 8 have a type of their own for the same.
 fn of_partition<'a>(
     context: &mut RequestContext,
-    (partition_index, fetched): (i32, Result<Fetched, ErrorCode>),
+    (partition_index, fetched): (i32, Result<FetchedOffset, ErrorCode>),
 ) -> OffsetFetchResponsePartitions<'a> {
     let (fetched, error_code) = match fetched {
         Ok(fetched) => (fetched, 0),
-        Err(error) => (Fetched::none(), code(context, ApiKey::OffsetFetch, error)),
+        Err(error) => (
+            FetchedOffset::none(),
+            code(context, ApiKey::OffsetFetch, error),
+        ),
     };
     OffsetFetchResponsePartitions {
         partition_index,

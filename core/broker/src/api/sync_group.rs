@@ -9,7 +9,7 @@
 //!
 //! Version notes: 3: static members. 5: protocol type and name in request and response.
 
-use ottla_coordinator::{Request, Response, Sync};
+use ottla_coordinator::{Request, Response, SyncGroup};
 use ottla_machine::{Now, planted};
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
@@ -45,7 +45,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     }
     let instance = request.group_instance_id.as_ref();
     let assignments = request.assignments.iter();
-    let sync = Sync {
+    let sync = SyncGroup {
         identity: identity(
             &request.group_id,
             request.generation_id,

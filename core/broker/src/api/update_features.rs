@@ -7,7 +7,7 @@
 //! per-feature results.
 
 use ottla_controller::{
-    FeatureChange, FeatureUpdate, QuorumMembers, READABLE_FEATURES, Refusal, Request, Response,
+    ApiError, FeatureChange, FeatureUpdate, QuorumMembers, READABLE_FEATURES, Request, Response,
 };
 use ottla_machine::{Level, NodeId, Now};
 use ottla_protocol::messages::UpdateFeaturesRequest;
@@ -53,7 +53,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
 
 fn quorum_members(context: &RequestContext, now: Now) -> QuorumMembers {
     // The quorum lists an observer for minutes after it has stopped.
-    let session_ms = context.config.statics.whole("broker.session.timeout.ms");
+    let session_ms = context.config.statics.integer("broker.session.timeout.ms");
     let since = now.wall.0.saturating_sub(session_ms);
     let running = context
         .quorum
@@ -75,7 +75,7 @@ fn updates(
     context: &RequestContext,
     request: &UpdateFeaturesRequest<'_>,
     version: i16,
-) -> Result<Vec<FeatureUpdate>, Refusal> {
+) -> Result<Vec<FeatureUpdate>, ApiError> {
     let updates = request.feature_updates.iter().map(|wanted| {
         let (name, level) = (&*wanted.feature, wanted.max_version_level);
         let invalid = |why: String| {
@@ -136,7 +136,7 @@ fn say(
     context: &mut RequestContext,
     call: &Call,
     request: &UpdateFeaturesRequest<'_>,
-    result: Result<(), Refusal>,
+    result: Result<(), ApiError>,
 ) -> Reply {
     let mut response = UpdateFeaturesResponse::default();
     match result {

@@ -1,7 +1,7 @@
 //! The detector of controller 1, which monitors broker 2.
 
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_metadata::Fold;
+use ottla_metadata::ImageBuilder;
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::register_broker_record::BrokerEndpoint;
 use ottla_protocol::messages::{FeatureLevelRecord, MetadataRecord, RegisterBrokerRecord};
@@ -58,7 +58,7 @@ impl Controller {
                 ..RegisterBrokerRecord::default()
             }),
         ];
-        let mut fold = Fold::new();
+        let mut fold = ImageBuilder::new();
         for (offset, record) in (0..).zip(records) {
             let value = record.encode(record.write_version()).expect("a record");
             let applied = fold.apply(Offset(offset), LeaderEpoch(1), &value);

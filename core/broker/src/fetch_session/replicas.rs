@@ -23,7 +23,7 @@ pub(super) struct Replicas {
 impl Replicas {
     pub fn new(config: &BrokerConfig) -> Replicas {
         Replicas {
-            sweep_ms: config.statics.whole("replica.lag.time.max.ms") / limits::SWEEPS,
+            sweep_ms: config.statics.integer("replica.lag.time.max.ms") / limits::SWEEPS,
             brief_until: Time::ZERO,
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_controller::{Controller, Heartbeat, Request, Response, refusal};
 use ottla_machine::{Cause, Emit, Level, NodeId, Now, Offset, ProducerId, Ticket, Time};
 use ottla_quorum::{AppendError, Quorum};
-use ottla_replicated::{Outcome, Refused, Runtime, Tail};
+use ottla_replicated::{AppendRejection, Runtime, StepOutcome, Tail};
 
 use super::controller_channel::NOTHING;
 use super::{MetadataNode, MetadataNodeEvent};
@@ -24,13 +24,13 @@ impl Tail<Bytes> for MetadataLog<'_> {
         records: &[Bytes],
         atomic: bool,
         _: Option<(ProducerId, i16)>,
-    ) -> Result<Offset, Refused> {
+    ) -> Result<Offset, AppendRejection> {
         self.quorum
             .append(self.now, records, atomic)
             .map_err(|why| match why {
-                AppendError::NotLeader => Refused::NotLeader,
-                AppendError::TooLarge => Refused::TooLarge,
-                AppendError::Full => Refused::Full,
+                AppendError::NotLeader => AppendRejection::NotLeader,
+                AppendError::TooLarge => AppendRejection::TooLarge,
+                AppendError::Full => AppendRejection::Full,
             })
     }
 }
@@ -75,7 +75,7 @@ impl MetadataNode {
         } else {
             self.tells.push_back(MetadataNodeEvent::Answer(
                 ticket,
-                Response::Refused(refusal(Refused::NotLeader)),
+                Response::Refused(refusal(AppendRejection::NotLeader)),
             ));
         }
     }
@@ -138,7 +138,12 @@ impl MetadataNode {
     pub(super) fn on_resigned(&mut self, now: Now, fx: &mut impl Emit) {
         self.forget_upgrade();
         let waiting = self.runtime.end().into_iter();
-        let refused = |ticket| (ticket, Response::Refused(refusal(Refused::NotLeader)));
+        let refused = |ticket| {
+            (
+                ticket,
+                Response::Refused(refusal(AppendRejection::NotLeader)),
+            )
+        };
         self.runtime = Runtime::new(Controller::new(), Offset(0));
         self.on_replies(now, waiting.map(refused).collect(), fx);
     }
@@ -162,7 +167,7 @@ impl MetadataNode {
         self.on_outcome(now, outcome, fx);
     }
 
-    fn on_outcome(&mut self, now: Now, outcome: Outcome<Controller>, fx: &mut impl Emit) {
+    fn on_outcome(&mut self, now: Now, outcome: StepOutcome<Controller>, fx: &mut impl Emit) {
         self.on_replies(now, outcome.replies, fx);
         let refused = outcome
             .refused

@@ -2,7 +2,7 @@
 
 use ottla_controller::{Request, Response, refusal};
 use ottla_machine::{Cause, Emit, Endpoint, Now, Ticket, Time};
-use ottla_replicated::Refused;
+use ottla_replicated::AppendRejection;
 
 use super::{MetadataNode, MetadataNodeEvent};
 use crate::peers::PeerCall;
@@ -64,7 +64,7 @@ impl MetadataNode {
         match response {
             Some(response) => self.on_replies(now, vec![(ticket, response)], fx),
             None if ticket.request != OWN => {
-                let refused = Response::Refused(refusal(Refused::NotLeader));
+                let refused = Response::Refused(refusal(AppendRejection::NotLeader));
                 self.on_replies(now, vec![(ticket, refused)], fx);
             }
             None if ticket == self.own(ALTERING) => self.on_altered(now, None, fx),

@@ -107,7 +107,7 @@ impl MetadataNode {
 #[cfg(test)]
 mod tests {
     use ottla_machine::{LeaderEpoch, Offset};
-    use ottla_metadata::Fold;
+    use ottla_metadata::ImageBuilder;
 
     use super::*;
 
@@ -122,7 +122,7 @@ mod tests {
 
     /// Checks a snapshot with these registrations on a node that has seen those at 8 and 20.
     fn check(epochs: &[i64]) -> Result<(), String> {
-        let mut fold = Fold::new();
+        let mut fold = ImageBuilder::new();
         for epoch in [8, 20] {
             let applied = fold.apply(Offset(epoch), LeaderEpoch(1), &registration(epoch));
             applied.expect("the record fits");

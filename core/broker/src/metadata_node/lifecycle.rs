@@ -34,7 +34,10 @@ impl MetadataNode {
         if self.join_deferred {
             return self.on_silence(now, fx);
         }
-        let interval = self.settings.statics.whole("broker.heartbeat.interval.ms");
+        let interval = self
+            .settings
+            .statics
+            .integer("broker.heartbeat.interval.ms");
         let is_alone = self.elsewhere.is_none() && !self.settings.quorum.among_others();
         let keeps_session = (!is_alone).then_some(interval);
         for request in self.membership.begin(now, &self.settings, keeps_session) {

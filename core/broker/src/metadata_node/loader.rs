@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_metadata::{Fold, Unfit};
+use ottla_metadata::{ImageBuilder, ReplayError};
 use ottla_quorum::{CommittedBatch, SnapshotId};
 
 use super::MetadataNode;
@@ -11,7 +11,7 @@ use super::MetadataNode;
 impl MetadataNode {
     /// This node was too far behind: what follows is a snapshot, as at a start.
     pub(super) fn on_reset(&mut self) {
-        self.fold = Fold::new();
+        self.fold = ImageBuilder::new();
         self.told = 0;
         self.snapshots.reset();
     }
@@ -31,7 +31,9 @@ impl MetadataNode {
         // What `format` leaves says who votes, and nothing else.
         if self.told > 0 {
             let last = id.end.plus(-1);
-            self.fold.stands_at(last, id.epoch).map_err(does_not_fit)?;
+            self.fold
+                .finish_snapshot(last, id.epoch)
+                .map_err(does_not_fit)?;
             self.stale = true;
         }
         Ok(())
@@ -52,14 +54,15 @@ impl MetadataNode {
                 })?;
             }
         }
-        self.fold.passed(batch.next_offset.plus(-1), batch.epoch);
+        self.fold
+            .advance_to(batch.next_offset.plus(-1), batch.epoch);
         self.snapshots.passed(batch);
         self.stale = true;
         Ok(())
     }
 }
 
-fn does_not_fit(unfit: Unfit) -> String {
+fn does_not_fit(unfit: ReplayError) -> String {
     format!(
         "the snapshot of the metadata does not fit together at its record {}: {}; restore the directory from a backup",
         unfit.offset, unfit.why

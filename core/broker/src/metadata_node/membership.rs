@@ -15,7 +15,7 @@
 //! | Leaving | it may stop, or the controller does not know it | Left |
 
 use ottla_controller::{
-    Heartbeat, HeartbeatAnswer, READABLE_FEATURES, Registration, Request, Response,
+    Heartbeat, HeartbeatReply, READABLE_FEATURES, Registration, Request, Response,
 };
 use ottla_machine::{NodeId, Now, Offset, Time};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange};
@@ -232,7 +232,7 @@ impl Membership {
         }
     }
 
-    fn on_beat(&mut self, now: Now, answer: HeartbeatAnswer, high_watermark: Offset) -> Move {
+    fn on_beat(&mut self, now: Now, answer: HeartbeatReply, high_watermark: Offset) -> Move {
         self.alone_since = None;
         match self.life {
             Life::Waking if !answer.fenced => {

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use ottla_machine::{Emit, Now, Switch, Time, planted, sometimes};
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::levels::METADATA_VERSION;
-use ottla_metadata::{Image, Records};
+use ottla_metadata::{Image, SnapshotRecords};
 use ottla_quorum::{CommittedBatch, LogSettings, SnapshotId};
 
 use super::MetadataNode;
@@ -46,7 +46,7 @@ pub(super) struct Snapshots {
     /// One is under way.
     taking: bool,
     /// What it still has to be told.
-    records: Option<Records>,
+    records: Option<SnapshotRecords>,
     /// One was given up: not before this.
     again_at: Option<Time>,
     /// That was said.
@@ -57,7 +57,7 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     pub(super) fn new(statics: &StaticConfig, switch: Switch) -> Snapshots {
-        let whole = |name| u64::try_from(statics.whole(name)).unwrap_or(0);
+        let whole = |name| u64::try_from(statics.integer(name)).unwrap_or(0);
         let interval = whole("metadata.log.max.snapshot.interval.ms");
         Snapshots {
             most_bytes: whole("metadata.log.max.record.bytes.between.snapshots"),
@@ -151,8 +151,8 @@ impl MetadataNode {
             None => "metadata.log.segment.bytes",
         };
         LogSettings {
-            segment_bytes: u64::try_from(statics.whole(name)).unwrap_or(0),
-            segment_ms: statics.whole("metadata.log.segment.ms"),
+            segment_bytes: u64::try_from(statics.integer(name)).unwrap_or(0),
+            segment_ms: statics.integer("metadata.log.segment.ms"),
             ..LogSettings::default()
         }
     }
@@ -193,7 +193,7 @@ impl MetadataNode {
             let (most, most_bytes) = (limits::SNAPSHOT_RECORDS, limits::SNAPSHOT_BYTES);
             let switch = fx.switch();
             let slice = records.slice(most.of(switch), most_bytes.of(switch));
-            let over = records.is_over();
+            let over = records.is_finished();
             sometimes!(fx, "a snapshot was printed in several slices", if !over);
             self.quorum.snapshot_records(&slice, over, fx);
             self.snapshots.holds(&slice);

@@ -2,10 +2,10 @@
 //! entire request first, then the quorum writes the voters. The response is sent once they are
 //! committed.
 
-use ottla_controller::{FeatureChange, Refusal, Request, Response, refusal};
+use ottla_controller::{ApiError, FeatureChange, Request, Response, refusal};
 use ottla_machine::{Emit, Now, Offset, Ticket};
 use ottla_protocol::ErrorCode;
-use ottla_replicated::Refused;
+use ottla_replicated::AppendRejection;
 
 use super::{MetadataNode, MetadataNodeEvent};
 
@@ -34,7 +34,7 @@ impl MetadataNode {
         &mut self,
         ticket: Ticket,
         request: &mut Request,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Request::UpdateFeatures {
             updates,
             kraft_version,
@@ -104,14 +104,14 @@ impl MetadataNode {
     /// This node is the controller no more. The next one is asked, and knows what has come of it.
     pub(super) fn forget_upgrade(&mut self) {
         if let Some(Upgrade::Appended(ticket, _)) = self.upgrade.take() {
-            let response = Response::Refused(refusal(Refused::NotLeader));
+            let response = Response::Refused(refusal(AppendRejection::NotLeader));
             self.tells
                 .push_back(MetadataNodeEvent::Answer(ticket, response));
         }
     }
 }
 
-fn refused(why: String) -> Refusal {
+fn refused(why: String) -> ApiError {
     let level = ottla_quorum::KRAFT_VERSION;
     let text = format!(
         "The update failed for all features since the following feature had an error: Invalid update version {level} for feature {FEATURE}. {why}"

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_coordinator::{Commit, Stored};
+use ottla_coordinator::{CommittedOffset, StoredGroup};
 use ottla_machine::Inspect;
 use ottla_metadata::{Image, Topic};
 use ottla_shard::limits::SHOWN_PARTITIONS;
@@ -17,7 +17,7 @@ use crate::limits::{SCRAPED_COMMITS, SHOWN_GROUPS};
 struct Consumption<'a> {
     group: &'a str,
     topic: &'a Topic,
-    commits: &'a BTreeMap<i32, Commit>,
+    commits: &'a BTreeMap<i32, CommittedOffset>,
 }
 
 impl Consumption<'_> {
@@ -32,7 +32,7 @@ impl Consumption<'_> {
 }
 
 /// The groups that this node coordinates.
-fn groups(shard: &Shard) -> impl Iterator<Item = (&str, &Stored)> {
+fn groups(shard: &Shard) -> impl Iterator<Item = (&str, &StoredGroup)> {
     let all = shard.groups().flat_map(|(_, groups, _)| groups.groups());
     all.map(|(name, group)| (&**name, group))
 }
@@ -72,7 +72,7 @@ pub(crate) fn inspect(shard: &Shard, image: &Image, ends: &EndOffsets, out: &mut
     out.gauge("ottla_groups", &[], count as i64);
     report_omitted("groups", count, SHOWN_GROUPS, out);
     // Active groups come first, so that abandoned ones cannot crowd them out.
-    let members = |group: &Stored| group.metadata.as_ref().map_or(0, |it| it.members.len());
+    let members = |group: &StoredGroup| group.metadata.as_ref().map_or(0, |it| it.members.len());
     let active = groups(shard).filter(|(_, group)| members(group) > 0);
     let empty = groups(shard).filter(|(_, group)| members(group) == 0);
     for (name, group) in active.chain(empty).take(SHOWN_GROUPS) {

@@ -57,7 +57,7 @@ pub(crate) fn inspect(image: &Image, reporter: Reporter<'_>, out: &mut dyn Inspe
         }
         let min_isr = LazyCell::new(|| {
             let layers = image.layers(Some(&topic.name), reporter.node, reporter.statics);
-            usize::try_from(layers.whole("min.insync.replicas")).unwrap_or(1)
+            usize::try_from(layers.integer("min.insync.replicas")).unwrap_or(1)
         });
         let partitions = topic.partitions.iter().enumerate();
         for (index, partition) in partitions.filter(|(_, it)| reports(it)) {
@@ -87,7 +87,7 @@ fn health(partition: &Partition, min_isr: impl FnOnce() -> usize) -> Health {
     let in_sync = partition.isr.len();
     if !partition.has_leader() {
         Health::Offline
-    } else if in_sync < partition.settled() && in_sync < min_isr() {
+    } else if in_sync < partition.replication_factor() && in_sync < min_isr() {
         Health::UnderMinIsr
     } else if in_sync < partition.replicas.len() {
         Health::UnderReplicated

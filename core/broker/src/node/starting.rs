@@ -133,12 +133,12 @@ impl Broker {
             clean: booted.all_clean(),
             flush_on_ack: settings.is("log.flush.on.ack"),
             strict_validation: settings.text("produce.batch.validation") == Some("strict"),
-            checkpoint_interval_ms: settings.whole("log.flush.offset.checkpoint.interval.ms"),
-            producer_id_expiration_ms: settings.whole("producer.id.expiration.ms"),
-            retention_check_interval_ms: settings.whole("log.retention.check.interval.ms"),
+            checkpoint_interval_ms: settings.integer("log.flush.offset.checkpoint.interval.ms"),
+            producer_id_expiration_ms: settings.integer("producer.id.expiration.ms"),
+            retention_check_interval_ms: settings.integer("log.retention.check.interval.ms"),
             cleaner_enable: settings.is("log.cleaner.enable"),
-            cleaner_backoff_ms: settings.whole("log.cleaner.backoff.ms"),
-            cleaner_bytes: usize::try_from(settings.whole("log.cleaner.dedupe.buffer.size"))
+            cleaner_backoff_ms: settings.integer("log.cleaner.backoff.ms"),
+            cleaner_bytes: usize::try_from(settings.integer("log.cleaner.dedupe.buffer.size"))
                 .unwrap_or(0),
             static_config: Arc::new(settings.all().clone()),
             rng: Rng::new(start.seed).child(4),

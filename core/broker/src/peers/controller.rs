@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use ottla_controller::{
-    Created, Heartbeat, HeartbeatAnswer, IsrChange, IsrState, NewTopic, Refusal, Registration,
+    ApiError, CreatedTopic, Heartbeat, HeartbeatReply, IsrChange, IsrState, NewTopic, Registration,
     Request, Response,
 };
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
@@ -269,7 +269,7 @@ pub(super) fn read_response(request: &Request, version: i16, body: &[u8]) -> Opt
         }
         Request::BrokerHeartbeat(_) => {
             let it = BrokerHeartbeatResponse::decode(&mut r, version).ok()?;
-            let answer = HeartbeatAnswer {
+            let answer = HeartbeatReply {
                 caught_up: it.is_caught_up,
                 fenced: it.is_fenced,
                 should_shut_down: it.should_shut_down,
@@ -301,7 +301,7 @@ pub(super) fn read_response(request: &Request, version: i16, body: &[u8]) -> Opt
 fn read_created(r: &mut Reader<'_>, version: i16) -> Option<Response> {
     let it = CreateTopicsResponse::decode(r, version).ok()?;
     let topics = it.topics.iter().map(|topic| {
-        let created = Created {
+        let created = CreatedTopic {
             id: topic.topic_id,
             partitions: topic.num_partitions,
             replication_factor: topic.replication_factor,
@@ -333,7 +333,7 @@ fn read_altered(r: &mut Reader<'_>, version: i16) -> Option<Response> {
     Some(Response::AlterPartition(altered))
 }
 
-fn judged(error_code: i16, message: Option<&str>) -> Result<(), Refusal> {
+fn judged(error_code: i16, message: Option<&str>) -> Result<(), ApiError> {
     match ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         code => {

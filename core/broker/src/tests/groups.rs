@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_coordinator::{Fetched, Response};
+use ottla_coordinator::{FetchedOffset, Response};
 use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -46,9 +46,9 @@ fn a_topic_that_goes_between_question_and_answer_leaves_the_others_their_offsets
     harness.send(conn, &frame);
 
     let committed = [("gone", 5), ("there", 7)].map(|(name, offset)| {
-        let fetched = Fetched {
+        let fetched = FetchedOffset {
             offset,
-            ..Fetched::none()
+            ..FetchedOffset::none()
         };
         (name.into(), vec![(0, Ok(fetched))])
     });

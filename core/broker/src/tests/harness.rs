@@ -10,7 +10,7 @@ use ottla_machine::{
     Conn, Dir, Effect, Effects, How, LeaderEpoch, Now, Offset, Part, Parts, Peer, Rng, Switch,
     Ticket, Time, WallMs, Want,
 };
-use ottla_metadata::Fold;
+use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::messages::register_broker_record::BrokerEndpoint;
 use ottla_protocol::messages::{
@@ -65,7 +65,7 @@ pub struct Harness {
     pub front: Front,
     pub fx: Effects<Broker>,
     pub now: Now,
-    pub fold: Fold,
+    pub fold: ImageBuilder,
     pub logs: BTreeMap<PartitionId, Log>,
     pub clients: BTreeMap<Conn, Client>,
     /// Answers of the shard that are held back, if they are.
@@ -101,7 +101,7 @@ impl Harness {
         };
         let listeners = vec![listener("PLAINTEXT", 9092), listener("OTHER", 9093)];
         let config = Arc::new(BrokerConfig::new(Arc::new(statics), listeners));
-        let image = Arc::new(Fold::new().image().clone());
+        let image = Arc::new(ImageBuilder::new().image().clone());
         let mut harness = Harness {
             front: Front::new(
                 config,
@@ -115,7 +115,7 @@ impl Harness {
                 mono: Time(1_000_000_000),
                 wall: WallMs(1_700_000_000_000),
             },
-            fold: Fold::new(),
+            fold: ImageBuilder::new(),
             logs: BTreeMap::new(),
             clients: BTreeMap::new(),
             held: None,

@@ -1,6 +1,6 @@
 //! Metadata, asked and answered in bytes.
 
-use ottla_controller::{Created, Request, Response};
+use ottla_controller::{CreatedTopic, Request, Response};
 use ottla_machine::Conn;
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
@@ -311,7 +311,7 @@ fn the_answer_waits_for_topics_that_it_creates() {
                 panic!("topics")
             };
             assert_eq!(topics.len(), 1);
-            let created = Created {
+            let created = CreatedTopic {
                 id,
                 partitions: 3,
                 replication_factor: 1,

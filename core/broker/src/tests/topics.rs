@@ -1,6 +1,6 @@
 //! CreateTopics and DeleteTopics: what is asked of the controller and how its answer is told.
 
-use ottla_controller::{Created, Request, Response};
+use ottla_controller::{CreatedTopic, Request, Response};
 use ottla_machine::Conn;
 use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -83,7 +83,7 @@ fn a_topic_is_created_by_the_controller() {
                 [("retention.ms".to_owned(), Some("5000".to_owned()))]
             );
             assert_eq!(topics[0].assignments, [(0, vec![1])]);
-            let one = Created {
+            let one = CreatedTopic {
                 id: Uuid([3; 16]),
                 partitions: 1,
                 replication_factor: 1,
@@ -110,7 +110,7 @@ fn the_settings_of_a_new_topic_have_sources() {
         value: Some("5000".into()),
     }];
     create(&mut harness, conn, 7, vec![wanted]);
-    let one = Created {
+    let one = CreatedTopic {
         id: Uuid([3; 16]),
         partitions: 1,
         replication_factor: 1,
@@ -178,7 +178,7 @@ fn a_controller_that_refuses_or_takes_its_time() {
     create(&mut harness, conn, 7, vec![named("t")]);
     harness.pass_ms(100_000);
     assert!(harness.frames(conn).is_empty(), "it may be created yet");
-    let one = Created {
+    let one = CreatedTopic {
         id: Uuid([3; 16]),
         partitions: 1,
         replication_factor: 1,

@@ -1,7 +1,7 @@
 //! What administrators change: configs of every kind of resource, and more partitions.
 
 use ottla_controller::{
-    ConfigAlteration, ConfigChange, MorePartitions, Refusal, Request, Response, limits,
+    ApiError, ConfigAlteration, ConfigChange, NewPartitions, Request, Response, limits,
 };
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -9,7 +9,7 @@ use ottla_protocol::messages::MetadataRecord;
 
 use crate::world::{ONE, TWO, World, code};
 
-fn alter(world: &mut World, resources: Vec<ConfigAlteration>) -> Vec<Result<(), Refusal>> {
+fn alter(world: &mut World, resources: Vec<ConfigAlteration>) -> Vec<Result<(), ApiError>> {
     let request = Request::AlterConfigs {
         resources,
         validate_only: false,
@@ -235,15 +235,15 @@ fn a_request_changes_so_many_configs() {
     );
 }
 
-fn more(name: &str, count: i32) -> MorePartitions {
-    MorePartitions {
+fn more(name: &str, count: i32) -> NewPartitions {
+    NewPartitions {
         name: name.to_owned(),
         count,
         assignments: None,
     }
 }
 
-fn add(world: &mut World, topics: Vec<MorePartitions>) -> Vec<(String, ErrorCode)> {
+fn add(world: &mut World, topics: Vec<NewPartitions>) -> Vec<(String, ErrorCode)> {
     let request = Request::CreatePartitions {
         topics,
         validate_only: false,
@@ -282,7 +282,7 @@ fn partitions_are_added_behind_those_that_are_there() {
         assert_eq!((new.replicas.len(), new.isr.len()), (2, 2));
         assert_eq!(new.leader, new.replicas[0]);
     }
-    let placed = MorePartitions {
+    let placed = NewPartitions {
         assignments: Some(vec![vec![2, 1]]),
         ..more("t", 5)
     };
@@ -296,7 +296,7 @@ fn answers_to_bad_numbers_of_partitions() {
     let mut world = World::one_broker(&[]);
     world.topic("t", &[&[1], &[1]]);
     world.topic("__consumer_offsets", &[&[1]]);
-    let placed = |assignments: &[&[i32]]| MorePartitions {
+    let placed = |assignments: &[&[i32]]| NewPartitions {
         assignments: Some(assignments.iter().map(|it| it.to_vec()).collect()),
         ..more("t", 3)
     };

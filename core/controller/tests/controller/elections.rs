@@ -1,6 +1,6 @@
 //! Administrators ask for other leaders.
 
-use ottla_controller::{Election, Request, Response};
+use ottla_controller::{ElectionType, Request, Response};
 use ottla_machine::{Entry, NodeId, Offset, Replicated};
 use ottla_metadata::levels;
 use ottla_protocol::ErrorCode;
@@ -9,7 +9,11 @@ use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::world::{ONE, TWO, World, alive, code, leaving};
 
-fn elect(world: &mut World, election: Election, named: Option<&[i32]>) -> Vec<(i32, ErrorCode)> {
+fn elect(
+    world: &mut World,
+    election: ElectionType,
+    named: Option<&[i32]>,
+) -> Vec<(i32, ErrorCode)> {
     let named = named.map(|indexes| indexes.iter().map(|index| ("t".to_owned(), *index)));
     let partitions = named.map(Iterator::collect);
     match world.ask(Request::ElectLeaders {
@@ -28,7 +32,7 @@ fn elect(world: &mut World, election: Election, named: Option<&[i32]>) -> Vec<(i
 
 #[test]
 fn a_preferred_leader_that_is_back_leads_again() {
-    use Election::{Preferred, Unclean};
+    use ElectionType::{Preferred, Unclean};
     let mut world = World::one_broker(&[]);
     let epoch = world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[1, 2], &[2, 1]]);
@@ -81,7 +85,7 @@ fn a_preferred_leader_in_sync_takes_over() {
     );
     let mut world = World::over(controller, end.plus(1).0, &[]);
     assert_eq!(world.partition(id, 0).leader, TWO);
-    let elected = elect(&mut world, Election::Preferred, None);
+    let elected = elect(&mut world, ElectionType::Preferred, None);
     assert_eq!(elected, [(0, ErrorCode::None)]);
     assert_eq!(world.partition(id, 0).leader, ONE);
 }

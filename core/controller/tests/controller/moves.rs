@@ -125,7 +125,7 @@ fn a_move_is_taken_back_or_changed_on_the_way() {
 fn a_replication_factor_grows_and_shrinks() {
     let (mut world, id) = world();
     reassign(&mut world, 0, Some(&[1, 2, 3])).unwrap();
-    assert_eq!(world.partition(id, 0).settled(), 2);
+    assert_eq!(world.partition(id, 0).replication_factor(), 2);
     assert_eq!(in_sync(&mut world, id, &[ONE, TWO, THREE]), None);
     assert_eq!(shape(&world.partition(id, 0))[1], [0; 0]);
     let epoch = world.partition(id, 0).leader_epoch;

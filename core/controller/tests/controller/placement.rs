@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_controller::{MorePartitions, NewTopic, Registration, Request, Response};
+use ottla_controller::{NewPartitions, NewTopic, Registration, Request, Response};
 use ottla_machine::{NodeId, Rng};
 use ottla_metadata::Image;
 
@@ -34,7 +34,7 @@ fn create(world: &mut World, partitions: i32, replication_factor: i16) {
 }
 
 fn grow(world: &mut World, count: i32) {
-    let topics = vec![MorePartitions {
+    let topics = vec![NewPartitions {
         name: "t".to_owned(),
         count,
         assignments: None,

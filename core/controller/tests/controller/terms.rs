@@ -8,7 +8,7 @@ use ottla_protocol::messages::{
     UserScramCredentialRecord,
 };
 use ottla_protocol::{ErrorCode, Uuid};
-use ottla_replicated::{Refused, Runtime};
+use ottla_replicated::{AppendRejection, Runtime};
 
 use crate::world::{ONE, World, code};
 
@@ -249,17 +249,26 @@ fn two_terms_draw_different_ids() {
 #[test]
 fn what_the_log_refuses_is_refused_to_the_client() {
     let mut world = World::one_broker(&[]);
-    world.log.refuse = Some(Refused::TooLarge);
+    world.log.refuse = Some(AppendRejection::TooLarge);
     let request = Request::CreateTopics {
         topics: vec![ottla_controller::NewTopic::with_defaults("a")],
         validate_only: false,
     };
     let (answer, refused) = world.say(request);
-    assert_eq!((answer, refused), (None, Some(Refused::TooLarge)));
+    assert_eq!((answer, refused), (None, Some(AppendRejection::TooLarge)));
     assert_eq!(world.image().topic_count(), 0);
-    assert_eq!(refusal(Refused::NotLeader).0, ErrorCode::NotController);
-    assert_eq!(refusal(Refused::TooLarge).0, ErrorCode::PolicyViolation);
-    assert_eq!(refusal(Refused::Full).0, ErrorCode::KafkaStorageError);
+    assert_eq!(
+        refusal(AppendRejection::NotLeader).0,
+        ErrorCode::NotController
+    );
+    assert_eq!(
+        refusal(AppendRejection::TooLarge).0,
+        ErrorCode::PolicyViolation
+    );
+    assert_eq!(
+        refusal(AppendRejection::Full).0,
+        ErrorCode::KafkaStorageError
+    );
 }
 
 #[test]

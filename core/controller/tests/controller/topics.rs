@@ -1,6 +1,6 @@
 //! Topics are created and deleted; producer ids are leased.
 
-use ottla_controller::{Created, NewTopic, Request, Response, internal_topic, limits};
+use ottla_controller::{CreatedTopic, NewTopic, Request, Response, internal_topic, limits};
 use ottla_machine::NodeId;
 use ottla_metadata::Resource;
 use ottla_metadata::config::StaticConfig;
@@ -43,7 +43,7 @@ fn create(world: &mut World, topic: NewTopic) -> (ErrorCode, Option<(i32, i16)>)
     let shape = result
         .as_ref()
         .ok()
-        .map(|it: &Created| (it.partitions, it.replication_factor));
+        .map(|it: &CreatedTopic| (it.partitions, it.replication_factor));
     (code(result), shape)
 }
 
@@ -246,7 +246,7 @@ fn to_validate_is_to_write_nothing() {
     let Response::CreateTopics(results) = answer else {
         panic!("{answer:?}");
     };
-    let created = Created {
+    let created = CreatedTopic {
         id: Uuid::ZERO,
         partitions: 4,
         replication_factor: 1,

@@ -77,7 +77,9 @@ impl Walk {
     /// Something is committed: only the ISR has it.
     fn commit(&mut self) {
         let partition = self.partition();
-        if partition.has_leader() && partition.isr.len() >= MIN_ISR.min(partition.settled()) {
+        if partition.has_leader()
+            && partition.isr.len() >= MIN_ISR.min(partition.replication_factor())
+        {
             self.complete = partition.isr.into_iter().collect();
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_controller::{
-    Controller, ControllerView, FRESH_FEATURES, Heartbeat, HeartbeatAnswer, NewTopic, Refusal,
+    ApiError, Controller, ControllerView, FRESH_FEATURES, Heartbeat, HeartbeatReply, NewTopic,
     Registration, Request, Response, check, check_step, feature_values,
 };
 use ottla_machine::{
@@ -14,7 +14,7 @@ use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Endpoint, Image, Partition};
 use ottla_protocol::messages::MetadataRecord;
 use ottla_protocol::{ErrorCode, Uuid};
-use ottla_replicated::{Refused, Runtime, Tail};
+use ottla_replicated::{AppendRejection, Runtime, Tail};
 
 /// The log: each append is a batch.
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub struct Log {
     pub start: i64,
     pub values: Vec<Bytes>,
     pub batches: Vec<usize>,
-    pub refuse: Option<Refused>,
+    pub refuse: Option<AppendRejection>,
 }
 
 impl Tail<Bytes> for Log {
@@ -31,7 +31,7 @@ impl Tail<Bytes> for Log {
         records: &[Bytes],
         atomic: bool,
         _: Option<(ProducerId, i16)>,
-    ) -> Result<Offset, Refused> {
+    ) -> Result<Offset, AppendRejection> {
         let is_whole = |value: &Bytes| {
             matches!(
                 MetadataRecord::decode(value),
@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Asks, and commits; the answer, or why the log took nothing.
-    pub fn say(&mut self, request: Request) -> (Option<Response>, Option<Refused>) {
+    pub fn say(&mut self, request: Request) -> (Option<Response>, Option<AppendRejection>) {
         self.tickets += 1;
         let ticket = Ticket {
             request: 0,
@@ -192,7 +192,7 @@ impl World {
         self.log.batches.clear();
     }
 
-    pub fn register(&mut self, id: NodeId, life: u8, previous_epoch: i64) -> Result<i64, Refusal> {
+    pub fn register(&mut self, id: NodeId, life: u8, previous_epoch: i64) -> Result<i64, ApiError> {
         let request = Request::RegisterBroker(registration(id, life, previous_epoch));
         match self.ask(request) {
             Response::RegisterBroker(epoch) => epoch,
@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    pub fn beat(&mut self, beat: Heartbeat) -> Result<HeartbeatAnswer, Refusal> {
+    pub fn beat(&mut self, beat: Heartbeat) -> Result<HeartbeatReply, ApiError> {
         match self.ask(Request::BrokerHeartbeat(beat)) {
             Response::BrokerHeartbeat(answer) => answer,
             other => panic!("{other:?}"),
@@ -220,7 +220,7 @@ impl World {
     pub fn create(
         &mut self,
         topics: Vec<NewTopic>,
-    ) -> Vec<(String, Result<ottla_controller::Created, Refusal>)> {
+    ) -> Vec<(String, Result<ottla_controller::CreatedTopic, ApiError>)> {
         match self.ask(Request::CreateTopics {
             topics,
             validate_only: false,
@@ -290,7 +290,7 @@ pub fn leaving(broker: NodeId, epoch: i64, metadata_offset: Offset) -> Heartbeat
 }
 
 /// The code of a refusal; NONE where there was none.
-pub fn code<T>(result: &Result<T, Refusal>) -> ErrorCode {
+pub fn code<T>(result: &Result<T, ApiError>) -> ErrorCode {
     match result {
         Ok(_) => ErrorCode::None,
         Err((code, why)) => {

@@ -9,32 +9,34 @@ use ottla_protocol::messages::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, GroupRecord,
 };
 
-use super::messages::{Consumer, Consumers, Progress, Response, Undescribed};
-use super::record::Kind;
-use super::stored::{Kept, Stored};
+use super::messages::{
+    ConsumerGroupDescription, ConsumerGroupMember, ConsumerGroupState, DescribeError, Response,
+};
+use super::record::GroupType;
+use super::stored::{Kept, StoredGroup};
 use super::turn::Turn;
 
 pub(super) fn describe<E: Emit>(turn: &mut Turn<'_, E>, ticket: Ticket, group: &Arc<str>) {
     let described = match turn.stored(group) {
-        None => Err(Undescribed::NotFound),
+        None => Err(DescribeError::NotFound),
         Some(stored) => match of(stored) {
             Some(kept) => Ok(Box::new(Records::read(kept).described())),
-            None => Err(Undescribed::OtherKind),
+            None => Err(DescribeError::OtherKind),
         },
     };
     turn.answer_of(group, ticket, Response::ConsumersDescribed(described));
 }
 
 /// Where a group is, if it is one of consumers.
-pub(super) fn progress_of(stored: &Stored) -> Option<Progress> {
+pub(super) fn progress_of(stored: &StoredGroup) -> Option<ConsumerGroupState> {
     Some(Records::read(of(stored)?).progress())
 }
 
-fn of(stored: &Stored) -> Option<&Kept> {
+fn of(stored: &StoredGroup) -> Option<&Kept> {
     stored
         .kept
         .as_deref()
-        .filter(|kept| kept.kind == Kind::Consumer)
+        .filter(|kept| kept.kind == GroupType::Consumer)
 }
 
 /// What a member's state is called in its record once it has given up and taken up all that it should.
@@ -84,7 +86,7 @@ impl<'a> Records<'a> {
         records
     }
 
-    fn progress(&self) -> Progress {
+    fn progress(&self) -> ConsumerGroupState {
         let reconciled = |id: &String| {
             let (state, epoch) = self
                 .current
@@ -93,13 +95,13 @@ impl<'a> Records<'a> {
             state == STABLE && epoch == self.assignment_epoch
         };
         if self.members.is_empty() {
-            Progress::Empty
+            ConsumerGroupState::Empty
         } else if self.assignment_epoch < self.epoch {
-            Progress::Assigning
+            ConsumerGroupState::Assigning
         } else if self.members.keys().all(reconciled) {
-            Progress::Stable
+            ConsumerGroupState::Stable
         } else {
-            Progress::Reconciling
+            ConsumerGroupState::Reconciling
         }
     }
 
@@ -117,9 +119,9 @@ impl<'a> Records<'a> {
         most.map(|(name, _)| name.into())
     }
 
-    fn described(mut self) -> Consumers {
-        Consumers {
-            progress: self.progress(),
+    fn described(mut self) -> ConsumerGroupDescription {
+        ConsumerGroupDescription {
+            state: self.progress(),
             epoch: self.epoch,
             assignment_epoch: self.assignment_epoch,
             assignor: self.assignor(),
@@ -134,21 +136,21 @@ impl<'a> Records<'a> {
         &mut self,
         id: &str,
         member: Option<&ConsumerGroupMemberMetadataValue<'_>>,
-    ) -> Consumer {
+    ) -> ConsumerGroupMember {
         let current = self.current.remove(id).unwrap_or_default();
         let assigned = current.assigned_partitions.into_iter();
-        let known = Consumer {
+        let known = ConsumerGroupMember {
             id: id.into(),
             epoch: current.member_epoch,
             assigned: assigned.map(|it| (it.topic_id, it.partitions)).collect(),
             target: self.target.remove(id).unwrap_or_default(),
-            ..Consumer::default()
+            ..ConsumerGroupMember::default()
         };
         let Some(member) = member else {
             return known;
         };
         let topics = member.subscribed_topic_names.iter();
-        Consumer {
+        ConsumerGroupMember {
             instance: member.instance_id.as_deref().map(Into::into),
             rack: member.rack_id.as_deref().map(Into::into),
             client_id: (*member.client_id).into(),

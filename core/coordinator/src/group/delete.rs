@@ -5,21 +5,21 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, planted};
 use ottla_protocol::ErrorCode;
 
-use super::messages::{Response, State};
-use super::record::{About, Kind, Record};
-use super::soft::{Soft, state_of};
-use super::stored::Stored;
+use super::messages::{ClassicGroupState, Response};
+use super::record::{About, GroupType, Record};
+use super::soft::{GroupSoftState, state_of};
+use super::stored::StoredGroup;
 use super::turn::Turn;
 
 pub(super) fn delete<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
 ) {
     let deleted = match state_of(soft, turn, group) {
         None => Err(ErrorCode::GroupIdNotFound),
-        Some(State::Empty) => Ok(()),
+        Some(ClassicGroupState::Empty) => Ok(()),
         Some(_) => Err(ErrorCode::NonEmptyGroup),
     };
     if deleted.is_ok() {
@@ -31,7 +31,7 @@ pub(super) fn delete<E: Emit>(
     turn.answer_gone(group, ticket, Response::Deleted(deleted));
 }
 
-fn forget<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &Stored) {
+fn forget<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGroup) {
     for (topic, partition) in turn.hard.committed_of(group) {
         if planted!(turn.fx, "deleted-group-keeps-its-offsets") {
             break;
@@ -57,7 +57,7 @@ fn forget<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &Stored) {
 pub(super) fn forget_kept<E: Emit>(
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
-    stored: &Stored,
+    stored: &StoredGroup,
     goes: impl Fn(About) -> bool,
 ) {
     let kept = stored.kept.iter().flat_map(|it| it.records.keys().rev());
@@ -76,7 +76,7 @@ pub(super) fn forget_kept<E: Emit>(
 /// their heartbeats. Then whoever speaks the classic protocol may take the group over.
 pub(super) fn forget_members<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>) {
     let stored = turn.stored(group);
-    if let Some(stored) = stored.filter(|it| it.kind() == Kind::Consumer) {
+    if let Some(stored) = stored.filter(|it| it.kind() == GroupType::Consumer) {
         forget_kept(turn, group, stored, |about| {
             matches!(about, About::Member | About::Assignment)
         });

@@ -7,13 +7,15 @@ use ottla_machine::{Emit, Ticket};
 
 use super::classic::Membership;
 use super::groups::is_foreign;
-use super::messages::{Described, DescribedMember, Response, State, Undescribed};
-use super::record::Metadata;
-use super::soft::{Soft, state_of};
+use super::messages::{
+    ClassicGroupDescription, ClassicGroupState, DescribeError, DescribedMember, Response,
+};
+use super::record::ClassicGroupMetadata;
+use super::soft::{GroupSoftState, state_of};
 use super::turn::Turn;
 
 pub(super) fn describe<E: Emit>(
-    soft: &Soft,
+    soft: &GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
@@ -21,13 +23,17 @@ pub(super) fn describe<E: Emit>(
     let foreign = is_foreign(turn.stored(group));
     let described = look(soft, turn, group).map(Box::new);
     let described = described.ok_or(match foreign {
-        true => Undescribed::OtherKind,
-        false => Undescribed::NotFound,
+        true => DescribeError::OtherKind,
+        false => DescribeError::NotFound,
     });
     turn.answer_of(group, ticket, Response::Described(described));
 }
 
-fn look<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Option<Described> {
+fn look<E>(
+    soft: &GroupSoftState,
+    turn: &Turn<'_, E>,
+    group: &str,
+) -> Option<ClassicGroupDescription> {
     let stored = turn.hard.group(group);
     if is_foreign(stored) {
         return None;
@@ -35,7 +41,7 @@ fn look<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Option<Described> {
     let state = state_of(soft, turn, group)?;
     let metadata = stored.and_then(|it| it.metadata.as_deref());
     let membership = soft.memberships.get(group);
-    let none = Described {
+    let none = ClassicGroupDescription {
         state,
         protocol_type: Arc::default(),
         protocol: Arc::default(),
@@ -43,12 +49,15 @@ fn look<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Option<Described> {
     };
     Some(match (state, membership) {
         // The log says all there is to say.
-        (State::Stable | State::Empty, _) => {
+        (ClassicGroupState::Stable | ClassicGroupState::Empty, _) => {
             let Some(metadata) = metadata else {
                 return Some(none);
             };
-            let members = metadata.members.iter().filter(|_| state == State::Stable);
-            Described {
+            let members = metadata
+                .members
+                .iter()
+                .filter(|_| state == ClassicGroupState::Stable);
+            ClassicGroupDescription {
                 protocol_type: Arc::clone(&metadata.protocol_type),
                 protocol: metadata.protocol.clone().unwrap_or_default(),
                 members: members
@@ -65,7 +74,7 @@ fn look<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Option<Described> {
             }
         }
         (_, None) => none,
-        (_, Some(membership)) => Described {
+        (_, Some(membership)) => ClassicGroupDescription {
             protocol_type: Arc::clone(&membership.protocol_type),
             members: membership
                 .members
@@ -87,13 +96,13 @@ fn look<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Option<Described> {
 /// A member keeps the assignment of the generation before until the next one is assigned. A rebalance that follows on one that never came so
 /// far takes it away.
 fn assigned_before(
-    metadata: Option<&Metadata>,
+    metadata: Option<&ClassicGroupMetadata>,
     membership: &Membership,
-    state: State,
+    state: ClassicGroupState,
     id: &str,
 ) -> Bytes {
     let before = match state {
-        State::CompletingRebalance => membership.generation - 1,
+        ClassicGroupState::CompletingRebalance => membership.generation - 1,
         _ => membership.generation,
     };
     let metadata = metadata.filter(|it| it.generation == before);

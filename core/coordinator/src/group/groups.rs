@@ -16,16 +16,16 @@ use ottla_machine::{
 
 use super::messages::{Request, Response};
 use super::record::Record;
-use super::soft::{Place, Soft};
-use super::stored::{self, Stored, Topics};
+use super::soft::{GroupSoftState, Place};
+use super::stored::{self, StoredGroup, Topics};
 use super::turn::Turn;
-use super::view::{Timer, View};
+use super::view::{GroupView, Timer};
 use super::{classic, consumers, delete, describe, list, offsets};
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Groups {
-    groups: BTreeMap<Arc<str>, Stored>,
+    groups: BTreeMap<Arc<str>, StoredGroup>,
     /// What open transactions have committed, by producer and group.
     pending: BTreeMap<ProducerId, BTreeMap<Arc<str>, Topics>>,
     /// Where the last record is that left nothing of its group.
@@ -39,12 +39,12 @@ impl Groups {
     }
 
     /// All groups, by name.
-    pub fn groups(&self) -> &BTreeMap<Arc<str>, Stored> {
+    pub fn groups(&self) -> &BTreeMap<Arc<str>, StoredGroup> {
         &self.groups
     }
 
     /// One group.
-    pub fn group(&self, group: &str) -> Option<&Stored> {
+    pub fn group(&self, group: &str) -> Option<&StoredGroup> {
         self.groups.get(group)
     }
 
@@ -79,19 +79,19 @@ impl Groups {
         self.gone
     }
 
-    fn entry(&mut self, group: &Arc<str>, offset: Offset) -> &mut Stored {
+    fn entry(&mut self, group: &Arc<str>, offset: Offset) -> &mut StoredGroup {
         let stored = self.groups.entry(Arc::clone(group));
-        let stored = stored.or_insert_with(|| Stored::new(offset));
+        let stored = stored.or_insert_with(|| StoredGroup::new(offset));
         stored.changed = offset;
         stored
     }
 
     /// G3.
-    fn committing(&mut self, group: &Arc<str>, offset: Offset) -> &mut Stored {
+    fn committing(&mut self, group: &Arc<str>, offset: Offset) -> &mut StoredGroup {
         let stored = self.groups.entry(Arc::clone(group));
-        stored.or_insert_with(|| Stored {
+        stored.or_insert_with(|| StoredGroup {
             is_classic: true,
-            ..Stored::new(offset)
+            ..StoredGroup::new(offset)
         })
     }
 
@@ -165,7 +165,7 @@ impl Groups {
     }
 
     fn drop_if_gone(&mut self, group: &str, offset: Offset) {
-        if self.groups.get(group).is_some_and(Stored::is_gone) {
+        if self.groups.get(group).is_some_and(StoredGroup::is_gone) {
             self.groups.remove(group);
             self.gone = Some(offset);
         }
@@ -191,7 +191,7 @@ impl Groups {
     }
 
     fn on_request<E: Emit>(
-        soft: &mut Soft,
+        soft: &mut GroupSoftState,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
         request: Request,
@@ -224,26 +224,26 @@ impl Replicated for Groups {
     type Request = Request;
     type Response = Response;
     type Record = Record;
-    type View = View;
-    type Soft = Soft;
+    type View = GroupView;
+    type Soft = GroupSoftState;
     type Call = Infallible;
     type Timer = Timer;
     type Job = NoJob;
 
-    fn begin(&self, now: Now, view: &View) -> (Soft, Deadlines<Groups>) {
+    fn begin(&self, now: Now, view: &GroupView) -> (GroupSoftState, Deadlines<Groups>) {
         let check = view.settings.offsets_retention_check_interval_ms;
         let deadlines = vec![
             (Timer::Revival, Some(now.mono)),
             (Timer::Expiry, Some(now.mono.after_ms(check))),
         ];
-        (Soft::new(view.rng.clone()), deadlines)
+        (GroupSoftState::new(view.rng.clone()), deadlines)
     }
 
     fn decide(
         &self,
-        soft: &mut Soft,
+        soft: &mut GroupSoftState,
         now: Now,
-        view: &View,
+        view: &GroupView,
         cause: Cause<Groups>,
         fx: &mut impl Emit,
     ) -> Decision<Groups> {
@@ -282,14 +282,14 @@ impl Replicated for Groups {
         }
     }
 
-    fn committed(&self, _: &mut Soft, _: Offset, _: &mut Vec<Infallible>) {}
+    fn committed(&self, _: &mut GroupSoftState, _: Offset, _: &mut Vec<Infallible>) {}
 
-    fn waiting(soft: &Soft) -> Vec<Ticket> {
+    fn waiting(soft: &GroupSoftState) -> Vec<Ticket> {
         soft.waiting()
     }
 }
 
 /// Why a request finds no answer with a group of another kind.
-pub(super) fn is_foreign(stored: Option<&Stored>) -> bool {
+pub(super) fn is_foreign(stored: Option<&StoredGroup>) -> bool {
     stored.is_some_and(|stored| stored.kept.is_some())
 }

@@ -9,10 +9,10 @@ use ottla_machine::{Emit, Ticket, sometimes};
 use super::classic::Membership;
 use super::consumers;
 use super::limits;
-use super::messages::{Listed, Response};
-use super::record::Kind;
-use super::soft::{Soft, state};
-use super::stored::Stored;
+use super::messages::{GroupListing, Response};
+use super::record::GroupType;
+use super::soft::{GroupSoftState, state};
+use super::stored::StoredGroup;
 use super::turn::Turn;
 use super::view::Timer;
 
@@ -23,11 +23,11 @@ pub(super) struct Listing {
     kinds: Vec<String>,
     /// The last group that was looked at.
     after: Option<Arc<str>>,
-    found: Vec<Listed>,
+    found: Vec<GroupListing>,
 }
 
 pub(super) fn list<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     states: Vec<String>,
@@ -43,14 +43,19 @@ pub(super) fn list<E: Emit>(
 }
 
 /// The next groups of a list.
-pub(super) fn list_on<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, ticket: Ticket) {
+pub(super) fn list_on<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, ticket: Ticket) {
     if let Some(listing) = soft.listings.remove(&ticket) {
         sometimes!(turn.fx, "a list of groups took several looks");
         go_on(soft, turn, ticket, listing);
     }
 }
 
-fn go_on<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, ticket: Ticket, mut listing: Listing) {
+fn go_on<E: Emit>(
+    soft: &mut GroupSoftState,
+    turn: &mut Turn<'_, E>,
+    ticket: Ticket,
+    mut listing: Listing,
+) {
     let after = listing.after.take();
     let after = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
     let range = (after, Bound::Unbounded);
@@ -82,10 +87,10 @@ impl Listing {
     fn look_at(
         &mut self,
         group: &Arc<str>,
-        stored: Option<&Stored>,
+        stored: Option<&StoredGroup>,
         membership: Option<&Membership>,
     ) {
-        let kind = stored.map_or(Kind::Classic, |it| it.kind());
+        let kind = stored.map_or(GroupType::Classic, |it| it.kind());
         if !self.kinds.is_empty() && !self.kinds.iter().any(|it| it == kind.name()) {
             return;
         }
@@ -99,12 +104,12 @@ impl Listing {
             return;
         };
         let metadata = stored.and_then(|it| it.metadata.as_ref());
-        self.found.push(Listed {
+        self.found.push(GroupListing {
             group: Arc::clone(group),
             protocol_type: match (kind, membership, metadata) {
-                (Kind::Classic, Some(membership), _) => Arc::clone(&membership.protocol_type),
-                (Kind::Classic, None, Some(metadata)) => Arc::clone(&metadata.protocol_type),
-                (Kind::Classic, None, None) => Arc::default(),
+                (GroupType::Classic, Some(membership), _) => Arc::clone(&membership.protocol_type),
+                (GroupType::Classic, None, Some(metadata)) => Arc::clone(&metadata.protocol_type),
+                (GroupType::Classic, None, None) => Arc::default(),
                 (kind, ..) => kind.name().into(),
             },
             state,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use super::record::Kind;
+use super::record::GroupType;
 use crate::transaction::Producer;
 
 /// The sender of a request: a member of a generation, or a non-member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct MemberIdentity {
     /// The group.
     pub group: Arc<str>,
     /// The generation that the member believes in; -1 for none.
@@ -26,11 +26,11 @@ pub struct Identity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Be a member of the next generation.
-    Join(Box<Join>),
+    Join(Box<JoinGroup>),
     /// Hand in or fetch the assignment of this generation.
-    Sync(Box<Sync>),
+    Sync(Box<SyncGroup>),
     /// Still here.
-    Heartbeat(Identity),
+    Heartbeat(MemberIdentity),
     /// Members go.
     Leave {
         /// The group.
@@ -73,7 +73,7 @@ pub enum Request {
 
 /// JoinGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Join {
+pub struct JoinGroup {
     /// The group.
     pub group: Arc<str>,
     /// Its id; empty for a new member.
@@ -100,9 +100,9 @@ pub struct Join {
 
 /// SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sync {
+pub struct SyncGroup {
     /// The sender.
-    pub identity: Identity,
+    pub identity: MemberIdentity,
     /// The protocol type that it believes in.
     pub protocol_type: Option<Arc<str>>,
     /// The protocol that it believes in.
@@ -115,7 +115,7 @@ pub struct Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitOffsets {
     /// The sender.
-    pub identity: Identity,
+    pub identity: MemberIdentity,
     /// Whether the client knows GROUP_ID_NOT_FOUND (version 9).
     pub knows_group_not_found: bool,
     /// The retention in milliseconds; -1 uses the broker's setting.
@@ -156,25 +156,25 @@ pub struct NewCommit {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
     /// Of `Join`.
-    Joined(Box<Joined>),
+    Joined(Box<JoinGroupResult>),
     /// Of `Sync`.
-    Synced(Result<Synced, ErrorCode>),
+    Synced(Result<SyncGroupResult, ErrorCode>),
     /// Of `Heartbeat`.
     Heartbeat(Result<(), ErrorCode>),
     /// Of `Leave`: per member, in order.
     Left(Vec<ErrorCode>),
     /// Of `Commit`: per offset, in order.
-    Committed(Result<Vec<Said>, ErrorCode>),
+    Committed(Result<Vec<OffsetResult>, ErrorCode>),
     /// Of `FetchOffsets`.
     Offsets(Vec<FetchedTopic>),
     /// Of `DeleteOffsets`: per partition, in order.
-    OffsetsDeleted(Result<Vec<Said>, ErrorCode>),
+    OffsetsDeleted(Result<Vec<OffsetResult>, ErrorCode>),
     /// Of `Describe`.
-    Described(Result<Box<Described>, Undescribed>),
+    Described(Result<Box<ClassicGroupDescription>, DescribeError>),
     /// Of `DescribeConsumers`.
-    ConsumersDescribed(Result<Box<Consumers>, Undescribed>),
+    ConsumersDescribed(Result<Box<ConsumerGroupDescription>, DescribeError>),
     /// Of `List`.
-    Listed(Vec<Listed>),
+    Listed(Vec<GroupListing>),
     /// Of `Delete`.
     Deleted(Result<(), ErrorCode>),
     /// The entire request was rejected.
@@ -184,7 +184,7 @@ pub enum Response {
 /// The result for one partition. It includes the topic name, because the caller's metadata may have
 /// changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct OffsetResult {
     /// The topic.
     pub topic: Arc<str>,
     /// The topic id, if the request had one.
@@ -197,7 +197,7 @@ pub struct Said {
 
 /// The JoinGroup response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Joined {
+pub struct JoinGroupResult {
     /// NONE, or why not.
     pub error: Option<ErrorCode>,
     /// The new generation; -1 with an error.
@@ -218,7 +218,7 @@ pub struct Joined {
 
 /// The SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Synced {
+pub struct SyncGroupResult {
     /// The type of all members.
     pub protocol_type: Option<Arc<str>>,
     /// The protocol that all have.
@@ -228,11 +228,11 @@ pub struct Synced {
 }
 
 /// One topic of an OffsetFetch response.
-pub type FetchedTopic = (Arc<str>, Vec<(i32, Result<Fetched, ErrorCode>)>);
+pub type FetchedTopic = (Arc<str>, Vec<(i32, Result<FetchedOffset, ErrorCode>)>);
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fetched {
+pub struct FetchedOffset {
     /// The next record to be read; -1 when nothing was committed.
     pub offset: i64,
     /// The epoch of the one before; -1 unknown.
@@ -241,10 +241,10 @@ pub struct Fetched {
     pub metadata: Box<str>,
 }
 
-impl Fetched {
+impl FetchedOffset {
     /// Nothing was committed.
-    pub fn none() -> Fetched {
-        Fetched {
+    pub fn none() -> FetchedOffset {
+        FetchedOffset {
             offset: -1,
             leader_epoch: -1,
             metadata: "".into(),
@@ -254,7 +254,7 @@ impl Fetched {
 
 /// Where a group is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub enum ClassicGroupState {
     /// The group has no members.
     Empty,
     /// Members must rejoin.
@@ -265,21 +265,21 @@ pub enum State {
     Stable,
 }
 
-impl State {
+impl ClassicGroupState {
     /// Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
-            State::Empty => "Empty",
-            State::PreparingRebalance => "PreparingRebalance",
-            State::CompletingRebalance => "CompletingRebalance",
-            State::Stable => "Stable",
+            ClassicGroupState::Empty => "Empty",
+            ClassicGroupState::PreparingRebalance => "PreparingRebalance",
+            ClassicGroupState::CompletingRebalance => "CompletingRebalance",
+            ClassicGroupState::Stable => "Stable",
         }
     }
 }
 
 /// Why a group is not described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Undescribed {
+pub enum DescribeError {
     /// The group does not exist.
     NotFound,
     /// It is of another kind.
@@ -288,9 +288,9 @@ pub enum Undescribed {
 
 /// A classic group, described.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct ClassicGroupDescription {
     /// Where it is.
-    pub state: State,
+    pub state: ClassicGroupState,
     /// `consumer`, ..; empty when no member was ever here.
     pub protocol_type: Arc<str>,
     /// The protocol of a stable group.
@@ -318,7 +318,7 @@ pub struct DescribedMember {
 
 /// A group in a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct GroupListing {
     /// Its name.
     pub group: Arc<str>,
     /// `consumer`, ..
@@ -326,12 +326,12 @@ pub struct Listed {
     /// Where it is, as Kafka calls it.
     pub state: &'static str,
     /// Which protocol it speaks.
-    pub kind: Kind,
+    pub kind: GroupType,
 }
 
 /// Where a group of consumers is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub enum ConsumerGroupState {
     /// The group has no members.
     Empty,
     /// It has changed since it was last assigned.
@@ -342,23 +342,23 @@ pub enum Progress {
     Stable,
 }
 
-impl Progress {
+impl ConsumerGroupState {
     /// Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
-            Progress::Empty => "Empty",
-            Progress::Assigning => "Assigning",
-            Progress::Reconciling => "Reconciling",
-            Progress::Stable => "Stable",
+            ConsumerGroupState::Empty => "Empty",
+            ConsumerGroupState::Assigning => "Assigning",
+            ConsumerGroupState::Reconciling => "Reconciling",
+            ConsumerGroupState::Stable => "Stable",
         }
     }
 }
 
 /// A group of consumers (KIP-848), described.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Consumers {
+pub struct ConsumerGroupDescription {
     /// Where it is.
-    pub progress: Progress,
+    pub state: ConsumerGroupState,
     /// How often it has changed.
     pub epoch: i32,
     /// Of which epoch its assignment is.
@@ -366,12 +366,12 @@ pub struct Consumers {
     /// The assignor that most members prefer, if any has a preference.
     pub assignor: Option<Arc<str>>,
     /// The members.
-    pub members: Vec<Consumer>,
+    pub members: Vec<ConsumerGroupMember>,
 }
 
 /// A member of a group of consumers, described.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Consumer {
+pub struct ConsumerGroupMember {
     /// Its id.
     pub id: Arc<str>,
     /// Its static id.

@@ -21,10 +21,10 @@ mod view;
 
 pub use groups::Groups;
 pub use messages::*;
-pub use record::{Commit, Kind, Metadata, Record, StoredMember};
-pub use soft::Soft;
-pub use stored::Stored;
-pub use view::{Settings, Timer, View};
+pub use record::{ClassicGroupMetadata, CommittedOffset, GroupType, Record, StoredMember};
+pub use soft::GroupSoftState;
+pub use stored::StoredGroup;
+pub use view::{GroupCoordinatorConfig, GroupView, Timer};
 
 /// The `__consumer_offsets` partition of a group: Java's hash of the name, made positive, modulo
 /// `partitions`.

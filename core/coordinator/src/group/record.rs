@@ -11,7 +11,7 @@ use ottla_protocol::{DecodeError, EncodeError, Reader, Uuid};
 
 /// Which protocol a group speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum GroupType {
     /// JoinGroup and SyncGroup; or only commits.
     Classic,
     /// KIP-848.
@@ -22,14 +22,14 @@ pub enum Kind {
     Streams,
 }
 
-impl Kind {
+impl GroupType {
     /// Kafka's name for the group type.
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Classic => "classic",
-            Kind::Consumer => "consumer",
-            Kind::Share => "share",
-            Kind::Streams => "streams",
+            GroupType::Classic => "classic",
+            GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
+            GroupType::Streams => "streams",
         }
     }
 }
@@ -46,21 +46,21 @@ pub enum Record {
         /// The partition.
         partition: i32,
         /// The committed offset.
-        commit: Option<Commit>,
+        commit: Option<CommittedOffset>,
     },
     /// Type 2: a classic group as it is now, or is no more.
     Group {
         /// The group.
         group: Arc<str>,
         /// The group metadata.
-        metadata: Option<Arc<Metadata>>,
+        metadata: Option<Arc<ClassicGroupMetadata>>,
     },
     /// A record of a group of another kind, kept as it is.
     Kept {
         /// The group.
         group: Arc<str>,
         /// Of which kind.
-        kind: Kind,
+        kind: GroupType,
         /// The record's subject.
         about: About,
         /// Its key.
@@ -87,7 +87,7 @@ pub enum About {
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Commit {
+pub struct CommittedOffset {
     /// The next record to be read.
     pub offset: i64,
     /// The epoch of the one before; -1 unknown.
@@ -106,7 +106,7 @@ pub struct Commit {
 
 /// The stored metadata of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Metadata {
+pub struct ClassicGroupMetadata {
     /// `consumer`, ..; empty when no member was ever here.
     pub protocol_type: Arc<str>,
     /// The generation.
@@ -142,7 +142,7 @@ pub struct StoredMember {
     pub assignment: Bytes,
 }
 
-impl Metadata {
+impl ClassicGroupMetadata {
     /// Whether this generation was announced but superseded before it got an assignment.
     pub fn is_unassigned(&self) -> bool {
         self.leader.is_none() && !self.members.is_empty()
@@ -176,7 +176,7 @@ impl Record {
                 about,
                 key: Bytes::copy_from_slice(key),
                 value: value.map(|value| match kind {
-                    Kind::Consumer => Bytes::copy_from_slice(value),
+                    GroupType::Consumer => Bytes::copy_from_slice(value),
                     _ => Bytes::new(),
                 }),
             });
@@ -186,7 +186,7 @@ impl Record {
                 group: (*key.group).into(),
                 topic: (*key.topic).into(),
                 partition: key.partition,
-                commit: value.map(|value| Commit {
+                commit: value.map(|value| CommittedOffset {
                     offset: value.offset,
                     leader_epoch: -1,
                     metadata: (*value.metadata).into(),
@@ -200,7 +200,7 @@ impl Record {
                 group: (*key.group).into(),
                 topic: (*key.topic).into(),
                 partition: key.partition,
-                commit: value.map(|value| Commit {
+                commit: value.map(|value| CommittedOffset {
                     offset: value.offset,
                     leader_epoch: value.leader_epoch,
                     metadata: (*value.metadata).into(),
@@ -277,23 +277,23 @@ impl Record {
 }
 
 /// The types of record that belong to groups of other kinds.
-fn kept(record_type: i16) -> Option<(Kind, About)> {
+fn kept(record_type: i16) -> Option<(GroupType, About)> {
     Some(match record_type {
-        3 => (Kind::Consumer, About::Group),
-        5 => (Kind::Consumer, About::Member),
-        7 | 8 => (Kind::Consumer, About::Assignment),
-        4 | 6 | 16 => (Kind::Consumer, About::Other),
-        11 => (Kind::Share, About::Group),
-        10 => (Kind::Share, About::Member),
-        12..=15 => (Kind::Share, About::Other),
-        17 => (Kind::Streams, About::Group),
-        19 => (Kind::Streams, About::Member),
-        20..=23 => (Kind::Streams, About::Other),
+        3 => (GroupType::Consumer, About::Group),
+        5 => (GroupType::Consumer, About::Member),
+        7 | 8 => (GroupType::Consumer, About::Assignment),
+        4 | 6 | 16 => (GroupType::Consumer, About::Other),
+        11 => (GroupType::Share, About::Group),
+        10 => (GroupType::Share, About::Member),
+        12..=15 => (GroupType::Share, About::Other),
+        17 => (GroupType::Streams, About::Group),
+        19 => (GroupType::Streams, About::Member),
+        20..=23 => (GroupType::Streams, About::Other),
         _ => return None,
     })
 }
 
-fn metadata(value: GroupMetadataValue<'_>) -> Metadata {
+fn metadata(value: GroupMetadataValue<'_>) -> ClassicGroupMetadata {
     let members = value.members.iter().map(|member| StoredMember {
         id: (*member.member_id).into(),
         instance: member.group_instance_id.as_deref().map(Into::into),
@@ -308,7 +308,7 @@ fn metadata(value: GroupMetadataValue<'_>) -> Metadata {
         subscription: Bytes::copy_from_slice(&member.subscription),
         assignment: Bytes::copy_from_slice(&member.assignment),
     });
-    Metadata {
+    ClassicGroupMetadata {
         members: members.collect(),
         protocol_type: (*value.protocol_type).into(),
         generation: value.generation,
@@ -318,7 +318,7 @@ fn metadata(value: GroupMetadataValue<'_>) -> Metadata {
     }
 }
 
-fn group_value(metadata: &Metadata) -> GroupMetadataValue<'_> {
+fn group_value(metadata: &ClassicGroupMetadata) -> GroupMetadataValue<'_> {
     let members = metadata.members.iter().map(|member| MemberMetadata {
         member_id: (&*member.id).into(),
         group_instance_id: member.instance.as_deref().map(Into::into),

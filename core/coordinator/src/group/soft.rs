@@ -7,13 +7,13 @@ use ottla_machine::{Rng, Ticket};
 
 use super::classic::Membership;
 use super::list::Listing;
-use super::messages::State;
-use super::stored::Stored;
+use super::messages::ClassicGroupState;
+use super::stored::StoredGroup;
 use super::turn::Turn;
 
 /// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
-pub struct Soft {
+pub struct GroupSoftState {
     /// Who is here, of the groups in which anybody is or waits, or whose generation the log does not know.
     pub(super) memberships: BTreeMap<Arc<str>, Membership>,
     /// Where member ids come from.
@@ -37,9 +37,9 @@ pub(super) struct Place {
     pub after: Option<(Arc<str>, i32)>,
 }
 
-impl Soft {
-    pub(super) fn new(rng: Rng) -> Soft {
-        Soft {
+impl GroupSoftState {
+    pub(super) fn new(rng: Rng) -> GroupSoftState {
+        GroupSoftState {
             memberships: BTreeMap::new(),
             rng,
             reviving: Some("".into()),
@@ -67,12 +67,19 @@ impl Soft {
 }
 
 /// Where a group is that is known, here or in the log.
-pub(super) fn state_of<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Option<State> {
+pub(super) fn state_of<E>(
+    soft: &GroupSoftState,
+    turn: &Turn<'_, E>,
+    group: &str,
+) -> Option<ClassicGroupState> {
     state(turn.stored(group), soft.memberships.get(group))
 }
 
 /// Where a group is, of which the log and this leader term know so much.
-pub(super) fn state(stored: Option<&Stored>, membership: Option<&Membership>) -> Option<State> {
+pub(super) fn state(
+    stored: Option<&StoredGroup>,
+    membership: Option<&Membership>,
+) -> Option<ClassicGroupState> {
     let metadata = stored.and_then(|it| it.metadata.as_deref());
     if let Some(membership) = membership {
         return Some(membership.state(metadata));
@@ -80,7 +87,7 @@ pub(super) fn state(stored: Option<&Stored>, membership: Option<&Membership>) ->
     let members = metadata.is_some_and(|it| !it.members.is_empty());
     let kept = stored?.kept.as_ref().is_some_and(|it| it.has_members());
     Some(match members || kept {
-        true => State::Stable,
-        false => State::Empty,
+        true => ClassicGroupState::Stable,
+        false => ClassicGroupState::Empty,
     })
 }

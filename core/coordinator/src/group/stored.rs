@@ -6,19 +6,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_machine::Offset;
 
-use super::record::{About, Commit, Kind, Metadata};
+use super::record::{About, ClassicGroupMetadata, CommittedOffset, GroupType};
 
 /// Commits by topic and partition.
-pub type Topics = BTreeMap<Arc<str>, BTreeMap<i32, Commit>>;
+pub type Topics = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
 
 /// One group.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Stored {
+pub struct StoredGroup {
     /// Whether a classic group exists. Its record or a commit creates it, and only its record's
     /// tombstone removes it.
     pub is_classic: bool,
     /// The classic group's record.
-    pub metadata: Option<Arc<Metadata>>,
+    pub metadata: Option<Arc<ClassicGroupMetadata>>,
     /// Its commits.
     pub topics: Topics,
     /// The offset of the group's latest record.
@@ -31,7 +31,7 @@ pub struct Stored {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Kept {
     /// Which.
-    pub kind: Kind,
+    pub kind: GroupType,
     /// The record values, by subject and key.
     pub records: BTreeMap<(About, Bytes), Bytes>,
 }
@@ -46,13 +46,13 @@ impl Kept {
 
     /// Whether it becomes a classic group when a classic member joins: one of consumers that nobody is in.
     pub(super) fn gives_way(&self) -> bool {
-        self.kind == Kind::Consumer && !self.has_members()
+        self.kind == GroupType::Consumer && !self.has_members()
     }
 }
 
-impl Stored {
-    pub(super) fn new(changed: Offset) -> Stored {
-        Stored {
+impl StoredGroup {
+    pub(super) fn new(changed: Offset) -> StoredGroup {
+        StoredGroup {
             is_classic: false,
             metadata: None,
             topics: Topics::new(),
@@ -62,12 +62,14 @@ impl Stored {
     }
 
     /// Which protocol it speaks.
-    pub fn kind(&self) -> Kind {
-        self.kept.as_ref().map_or(Kind::Classic, |kept| kept.kind)
+    pub fn kind(&self) -> GroupType {
+        self.kept
+            .as_ref()
+            .map_or(GroupType::Classic, |kept| kept.kind)
     }
 
     /// The commit of a partition.
-    pub fn commit(&self, topic: &str, partition: i32) -> Option<&Commit> {
+    pub fn commit(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.topics.get(topic)?.get(&partition)
     }
 
@@ -76,7 +78,7 @@ impl Stored {
         !self.is_classic && self.topics.is_empty() && self.kept.is_none()
     }
 
-    pub(super) fn put(&mut self, topic: &Arc<str>, partition: i32, commit: Commit) {
+    pub(super) fn put(&mut self, topic: &Arc<str>, partition: i32, commit: CommittedOffset) {
         put(&mut self.topics, topic, partition, commit);
     }
 
@@ -84,7 +86,13 @@ impl Stored {
         remove(&mut self.topics, topic, partition);
     }
 
-    pub(super) fn keep(&mut self, kind: Kind, about: About, key: &Bytes, value: Option<&Bytes>) {
+    pub(super) fn keep(
+        &mut self,
+        kind: GroupType,
+        about: About,
+        key: &Bytes,
+        value: Option<&Bytes>,
+    ) {
         let Some(value) = value else {
             if let Some(kept) = &mut self.kept {
                 kept.records.remove(&(about, key.clone()));
@@ -107,7 +115,7 @@ impl Stored {
     }
 }
 
-pub(super) fn put(topics: &mut Topics, topic: &Arc<str>, partition: i32, commit: Commit) {
+pub(super) fn put(topics: &mut Topics, topic: &Arc<str>, partition: i32, commit: CommittedOffset) {
     match topics.get_mut(topic) {
         Some(partitions) => partitions.insert(partition, commit),
         None => topics

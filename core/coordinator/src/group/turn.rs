@@ -5,17 +5,17 @@ use std::sync::Arc;
 use ottla_machine::{Decision, Now, Release, Ticket, Time};
 
 use super::groups::Groups;
-use super::messages::{Joined, Response, Synced};
-use super::record::{Metadata, Record};
-use super::stored::Stored;
-use super::view::{Timer, View};
+use super::messages::{JoinGroupResult, Response, SyncGroupResult};
+use super::record::{ClassicGroupMetadata, Record};
+use super::stored::StoredGroup;
+use super::view::{GroupView, Timer};
 
 /// One decision in the making.
 pub(super) struct Turn<'a, E> {
     /// When.
     pub now: Now,
     /// The external inputs.
-    pub view: &'a View,
+    pub view: &'a GroupView,
     /// The groups as the log has them.
     pub hard: &'a Groups,
     /// The output so far.
@@ -25,7 +25,7 @@ pub(super) struct Turn<'a, E> {
 }
 
 impl<'a, E> Turn<'a, E> {
-    pub fn new(now: Now, view: &'a View, hard: &'a Groups, fx: &'a mut E) -> Turn<'a, E> {
+    pub fn new(now: Now, view: &'a GroupView, hard: &'a Groups, fx: &'a mut E) -> Turn<'a, E> {
         Turn {
             now,
             view,
@@ -36,12 +36,12 @@ impl<'a, E> Turn<'a, E> {
     }
 
     /// A group's stored state.
-    pub fn stored(&self, group: &str) -> Option<&'a Stored> {
+    pub fn stored(&self, group: &str) -> Option<&'a StoredGroup> {
         self.hard.group(group)
     }
 
     /// A classic group's stored metadata.
-    pub fn metadata(&self, group: &str) -> Option<&'a Metadata> {
+    pub fn metadata(&self, group: &str) -> Option<&'a ClassicGroupMetadata> {
         self.stored(group)?.metadata.as_deref()
     }
 
@@ -50,7 +50,7 @@ impl<'a, E> Turn<'a, E> {
     }
 
     /// A classic group as it is to be from now on.
-    pub fn store(&mut self, group: &Arc<str>, metadata: Metadata) {
+    pub fn store(&mut self, group: &Arc<str>, metadata: ClassicGroupMetadata) {
         self.append(Record::Group {
             group: Arc::clone(group),
             metadata: Some(Arc::new(metadata)),
@@ -115,11 +115,15 @@ impl<'a, E> Turn<'a, E> {
         self.decision.replies.push((ticket, response, release));
     }
 
-    pub fn joined(&mut self, ticket: Ticket, joined: Joined) {
+    pub fn joined(&mut self, ticket: Ticket, joined: JoinGroupResult) {
         self.answer(ticket, Response::Joined(Box::new(joined)));
     }
 
-    pub fn synced(&mut self, ticket: Ticket, synced: Result<Synced, ottla_protocol::ErrorCode>) {
+    pub fn synced(
+        &mut self,
+        ticket: Ticket,
+        synced: Result<SyncGroupResult, ottla_protocol::ErrorCode>,
+    ) {
         self.answer(ticket, Response::Synced(synced));
     }
 

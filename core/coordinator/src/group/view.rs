@@ -8,11 +8,11 @@ use ottla_metadata::config::StaticConfig;
 
 /// The external inputs of group decisions.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct GroupView {
     /// The committed metadata.
     pub image: Arc<Image>,
     /// The node's settings.
-    pub settings: Arc<Settings>,
+    pub settings: Arc<GroupCoordinatorConfig>,
     /// Generates member ids. Each incarnation and partition has its own stream.
     pub rng: Rng,
     /// Which planted mistake is switched on, and the bounds.
@@ -21,7 +21,7 @@ pub struct View {
 
 /// The node's settings about groups. Names are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct GroupCoordinatorConfig {
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout_ms: i32,
     /// `group.max.session.timeout.ms`.
@@ -40,23 +40,23 @@ pub struct Settings {
     pub offsets_retention_check_interval_ms: i64,
 }
 
-impl Settings {
+impl GroupCoordinatorConfig {
     /// Types them.
-    pub fn new(statics: &StaticConfig) -> Settings {
-        let int = |name: &str| i32::try_from(statics.whole(name)).unwrap_or(i32::MAX);
-        let size = |name: &str| usize::try_from(statics.whole(name)).unwrap_or(0);
-        Settings {
+    pub fn new(statics: &StaticConfig) -> GroupCoordinatorConfig {
+        let int = |name: &str| i32::try_from(statics.integer(name)).unwrap_or(i32::MAX);
+        let size = |name: &str| usize::try_from(statics.integer(name)).unwrap_or(0);
+        GroupCoordinatorConfig {
             min_session_timeout_ms: int("group.min.session.timeout.ms"),
             max_session_timeout_ms: int("group.max.session.timeout.ms"),
-            consumer_session_timeout_ms: statics.whole("group.consumer.session.timeout.ms"),
+            consumer_session_timeout_ms: statics.integer("group.consumer.session.timeout.ms"),
             max_size: size("group.max.size"),
-            initial_rebalance_delay_ms: statics.whole("group.initial.rebalance.delay.ms").max(0),
+            initial_rebalance_delay_ms: statics.integer("group.initial.rebalance.delay.ms").max(0),
             offset_metadata_max_bytes: size("offset.metadata.max.bytes"),
             offsets_retention_ms: statics
-                .whole("offsets.retention.minutes")
+                .integer("offsets.retention.minutes")
                 .saturating_mul(60_000),
             offsets_retention_check_interval_ms: statics
-                .whole("offsets.retention.check.interval.ms"),
+                .integer("offsets.retention.check.interval.ms"),
         }
     }
 }

@@ -7,8 +7,8 @@ use ottla_machine::{Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
 use super::limits;
-use super::messages::{Filter, Request, Response};
-use super::soft::Soft;
+use super::messages::{Request, Response, TransactionFilter};
+use super::soft::TransactionSoftState;
 use super::state::Transaction;
 use super::turn::Turn;
 use super::view::Timer;
@@ -16,7 +16,7 @@ use super::view::Timer;
 /// A list in the making.
 #[derive(Clone, Debug)]
 pub(super) struct Listing {
-    filter: Filter,
+    filter: TransactionFilter,
     after: Option<Arc<str>>,
     found: Vec<(Arc<str>, Arc<Transaction>)>,
 }
@@ -32,7 +32,7 @@ pub(super) fn describe<E: Emit>(turn: &mut Turn<'_, E>, ticket: Ticket, id: &str
 }
 
 pub(super) fn list<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     request: Request,
@@ -50,7 +50,11 @@ pub(super) fn list<E: Emit>(
 }
 
 /// Looks at some more of them.
-pub(super) fn list_on<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, ticket: Ticket) {
+pub(super) fn list_on<E: Emit>(
+    soft: &mut TransactionSoftState,
+    turn: &mut Turn<'_, E>,
+    ticket: Ticket,
+) {
     let Some(mut listing) = soft.listings.remove(&ticket) else {
         return;
     };
@@ -83,7 +87,7 @@ pub(super) fn list_on<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, ticket: 
     turn.answer(ticket, Response::Listed(listing.found));
 }
 
-impl Filter {
+impl TransactionFilter {
     fn wants(&self, transaction: &Transaction, now_ms: i64) -> bool {
         let state = self.states.is_empty()
             || self

@@ -16,8 +16,8 @@ use ottla_protocol::ErrorCode;
 
 use super::limits;
 use super::messages::{Markers, Producer, Request, Response};
-use super::soft::Soft;
-use super::state::{LAST_EPOCH, NO_PRODUCER, Status, Transaction};
+use super::soft::TransactionSoftState;
+use super::state::{LAST_EPOCH, NO_PRODUCER, Transaction, TransactionStatus};
 use super::turn::Turn;
 use super::view::Timer;
 
@@ -25,7 +25,7 @@ use super::view::Timer;
 const EPOCH_PER_TRANSACTION: i16 = 2;
 
 pub(super) fn end<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     request: Request,
@@ -59,7 +59,7 @@ pub(super) fn end<E: Emit>(
     if transaction.status.is_prepared() && !planted!(turn.fx, "markers-forgotten-for-an-abort") {
         return after_markers(soft, turn, ticket, request);
     }
-    let is_open = transaction.status == Status::Ongoing;
+    let is_open = transaction.status == TransactionStatus::Ongoing;
     if !is_open && (commit || !bumps) {
         return turn.refuse(ticket, ErrorCode::InvalidTxnState);
     }
@@ -103,7 +103,7 @@ fn wrong_id_error(transaction: &Transaction, producer: Producer, bumps: bool) ->
 
 /// What ended last is not over yet.
 fn after_markers<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     request: Request,
@@ -121,7 +121,7 @@ fn after_markers<E: Emit>(
 
 /// A client that asks again is told what it was told, if it asks for the same.
 fn confirm<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     transaction: &Transaction,
@@ -139,8 +139,13 @@ fn confirm<E: Emit>(
     };
     let was_so = matches!(
         (transaction.status, commit),
-        (Status::PrepareCommit | Status::CompleteCommit, true)
-            | (Status::PrepareAbort | Status::CompleteAbort, false)
+        (
+            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit,
+            true
+        ) | (
+            TransactionStatus::PrepareAbort | TransactionStatus::CompleteAbort,
+            false
+        )
     );
     if !was_so && !planted!(turn.fx, "end-of-a-timed-out-transaction-confirmed") {
         return turn.refuse(ticket, ErrorCode::InvalidTxnState);
@@ -163,8 +168,10 @@ fn confirm<E: Emit>(
 /// Whether a client asks again for what was decided already. Of an older client's transaction no newer one does: it would be given the epoch
 /// of the producer that has fenced it.
 fn is_again(transaction: &Transaction, (producer_id, epoch): Producer, bumps: bool) -> bool {
-    let is_ended = !matches!(transaction.status, Status::Empty | Status::Ongoing)
-        && (!bumps || transaction.version >= EPOCH_PER_TRANSACTION);
+    let is_ended = !matches!(
+        transaction.status,
+        TransactionStatus::Empty | TransactionStatus::Ongoing
+    ) && (!bumps || transaction.version >= EPOCH_PER_TRANSACTION);
     let is_its = producer_id == transaction.producer_id;
     let rotated = transaction.was_rotated_from((producer_id, epoch)) && transaction.epoch == 0;
     is_ended
@@ -197,10 +204,14 @@ pub(super) fn time_left(transaction: &Transaction, now: Now) -> i64 {
 
 /// A transaction has lasted for too long: its timer was set when it began, or by the leader term that found it. The date is not asked again, for it
 /// may have been put back.
-pub(super) fn timed_out<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, id: &Arc<str>) {
+pub(super) fn timed_out<E: Emit>(
+    soft: &mut TransactionSoftState,
+    turn: &mut Turn<'_, E>,
+    id: &Arc<str>,
+) {
     let lasts = |it: &&Transaction| {
         let decided = it.status.is_prepared() && planted!(turn.fx, "decided-transaction-timed-out");
-        it.status == Status::Ongoing || decided
+        it.status == TransactionStatus::Ongoing || decided
     };
     let Some(transaction) = turn.hard.get(id).filter(lasts) else {
         return;
@@ -215,13 +226,21 @@ pub(super) fn timed_out<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, id: &A
 }
 
 /// Every partition has its marker.
-pub(super) fn marked<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, markers: &Markers) {
+pub(super) fn marked<E: Emit>(
+    soft: &mut TransactionSoftState,
+    turn: &mut Turn<'_, E>,
+    markers: &Markers,
+) {
     soft.marked.insert(Arc::clone(&markers.id), markers.at);
     complete(soft, turn, &markers.id);
 }
 
 /// Says that a transaction is over, if it is not said already.
-pub(super) fn complete<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, id: &Arc<str>) {
+pub(super) fn complete<E: Emit>(
+    soft: &mut TransactionSoftState,
+    turn: &mut Turn<'_, E>,
+    id: &Arc<str>,
+) {
     let decided: Option<Offset> = soft.marked.get(id).copied();
     let transaction = turn.hard.get(id);
     let any = decided.is_some() && planted!(turn.fx, "markers-of-the-one-before-counted");

@@ -7,13 +7,13 @@ use ottla_machine::{Emit, planted, sometimes};
 
 use super::end;
 use super::limits;
-use super::soft::Soft;
-use super::state::Status;
+use super::soft::TransactionSoftState;
+use super::state::TransactionStatus;
 use super::turn::Turn;
 use super::view::Timer;
 
 /// Looks at some of them, and comes back for the others.
-pub(super) fn expire<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
+pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'_, E>) {
     let from = soft
         .expiring
         .take()
@@ -31,12 +31,14 @@ pub(super) fn expire<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
     {
         seen += 1;
         soft.expiring = Some(id.clone());
-        if transaction.status == Status::Ongoing && end::time_left(transaction, turn.now) == 0 {
+        if transaction.status == TransactionStatus::Ongoing
+            && end::time_left(transaction, turn.now) == 0
+        {
             end::timed_out(soft, turn, id);
             continue;
         }
         let is_used = transaction.status.is_prepared()
-            || transaction.status == Status::Ongoing
+            || transaction.status == TransactionStatus::Ongoing
                 && !planted!(turn.fx, "open-transaction-forgotten");
         if !is_used && transaction.updated_ms <= oldest {
             sometimes!(turn.fx, "a transactional id was forgotten");

@@ -6,12 +6,12 @@ use ottla_protocol::ErrorCode;
 
 use super::end::fence;
 use super::messages::{Producer, Request, Response};
-use super::soft::Soft;
-use super::state::{Status, Transaction};
+use super::soft::TransactionSoftState;
+use super::state::{Transaction, TransactionStatus};
 use super::turn::Turn;
 
 pub(super) fn init_producer_id<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     request: Request,
@@ -45,11 +45,13 @@ pub(super) fn init_producer_id<E: Emit>(
     }
     let may_bump = known.is_none_or(|known| known == current);
     match transaction.status {
-        Status::PrepareCommit | Status::PrepareAbort => {
+        TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort => {
             let id = id.clone();
             return turn.wait(soft, &id, ticket, request);
         }
-        Status::Ongoing if !planted!(turn.fx, "open-transaction-dropped-by-the-next-producer") => {
+        TransactionStatus::Ongoing
+            if !planted!(turn.fx, "open-transaction-dropped-by-the-next-producer") =>
+        {
             if !may_bump {
                 return turn.refuse(ticket, ErrorCode::ProducerFenced);
             }
@@ -59,7 +61,10 @@ pub(super) fn init_producer_id<E: Emit>(
             let id = id.clone();
             return turn.wait(soft, &id, ticket, request);
         }
-        Status::Empty | Status::Ongoing | Status::CompleteCommit | Status::CompleteAbort => {}
+        TransactionStatus::Empty
+        | TransactionStatus::Ongoing
+        | TransactionStatus::CompleteCommit
+        | TransactionStatus::CompleteAbort => {}
     }
     // `may_bump` takes precedence: the last producer is also recorded for a bump whose append fails.
     if !may_bump && !missed_bump {

@@ -60,12 +60,12 @@ pub enum Request {
     /// One transaction.
     Describe(Arc<str>),
     /// All of them.
-    List(Filter),
+    List(TransactionFilter),
 }
 
 /// Which transactions are listed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
+pub struct TransactionFilter {
     /// Only in these states; empty is all.
     pub states: Vec<String>,
     /// Only of these producers; empty is all.

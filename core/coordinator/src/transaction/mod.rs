@@ -20,7 +20,7 @@ mod view;
 
 pub use messages::*;
 pub use record::Record;
-pub use soft::Soft;
-pub use state::{LAST_EPOCH, Partitions, Status, Transaction};
+pub use soft::TransactionSoftState;
+pub use state::{LAST_EPOCH, Partitions, Transaction, TransactionStatus};
 pub use transactions::Transactions;
-pub use view::{Settings, Timer, View};
+pub use view::{Timer, TransactionCoordinatorConfig, TransactionView};

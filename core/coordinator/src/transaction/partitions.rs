@@ -7,13 +7,13 @@ use ottla_protocol::ErrorCode;
 
 use super::end::time_left;
 use super::messages::{Producer, Request, Response};
-use super::soft::Soft;
-use super::state::{Status, Transaction};
+use super::soft::TransactionSoftState;
+use super::state::{Transaction, TransactionStatus};
 use super::turn::Turn;
 use super::view::Timer;
 
 pub(super) fn add<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     request: Request,
@@ -41,10 +41,10 @@ pub(super) fn add<E: Emit>(
         let id = id.clone();
         return turn.wait(soft, &id, ticket, request);
     }
-    if transaction.status == Status::Ongoing && transaction.holds(partitions) {
+    if transaction.status == TransactionStatus::Ongoing && transaction.holds(partitions) {
         return turn.answer_after(ticket, transaction.at, Response::Added);
     }
-    if transaction.status != Status::Ongoing && !transaction.has_usable_epoch() {
+    if transaction.status != TransactionStatus::Ongoing && !transaction.has_usable_epoch() {
         return turn.refuse(ticket, ErrorCode::ProducerFenced);
     }
     let now = turn.wall();
@@ -52,7 +52,7 @@ pub(super) fn add<E: Emit>(
     if planted!(turn.fx, "only-newest-partitions-remembered") {
         grown.partitions.clone_from(partitions);
     }
-    if transaction.status != Status::Ongoing {
+    if transaction.status != TransactionStatus::Ongoing {
         turn.set(Timer::Timeout(Arc::clone(id)), time_left(&grown, turn.now));
     }
     turn.store(id, grown);
@@ -60,7 +60,7 @@ pub(super) fn add<E: Emit>(
 }
 
 pub(super) fn verify<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     request: Request,

@@ -9,7 +9,7 @@ use ottla_protocol::messages::transaction_log_value::{PartitionsSchema, Transact
 use ottla_protocol::messages::{TransactionLogKey, TransactionRecord};
 use ottla_protocol::{DecodeError, EncodeError};
 
-use super::state::{Partitions, Status, Transaction};
+use super::state::{Partitions, Transaction, TransactionStatus};
 
 /// One record: a transactional id as it is now, or is no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Record {
 
 fn read(value: &TransactionLogValue<'_>) -> Result<Transaction, DecodeError> {
     let status = usize::try_from(value.transaction_status).ok();
-    let status = status.and_then(|number| Status::ALL.get(number).copied());
+    let status = status.and_then(|number| TransactionStatus::ALL.get(number).copied());
     let mut partitions = Partitions::new();
     for topic in value.transaction_partitions.iter().flatten() {
         let known: &mut BTreeSet<i32> = partitions.entry((*topic.topic).into()).or_default();
@@ -94,7 +94,8 @@ fn written(transaction: &Transaction) -> TransactionLogValue<'_> {
         transaction_timeout_ms: transaction.timeout_ms,
         transaction_status: transaction.status as i8,
         // Kafka writes none of a transaction that is empty.
-        transaction_partitions: (transaction.status != Status::Empty).then(|| partitions.collect()),
+        transaction_partitions: (transaction.status != TransactionStatus::Empty)
+            .then(|| partitions.collect()),
         transaction_last_update_timestamp_ms: transaction.updated_ms,
         transaction_start_timestamp_ms: transaction.started_ms,
         client_transaction_version: transaction.version,

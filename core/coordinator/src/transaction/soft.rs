@@ -10,7 +10,7 @@ use super::messages::{Producer, Request};
 
 /// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
-pub struct Soft {
+pub struct TransactionSoftState {
     /// The epoch of this leader term.
     pub(super) epoch: LeaderEpoch,
     /// Of whatever was decided before, the markers were asked for.
@@ -28,9 +28,9 @@ pub struct Soft {
     pub(super) listings: BTreeMap<Ticket, Listing>,
 }
 
-impl Soft {
-    pub(super) fn new(epoch: LeaderEpoch) -> Soft {
-        Soft {
+impl TransactionSoftState {
+    pub(super) fn new(epoch: LeaderEpoch) -> TransactionSoftState {
+        TransactionSoftState {
             epoch,
             called_to: Offset(0),
             marked: BTreeMap::new(),

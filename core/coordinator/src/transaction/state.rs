@@ -32,7 +32,7 @@ pub type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 
 /// Where a transaction is. Kafka's names and numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Status {
+pub enum TransactionStatus {
     /// Nothing was written in it.
     Empty,
     /// It has partitions.
@@ -47,39 +47,42 @@ pub enum Status {
     CompleteAbort,
 }
 
-impl Status {
+impl TransactionStatus {
     /// All statuses that a log can contain, indexed by Kafka's numbers.
-    pub const ALL: [Status; 6] = [
-        Status::Empty,
-        Status::Ongoing,
-        Status::PrepareCommit,
-        Status::PrepareAbort,
-        Status::CompleteCommit,
-        Status::CompleteAbort,
+    pub const ALL: [TransactionStatus; 6] = [
+        TransactionStatus::Empty,
+        TransactionStatus::Ongoing,
+        TransactionStatus::PrepareCommit,
+        TransactionStatus::PrepareAbort,
+        TransactionStatus::CompleteCommit,
+        TransactionStatus::CompleteAbort,
     ];
 
     /// Kafka's name for the status.
     pub fn name(self) -> &'static str {
         match self {
-            Status::Empty => "Empty",
-            Status::Ongoing => "Ongoing",
-            Status::PrepareCommit => "PrepareCommit",
-            Status::PrepareAbort => "PrepareAbort",
-            Status::CompleteCommit => "CompleteCommit",
-            Status::CompleteAbort => "CompleteAbort",
+            TransactionStatus::Empty => "Empty",
+            TransactionStatus::Ongoing => "Ongoing",
+            TransactionStatus::PrepareCommit => "PrepareCommit",
+            TransactionStatus::PrepareAbort => "PrepareAbort",
+            TransactionStatus::CompleteCommit => "CompleteCommit",
+            TransactionStatus::CompleteAbort => "CompleteAbort",
         }
     }
 
     /// Whether markers are on their way.
     pub fn is_prepared(self) -> bool {
-        matches!(self, Status::PrepareCommit | Status::PrepareAbort)
+        matches!(
+            self,
+            TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort
+        )
     }
 
     /// Decided so.
-    pub(super) fn prepare(commit: bool) -> Status {
+    pub(super) fn prepare(commit: bool) -> TransactionStatus {
         match commit {
-            true => Status::PrepareCommit,
-            false => Status::PrepareAbort,
+            true => TransactionStatus::PrepareCommit,
+            false => TransactionStatus::PrepareAbort,
         }
     }
 }
@@ -98,7 +101,7 @@ pub struct Transaction {
     /// How long a transaction may last, milliseconds.
     pub timeout_ms: i32,
     /// Where it is.
-    pub status: Status,
+    pub status: TransactionStatus,
     /// The partitions that the transaction may have written to.
     pub partitions: Partitions,
     /// When it began, wall time in milliseconds; -1 when it has not.
@@ -120,7 +123,7 @@ impl Transaction {
             previous_producer_id: NO_PRODUCER,
             next_producer_id: NO_PRODUCER,
             timeout_ms,
-            status: Status::Empty,
+            status: TransactionStatus::Empty,
             partitions: Partitions::new(),
             started_ms: -1,
             updated_ms: now_ms,
@@ -196,7 +199,7 @@ impl Transaction {
     /// These partitions are in it from now on.
     pub(super) fn grown(&self, partitions: &Partitions, version: i16, now_ms: i64) -> Transaction {
         let mut grown = self.clone();
-        if self.status != Status::Ongoing {
+        if self.status != TransactionStatus::Ongoing {
             grown.partitions.clear();
             grown.started_ms = now_ms;
         }
@@ -205,7 +208,7 @@ impl Transaction {
             known.extend(indexes);
         }
         Transaction {
-            status: Status::Ongoing,
+            status: TransactionStatus::Ongoing,
             updated_ms: now_ms,
             version,
             ..grown
@@ -222,7 +225,7 @@ impl Transaction {
         now_ms: i64,
     ) -> Transaction {
         Transaction {
-            status: Status::prepare(commit),
+            status: TransactionStatus::prepare(commit),
             // Kafka and earlier releases could start a transaction at epoch 32767. Partitions
             // accept its marker at the same epoch.
             epoch: self.epoch.saturating_add(i16::from(fenced)),
@@ -245,8 +248,8 @@ impl Transaction {
             },
             next_producer_id: NO_PRODUCER,
             status: match self.status {
-                Status::PrepareCommit => Status::CompleteCommit,
-                _ => Status::CompleteAbort,
+                TransactionStatus::PrepareCommit => TransactionStatus::CompleteCommit,
+                _ => TransactionStatus::CompleteAbort,
             },
             partitions: Partitions::new(),
             updated_ms: now_ms,

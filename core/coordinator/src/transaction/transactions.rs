@@ -17,10 +17,10 @@ use ottla_protocol::ErrorCode;
 
 use super::messages::{Markers, Request};
 use super::record::Record;
-use super::soft::Soft;
-use super::state::{Status, Transaction};
+use super::soft::TransactionSoftState;
+use super::state::{Transaction, TransactionStatus};
 use super::turn::Turn;
-use super::view::{Timer, View};
+use super::view::{Timer, TransactionView};
 use super::{describe, end, expiry, init_producer_id, limits, partitions};
 
 /// The transactions of one partition of `__transaction_state`.
@@ -48,7 +48,7 @@ impl Transactions {
     }
 
     pub(super) fn on_request<E: Emit>(
-        soft: &mut Soft,
+        soft: &mut TransactionSoftState,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
         request: Request,
@@ -66,7 +66,7 @@ impl Transactions {
     }
 
     /// A transaction is over: one after the other, whoever waited for that.
-    fn resume<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, id: &Arc<str>) {
+    fn resume<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'_, E>, id: &Arc<str>) {
         let is_over = turn.hard.get(id).is_none_or(|it| !it.status.is_prepared());
         let Some(waiting) = soft.waiting.get_mut(id).filter(|_| is_over) else {
             return;
@@ -90,17 +90,21 @@ impl Replicated for Transactions {
     type Request = Request;
     type Response = super::Response;
     type Record = Record;
-    type View = View;
-    type Soft = Soft;
+    type View = TransactionView;
+    type Soft = TransactionSoftState;
     type Call = Markers;
     type Timer = Timer;
     type Job = NoJob;
 
-    fn begin(&self, now: Now, view: &View) -> (Soft, Deadlines<Transactions>) {
+    fn begin(
+        &self,
+        now: Now,
+        view: &TransactionView,
+    ) -> (TransactionSoftState, Deadlines<Transactions>) {
         let ongoing = self
             .by_id
             .iter()
-            .filter(|(_, it)| it.status == Status::Ongoing);
+            .filter(|(_, it)| it.status == TransactionStatus::Ongoing);
         let forgotten = planted!(view.switch, "open-transactions-outlive-a-restart");
         let timeouts = ongoing.filter(|_| !forgotten).map(|(id, transaction)| {
             // At once would be over and over while the disk is full: each time that the record is undone another leader term begins.
@@ -112,7 +116,7 @@ impl Replicated for Transactions {
         });
         let expiry = now.mono.after_ms(view.settings.expiry_interval_ms);
         let deadlines = timeouts.chain([(Timer::Expiry, Some(expiry))]);
-        let mut soft = Soft::new(view.epoch);
+        let mut soft = TransactionSoftState::new(view.epoch);
         if planted!(view.switch, "decision-not-carried-out-after-a-restart") {
             soft.called_to = self
                 .prepared
@@ -125,9 +129,9 @@ impl Replicated for Transactions {
 
     fn decide(
         &self,
-        soft: &mut Soft,
+        soft: &mut TransactionSoftState,
         now: Now,
-        view: &View,
+        view: &TransactionView,
         cause: Cause<Transactions>,
         fx: &mut impl Emit,
     ) -> Decision<Transactions> {
@@ -182,7 +186,7 @@ impl Replicated for Transactions {
     }
 
     /// T3.
-    fn committed(&self, soft: &mut Soft, offset: Offset, calls: &mut Vec<Markers>) {
+    fn committed(&self, soft: &mut TransactionSoftState, offset: Offset, calls: &mut Vec<Markers>) {
         if offset < soft.called_to {
             return;
         }
@@ -194,7 +198,7 @@ impl Replicated for Transactions {
                 id: Arc::clone(id),
                 at: *at,
                 producer: (transaction.producer_id, transaction.epoch),
-                commit: transaction.status == Status::PrepareCommit,
+                commit: transaction.status == TransactionStatus::PrepareCommit,
                 coordinator_epoch: soft.epoch.0,
                 version: transaction.version,
                 partitions: transaction.partitions.clone(),
@@ -203,7 +207,7 @@ impl Replicated for Transactions {
         soft.called_to = offset.plus(1);
     }
 
-    fn waiting(soft: &Soft) -> Vec<Ticket> {
+    fn waiting(soft: &TransactionSoftState) -> Vec<Ticket> {
         soft.waiting()
     }
 }

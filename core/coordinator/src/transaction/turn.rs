@@ -8,17 +8,17 @@ use ottla_protocol::ErrorCode;
 use super::limits;
 use super::messages::{Request, Response};
 use super::record::Record;
-use super::soft::Soft;
+use super::soft::TransactionSoftState;
 use super::state::{NO_PRODUCER, Transaction};
 use super::transactions::Transactions;
-use super::view::{Timer, View};
+use super::view::{Timer, TransactionView};
 
 /// One decision in the making.
 pub(super) struct Turn<'a, E> {
     /// When.
     pub now: Now,
     /// The external inputs.
-    pub view: &'a View,
+    pub view: &'a TransactionView,
     /// The transactions as the log has them.
     pub hard: &'a Transactions,
     /// The output so far.
@@ -94,7 +94,13 @@ impl<E> Turn<'_, E> {
     }
 
     /// Parks a request until the prepared transaction completes.
-    pub fn wait(&mut self, soft: &mut Soft, id: &Arc<str>, ticket: Ticket, request: Request) {
+    pub fn wait(
+        &mut self,
+        soft: &mut TransactionSoftState,
+        id: &Arc<str>,
+        ticket: Ticket,
+        request: Request,
+    ) {
         let waiting = soft.waiting.entry(Arc::clone(id)).or_default();
         if waiting.is_empty() {
             self.set(Timer::Patience(Arc::clone(id)), limits::PATIENCE_MS);

@@ -9,18 +9,18 @@ use ottla_metadata::levels::TRANSACTION_VERSION;
 
 /// The external inputs of transaction decisions.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct TransactionView {
     /// The committed metadata.
     pub image: Arc<Image>,
     /// The node's settings.
-    pub settings: Arc<Settings>,
+    pub settings: Arc<TransactionCoordinatorConfig>,
     /// In which epoch this node leads the log.
     pub epoch: LeaderEpoch,
     /// Which planted mistake is switched on, and the bounds.
     pub switch: Switch,
 }
 
-impl View {
+impl TransactionView {
     /// The cluster's `transaction.version`.
     pub fn transaction_version(&self) -> i16 {
         self.image.feature(TRANSACTION_VERSION)
@@ -29,7 +29,7 @@ impl View {
 
 /// The node's settings about transactions. Names are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct TransactionCoordinatorConfig {
     /// `transaction.max.timeout.ms`.
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`.
@@ -38,15 +38,15 @@ pub struct Settings {
     pub expiry_interval_ms: i64,
 }
 
-impl Settings {
+impl TransactionCoordinatorConfig {
     /// Types them.
-    pub fn new(statics: &StaticConfig) -> Settings {
-        let max = i32::try_from(statics.whole("transaction.max.timeout.ms"));
-        Settings {
+    pub fn new(statics: &StaticConfig) -> TransactionCoordinatorConfig {
+        let max = i32::try_from(statics.integer("transaction.max.timeout.ms"));
+        TransactionCoordinatorConfig {
             max_timeout_ms: max.unwrap_or(i32::MAX),
-            id_expiration_ms: statics.whole("transactional.id.expiration.ms"),
+            id_expiration_ms: statics.integer("transactional.id.expiration.ms"),
             expiry_interval_ms: statics
-                .whole("transaction.remove.expired.transaction.cleanup.interval.ms"),
+                .integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Commits: whose are taken, when they are told, what a crash leaves, when they expire.
 
-use ottla_coordinator::{Groups, Identity, Join, Record, Request, Response, State};
+use ottla_coordinator::{
+    ClassicGroupState, Groups, JoinGroup, MemberIdentity, Record, Request, Response,
+};
 use ottla_machine::{Entry, Offset, ProducerId};
 use ottla_protocol::ErrorCode;
 use ottla_replicated::Runtime;
@@ -50,22 +52,22 @@ fn only_a_member_of_this_generation_commits_to_a_group_that_is_not_empty() {
     let unknown = world.committed(who("m", 1), "t", 1);
     assert_eq!(unknown, ErrorCode::GroupIdNotFound);
     let (ids, _) = world.stable(2);
-    let mut said = |who: Identity| world.committed(who, "t", 1);
+    let mut said = |who: MemberIdentity| world.committed(who, "t", 1);
     assert_eq!(said(who("", ANYBODY)), ErrorCode::UnknownMemberId);
     assert_eq!(said(who("nobody", 1)), ErrorCode::UnknownMemberId);
     assert_eq!(said(who(&ids[0], 0)), ErrorCode::IllegalGeneration);
     assert_eq!(said(who(&ids[0], 2)), ErrorCode::IllegalGeneration);
     assert_eq!(said(who(&ids[0], 1)), ErrorCode::None);
     // While the others are awaited, what was read may still be committed.
-    let change = Join {
+    let change = JoinGroup {
         protocols: vec![("range".into(), subscription(&["u"]))],
         ..consumer(&ids[1])
     };
     let _ = world.join(change);
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     assert_eq!(world.committed(who(&ids[0], 1), "t", 2), ErrorCode::None);
     let _ = world.join(consumer(&ids[0]));
-    assert_eq!(world.state(), Some(State::CompletingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::CompletingRebalance));
     let late = world.committed(who(&ids[0], 2), "t", 3);
     assert_eq!(late, ErrorCode::RebalanceInProgress);
     assert_eq!(
@@ -252,8 +254,8 @@ fn a_group_of_commits_alone_is_there_until_it_expires_whatever_becomes_of_its_co
     });
     world.commit();
     assert_eq!(errors(world.told(ticket)), [ErrorCode::None]);
-    assert_eq!(world.state(), Some(State::Empty));
-    assert_eq!(world.crash(&[]).state(), Some(State::Empty));
+    assert_eq!(world.state(), Some(ClassicGroupState::Empty));
+    assert_eq!(world.crash(&[]).state(), Some(ClassicGroupState::Empty));
     let unknown = world.committed(who("m", 1), "t", 1);
     assert_eq!(unknown, ErrorCode::UnknownMemberId);
     world.pass(600_000);

@@ -1,6 +1,9 @@
 //! Groups of consumers (KIP-848), described by the records that another broker has left.
 
-use ottla_coordinator::{Consumer, Consumers, Progress, Request, Response, State, Undescribed};
+use ottla_coordinator::{
+    ClassicGroupState, ConsumerGroupDescription, ConsumerGroupMember, ConsumerGroupState,
+    DescribeError, Request, Response,
+};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::consumer_group_current_member_assignment_value::TopicPartitions;
 use ottla_protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
@@ -98,7 +101,7 @@ fn over(records: impl IntoIterator<Item = GroupRecord<'static>>) -> World {
     World::over(log, &[])
 }
 
-fn described(world: &mut World, group: &str) -> Result<Consumers, Undescribed> {
+fn described(world: &mut World, group: &str) -> Result<ConsumerGroupDescription, DescribeError> {
     let ticket = world.ask(Request::DescribeConsumers(group.into()));
     match world.told(ticket) {
         Response::ConsumersDescribed(described) => described.map(|it| *it),
@@ -111,12 +114,12 @@ fn a_group_is_described_as_its_records_say() {
     let mut records = group(5, 4);
     records.extend(member("m", 3, 1));
     let told = described(&mut over(records), "g").unwrap();
-    let expected = Consumers {
-        progress: Progress::Assigning,
+    let expected = ConsumerGroupDescription {
+        state: ConsumerGroupState::Assigning,
         epoch: 5,
         assignment_epoch: 4,
         assignor: Some("range".into()),
-        members: vec![Consumer {
+        members: vec![ConsumerGroupMember {
             id: "m".into(),
             epoch: 3,
             client_id: "c".into(),
@@ -124,7 +127,7 @@ fn a_group_is_described_as_its_records_say() {
             topics: vec!["t".into()],
             assigned: vec![(topic_id("t"), vec![0])],
             target: vec![(topic_id("t"), vec![0, 1])],
-            ..Consumer::default()
+            ..ConsumerGroupMember::default()
         }],
     };
     assert_eq!(told, expected);
@@ -135,16 +138,16 @@ fn a_group_is_as_far_as_its_members() {
     let progress = |assigned, members: [Vec<GroupRecord<'static>>; 2]| {
         let records = group(5, assigned).into_iter();
         let mut world = over(records.chain(members.into_iter().flatten()));
-        described(&mut world, "g").unwrap().progress
+        described(&mut world, "g").unwrap().state
     };
-    assert_eq!(progress(5, [vec![], vec![]]), Progress::Empty);
+    assert_eq!(progress(5, [vec![], vec![]]), ConsumerGroupState::Empty);
     let all = || [member("m", 5, 0), member("n", 5, 0)];
-    assert_eq!(progress(5, all()), Progress::Stable);
-    assert_eq!(progress(4, all()), Progress::Assigning);
+    assert_eq!(progress(5, all()), ConsumerGroupState::Stable);
+    assert_eq!(progress(4, all()), ConsumerGroupState::Assigning);
     let behind = [member("m", 5, 0), member("n", 4, 0)];
-    assert_eq!(progress(5, behind), Progress::Reconciling);
+    assert_eq!(progress(5, behind), ConsumerGroupState::Reconciling);
     let gives_up = [member("m", 5, 0), member("n", 5, 1)];
-    assert_eq!(progress(5, gives_up), Progress::Reconciling);
+    assert_eq!(progress(5, gives_up), ConsumerGroupState::Reconciling);
 }
 
 #[test]
@@ -177,18 +180,21 @@ fn what_is_gone_is_not_described_nor_what_is_no_group_of_consumers() {
     let without = records.clone();
     records.push(GroupRecord::ConsumerGroupMemberMetadata(named("m"), None));
     let told = described(&mut over(records), "g").unwrap();
-    assert_eq!((told.progress, told.members), (Progress::Empty, vec![]));
+    assert_eq!(
+        (told.state, told.members),
+        (ConsumerGroupState::Empty, vec![])
+    );
 
     let mut world = over(without);
-    assert_eq!(described(&mut world, "h"), Err(Undescribed::NotFound));
+    assert_eq!(described(&mut world, "h"), Err(DescribeError::NotFound));
     let mut classic = World::new(&[]);
     classic.stable(1);
-    assert_eq!(described(&mut classic, "g"), Err(Undescribed::OtherKind));
+    assert_eq!(described(&mut classic, "g"), Err(DescribeError::OtherKind));
     let ticket = world.join(consumer(""));
     world.joined(ticket);
     let ticket = world.ask(Request::Describe("g".into()));
     let told = world.told(ticket);
-    assert_eq!(told, Response::Described(Err(Undescribed::OtherKind)));
+    assert_eq!(told, Response::Described(Err(DescribeError::OtherKind)));
 }
 
 #[test]
@@ -205,8 +211,8 @@ fn a_classic_member_takes_over_a_group_that_nobody_is_in_with_its_commits() {
     let error = world.joined(ticket).error;
     assert_eq!(error, Some(ErrorCode::MemberIdRequired));
     for mut world in [world.crash(&[]), world] {
-        assert_eq!(described(&mut world, "g"), Err(Undescribed::OtherKind));
-        assert_eq!(world.state(), Some(State::Empty));
+        assert_eq!(described(&mut world, "g"), Err(DescribeError::OtherKind));
+        assert_eq!(world.state(), Some(ClassicGroupState::Empty));
         assert_eq!(world.offset("t"), 12);
     }
 }

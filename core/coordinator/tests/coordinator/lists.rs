@@ -58,7 +58,7 @@ fn a_short_list_is_answered_at_once_and_a_long_one_goes_on() {
 #[test]
 fn groups_that_no_record_says_are_listed_once_among_the_others() {
     let mut world = with(LOOK);
-    let join = |group: &str| ottla_coordinator::Join {
+    let join = |group: &str| ottla_coordinator::JoinGroup {
         group: group.into(),
         requires_member_id: false,
         ..consumer("")

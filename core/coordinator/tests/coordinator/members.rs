@@ -1,8 +1,10 @@
 //! Members come, stay, go; rebalances begin and end.
 
-use ottla_coordinator::{Join, Joined, Request, Response, State, partition_of};
+use ottla_coordinator::{
+    ClassicGroupState, JoinGroup, JoinGroupResult, Request, Response, partition_of,
+};
 use ottla_protocol::ErrorCode;
-use ottla_replicated::Refused;
+use ottla_replicated::AppendRejection;
 
 use crate::world::{World, consumer, subscription};
 
@@ -23,7 +25,7 @@ fn a_new_member_is_given_an_id_and_must_come_again_with_it() {
     let joined = world.joined(ticket);
     assert_eq!(joined.error, Some(ErrorCode::MemberIdRequired));
     assert!(joined.member.starts_with("c-") && joined.member.len() == 2 + 36);
-    assert_eq!(world.state(), Some(State::Empty));
+    assert_eq!(world.state(), Some(ClassicGroupState::Empty));
     let ticket = world.join(consumer(&joined.member));
     world.pass(0);
     let answer = world.joined(ticket);
@@ -34,7 +36,7 @@ fn a_new_member_is_given_an_id_and_must_come_again_with_it() {
     );
     assert_eq!(answer.members.len(), 1);
     assert_eq!(answer.protocol.as_deref(), Some("range"));
-    assert_eq!(world.state(), Some(State::CompletingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::CompletingRebalance));
 }
 
 #[test]
@@ -51,35 +53,35 @@ fn what_cannot_be_a_member_is_refused_and_makes_no_group() {
     let mut world = World::new(&[]);
     let refused = [
         (
-            Join {
+            JoinGroup {
                 group: "".into(),
                 ..consumer("")
             },
             ErrorCode::InvalidGroupId,
         ),
         (
-            Join {
+            JoinGroup {
                 session_timeout_ms: 5_999,
                 ..consumer("")
             },
             ErrorCode::InvalidSessionTimeout,
         ),
         (
-            Join {
+            JoinGroup {
                 session_timeout_ms: 1_800_001,
                 ..consumer("")
             },
             ErrorCode::InvalidSessionTimeout,
         ),
         (
-            Join {
+            JoinGroup {
                 protocols: Vec::new(),
                 ..consumer("")
             },
             ErrorCode::InconsistentGroupProtocol,
         ),
         (
-            Join {
+            JoinGroup {
                 protocol_type: "".into(),
                 ..consumer("")
             },
@@ -117,7 +119,7 @@ fn an_assignment_is_told_when_it_is_stored_and_again_to_whoever_asks() {
     let mut world = World::new(&[]);
     let (ids, generation) = world.stable(2);
     assert_eq!(generation, 1);
-    assert_eq!(world.state(), Some(State::Stable));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     let again = world.sync(&ids[1], 1, &[]);
     assert_eq!(world.synced(again).unwrap().assignment, ids[1].as_bytes());
     let old = world.sync(&ids[1], 0, &[]);
@@ -150,7 +152,7 @@ fn a_third_member_makes_the_others_join_again() {
         world.heartbeat(&ids[0], 1),
         Err(ErrorCode::RebalanceInProgress)
     );
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     for id in &ids {
         tickets.push(world.join(consumer(id)));
     }
@@ -163,7 +165,7 @@ fn a_third_member_makes_the_others_join_again() {
 fn who_does_not_join_again_in_time_is_out() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(3);
-    let ticket = world.join(Join {
+    let ticket = world.join(JoinGroup {
         protocols: vec![("range".into(), subscription(&["u"]))],
         ..consumer(&ids[0])
     });
@@ -189,7 +191,7 @@ fn who_is_silent_is_out_and_its_zombie_is_not_heard() {
         world.pass(4_000);
         let _ = world.heartbeat(&ids[0], 1);
     }
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     assert_eq!(world.heartbeat(&ids[1], 1), Err(ErrorCode::UnknownMemberId));
     let ticket = world.join(consumer(&ids[0]));
     let joined = world.joined(ticket);
@@ -225,7 +227,7 @@ fn the_last_member_that_leaves_leaves_an_empty_group_of_the_next_generation() {
     assert!(world.waits(ticket));
     world.commit();
     assert_eq!(world.told(ticket), Response::Left(vec![ErrorCode::None]));
-    assert_eq!(world.state(), Some(State::Empty));
+    assert_eq!(world.state(), Some(ClassicGroupState::Empty));
     let again = world.leave(&ids[0]);
     assert_eq!(
         world.told(again),
@@ -251,9 +253,9 @@ fn a_follower_that_joins_again_with_nothing_new_changes_nothing_and_a_leader_doe
     let follower = ids.iter().find(|id| **id != leader).unwrap().clone();
     let ticket = world.join(consumer(&follower));
     assert_eq!(world.joined(ticket).generation, 1);
-    assert_eq!(world.state(), Some(State::Stable));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     let _ = world.join(consumer(&leader));
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
 }
 
 #[test]
@@ -274,7 +276,7 @@ fn who_asks_again_for_what_it_is_in_is_alive() {
         let _ = world.heartbeat(&leader, 1);
         let _ = world.sync(&follower, 1, &[]);
     }
-    assert_eq!(world.state(), Some(State::Stable));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
 }
 
 #[test]
@@ -314,14 +316,14 @@ fn the_protocol_is_one_that_all_have_and_most_prefer() {
     let said = [with(&["a", "b"]), with(&["c", "b", "a"]), with(&["b", "a"])];
     let mut tickets = Vec::new();
     for (id, protocols) in ids.iter().zip(said) {
-        tickets.push(world.join(Join {
+        tickets.push(world.join(JoinGroup {
             protocols,
             ..consumer(id)
         }));
     }
     world.pass(0);
     assert_eq!(world.joined(tickets[0]).protocol.as_deref(), Some("b"));
-    let ticket = world.join(Join {
+    let ticket = world.join(JoinGroup {
         protocols: with(&["d"]),
         ..consumer("")
     });
@@ -334,12 +336,12 @@ fn members_are_here_still_after_a_crash_until_their_sessions_end() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(2);
     let mut world = world.crash(&[]);
-    assert_eq!(world.state(), Some(State::Stable));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     assert_eq!(world.heartbeat(&ids[0], 1), Ok(()));
     let again = world.sync(&ids[0], 1, &[]);
     assert_eq!(world.synced(again).unwrap().assignment, ids[0].as_bytes());
     world.pass(10_001);
-    assert_eq!(world.state(), Some(State::Empty));
+    assert_eq!(world.state(), Some(ClassicGroupState::Empty));
 }
 
 #[test]
@@ -349,7 +351,7 @@ fn a_generation_never_comes_back_smaller_after_a_crash() {
     // Told and never stored, twice: the leader joins again and again and never assigns.
     let mut told = 1;
     for _ in 0..3 {
-        let ticket = world.join(Join {
+        let ticket = world.join(JoinGroup {
             protocols: vec![("range".into(), vec![told as u8].into())],
             ..consumer(&ids[0])
         });
@@ -359,7 +361,7 @@ fn a_generation_never_comes_back_smaller_after_a_crash() {
     assert_eq!(told, 4, "as Apache Kafka counts");
     let mut world = world.crash(&[]);
     // What was told and never assigned is nobody's, and goes on by itself.
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     assert_eq!(
         world.heartbeat(&ids[0], 1),
         Err(ErrorCode::IllegalGeneration)
@@ -379,7 +381,7 @@ fn a_group_that_is_larger_than_it_may_be_now_forms_anew() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(3);
     let mut world = world.crash(&[("group.max.size", "2")]);
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     let tickets: Vec<u32> = ids.iter().map(|id| world.join(consumer(id))).collect();
     let answers = tickets.iter().map(|it| world.joined(*it).error);
     let answers: Vec<_> = answers.collect();
@@ -394,13 +396,13 @@ fn an_assignment_that_could_not_be_stored_is_not_told() {
     let ticket = world.join(consumer(&id));
     world.pass(0);
     assert_eq!(world.joined(ticket).generation, 1);
-    world.log.refuse = Some(Refused::Full);
+    world.log.refuse = Some(AppendRejection::Full);
     let ticket = world.sync(&id, 1, &[(&id, "all")]);
     assert_eq!(
         world.told(ticket),
         Response::Refused(ErrorCode::CoordinatorNotAvailable)
     );
-    assert_eq!(world.state(), Some(State::CompletingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::CompletingRebalance));
     world.log.refuse = None;
     let ticket = world.sync(&id, 1, &[(&id, "all")]);
     world.commit();
@@ -445,7 +447,7 @@ fn who_waited_longer_than_its_session_for_an_assignment_that_never_came_is_misse
     let ids: Vec<String> = (0..2).map(|_| world.new_id()).collect();
     let tickets: Vec<u32> = ids.iter().map(|id| world.join(consumer(id))).collect();
     world.pass(0);
-    let answers: Vec<Joined> = tickets.iter().map(|it| world.joined(*it)).collect();
+    let answers: Vec<JoinGroupResult> = tickets.iter().map(|it| world.joined(*it)).collect();
     let leader = answers[0].leader.to_string();
     let other = ids.iter().find(|id| **id != leader).expect("two members");
     let ticket = world.sync(other, 1, &[]);
@@ -457,7 +459,7 @@ fn who_waited_longer_than_its_session_for_an_assignment_that_never_came_is_misse
     world.pass(10_000);
     assert_eq!(world.synced(ticket), Err(ErrorCode::RebalanceInProgress));
     world.pass(9_999);
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     world.pass(1);
-    assert_eq!(world.state(), Some(State::Empty));
+    assert_eq!(world.state(), Some(ClassicGroupState::Empty));
 }

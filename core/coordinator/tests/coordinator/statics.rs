@@ -1,6 +1,6 @@
 //! Static members (KIP-345, KIP-814).
 
-use ottla_coordinator::{Identity, Join, Request, Response, State};
+use ottla_coordinator::{ClassicGroupState, JoinGroup, MemberIdentity, Request, Response};
 use ottla_protocol::ErrorCode;
 
 use crate::world::{World, fixed, subscription, who};
@@ -29,8 +29,8 @@ fn instance_of(id: &str) -> &str {
     &id[..1]
 }
 
-fn named(id: &str, generation: i32) -> Identity {
-    Identity {
+fn named(id: &str, generation: i32) -> MemberIdentity {
+    MemberIdentity {
         instance: Some(instance_of(id).into()),
         ..who(id, generation)
     }
@@ -47,7 +47,7 @@ fn one_that_comes_back_keeps_what_is_its_own_and_fences_the_one_before() {
     assert_eq!((joined.error, joined.generation), (None, 1), "no rebalance");
     assert_ne!(*joined.member, *follower);
     assert!(!joined.skip_assignment && joined.members.is_empty());
-    assert_eq!(world.state(), Some(State::Stable));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     let old = world.ask(Request::Heartbeat(named(&follower, 1)));
     let fenced = Response::Heartbeat(Err(ErrorCode::FencedInstanceId));
     assert_eq!(world.told(old), fenced);
@@ -72,7 +72,7 @@ fn a_leader_that_comes_back_need_not_assign() {
     assert_eq!(joined.leader, joined.member);
     assert!(joined.skip_assignment && joined.members.len() == 2);
     // A client that cannot skip must not take itself for the leader.
-    let ticket = world.join(Join {
+    let ticket = world.join(JoinGroup {
         can_skip_assignment: false,
         ..fixed(instance_of(&leader))
     });
@@ -86,13 +86,13 @@ fn a_leader_that_comes_back_need_not_assign() {
 fn one_that_comes_back_with_something_else_makes_all_join_again() {
     let mut world = World::new(&[]);
     let [_, follower] = two(&mut world);
-    let _ = world.join(Join {
+    let _ = world.join(JoinGroup {
         protocols: vec![("other".into(), subscription(&["t"]))],
         ..fixed(instance_of(&follower))
     });
     // Nobody else has that protocol.
-    assert_eq!(world.state(), Some(State::Stable));
-    let ticket = world.join(Join {
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
+    let ticket = world.join(JoinGroup {
         protocols: vec![
             ("other".into(), subscription(&["t"])),
             ("range".into(), subscription(&["t"])),
@@ -124,7 +124,7 @@ fn one_that_is_away_is_waited_for_until_its_session_ends_and_can_be_sent_away_by
     let mut world = World::new(&[]);
     let [leader, follower] = two(&mut world);
     world.pass(9_000);
-    assert_eq!(world.state(), Some(State::Stable));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     let by_name = |instance: &str| Request::Leave {
         group: "g".into(),
         members: vec![("".into(), Some(instance.into()))],
@@ -135,7 +135,7 @@ fn one_that_is_away_is_waited_for_until_its_session_ends_and_can_be_sent_away_by
     let ticket = world.ask(by_name(instance_of(&follower)));
     world.commit();
     assert_eq!(world.told(ticket), Response::Left(vec![ErrorCode::None]));
-    assert_eq!(world.state(), Some(State::PreparingRebalance));
+    assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     assert_eq!(
         world.heartbeat(&leader, 1),
         Err(ErrorCode::RebalanceInProgress)
@@ -167,7 +167,7 @@ fn one_that_came_back_in_a_rebalance_is_not_fenced_after_a_crash() {
     // Somebody new makes all join again; the follower comes back under another id.
     let new = world.join(fixed("k"));
     let again = world.join(fixed(instance_of(&follower)));
-    let leads = world.join(Join {
+    let leads = world.join(JoinGroup {
         member: leader.as_str().into(),
         ..fixed(instance_of(&leader))
     });

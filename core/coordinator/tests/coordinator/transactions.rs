@@ -5,22 +5,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_coordinator::transaction::{
-    Filter, LAST_EPOCH, Markers, Partitions, Producer, Record, Request, Response, Settings, Status,
-    Timer, Transactions, View,
+    LAST_EPOCH, Markers, Partitions, Producer, Record, Request, Response, Timer,
+    TransactionCoordinatorConfig, TransactionFilter, TransactionStatus, TransactionView,
+    Transactions,
 };
 use ottla_machine::{
     Cause, Entry, Forgets, LeaderEpoch, Now, Offset, ProducerId, Switch, Ticket, Time, WallMs,
 };
-use ottla_metadata::Fold;
+use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{FeatureLevelRecord, MetadataRecord};
-use ottla_replicated::{Outcome, Passed, Refused, Runtime, Tail};
+use ottla_replicated::{AppendRejection, CommitOutcome, Runtime, StepOutcome, Tail};
 
 #[derive(Clone, Default)]
 struct Log {
     records: Vec<(Bytes, Option<Bytes>)>,
-    refuse: Option<Refused>,
+    refuse: Option<AppendRejection>,
 }
 
 impl Tail<Record> for Log {
@@ -29,7 +30,7 @@ impl Tail<Record> for Log {
         records: &[Record],
         _: bool,
         _: Option<Producer>,
-    ) -> Result<Offset, Refused> {
+    ) -> Result<Offset, AppendRejection> {
         if let Some(refused) = self.refuse {
             return Err(refused);
         }
@@ -43,7 +44,7 @@ impl Tail<Record> for Log {
 struct World {
     runtime: Runtime<Transactions>,
     log: Log,
-    view: View,
+    view: TransactionView,
     now: Now,
     tickets: u32,
     told: BTreeMap<u32, Response>,
@@ -65,10 +66,10 @@ impl World {
 
     /// A coordinator that has loaded "tx" with this producer and status, under this
     /// `transaction.version`.
-    fn loaded(producer: Producer, status: Status, version: i16) -> World {
+    fn loaded(producer: Producer, status: TransactionStatus, version: i16) -> World {
         let mut world = World::new();
         world.init(None);
-        if status == Status::Ongoing {
+        if status == TransactionStatus::Ongoing {
             world.say(add(FIRST));
         }
         let mut transaction = world.runtime.state().get("tx").expect("stored").clone();
@@ -88,7 +89,7 @@ impl World {
     }
 
     fn with_version(log: Log, now: Now, feature_level: i16) -> World {
-        let mut fold = Fold::new();
+        let mut fold = ImageBuilder::new();
         let level = MetadataRecord::FeatureLevel(FeatureLevelRecord {
             name: "transaction.version".into(),
             feature_level,
@@ -105,9 +106,9 @@ impl World {
         let mut world = World {
             runtime,
             log,
-            view: View {
+            view: TransactionView {
                 image: Arc::new(fold.image().clone()),
-                settings: Arc::new(Settings::new(&StaticConfig::new())),
+                settings: Arc::new(TransactionCoordinatorConfig::new(&StaticConfig::new())),
                 epoch: LeaderEpoch(5),
                 switch: Switch::default(),
             },
@@ -122,14 +123,14 @@ impl World {
         world
     }
 
-    fn taken(&mut self, outcome: Outcome<Transactions>) {
+    fn taken(&mut self, outcome: StepOutcome<Transactions>) {
         let told = outcome.replies.into_iter();
         self.told
             .extend(told.map(|(ticket, said)| (ticket.slot, said)));
         assert!(outcome.refused.is_empty() || self.log.refuse.is_some());
     }
 
-    fn passed(&mut self, passed: Passed<Transactions>) {
+    fn passed(&mut self, passed: CommitOutcome<Transactions>) {
         let told = passed.replies.into_iter();
         self.told
             .extend(told.map(|(ticket, said)| (ticket.slot, said)));
@@ -205,7 +206,7 @@ impl World {
         self.say(init(known, fresh))
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> TransactionStatus {
         self.runtime.state().get("tx").expect("it is known").status
     }
 }
@@ -269,7 +270,7 @@ fn a_transaction_is_over_when_every_partition_knows() {
     );
     assert_eq!(
         (&world.told[&next], world.status()),
-        (&Response::Added, Status::Ongoing)
+        (&Response::Added, TransactionStatus::Ongoing)
     );
     assert_eq!(
         world.say(end(FIRST, true, 2)),
@@ -354,14 +355,14 @@ fn a_transaction_that_lasts_too_long_is_aborted() {
     world.pass(59_999);
     assert!(world.calls.is_empty());
     // The disk is full just then.
-    world.log.refuse = Some(Refused::Full);
+    world.log.refuse = Some(AppendRejection::Full);
     world.pass(1);
-    assert_eq!(world.status(), Status::Ongoing);
+    assert_eq!(world.status(), TransactionStatus::Ongoing);
     world.log.refuse = None;
     world.pass(1_000);
-    assert_eq!(world.status(), Status::PrepareAbort);
+    assert_eq!(world.status(), TransactionStatus::PrepareAbort);
     world.mark();
-    assert_eq!(world.status(), Status::CompleteAbort);
+    assert_eq!(world.status(), TransactionStatus::CompleteAbort);
     assert_eq!(
         world.say(add(FIRST)),
         Response::Refused(ErrorCode::ProducerFenced)
@@ -375,11 +376,11 @@ fn a_transaction_whose_time_is_up_by_a_new_date_is_aborted_when_ids_are_looked_a
     world.say(add(FIRST));
     world.now.wall.0 += 59_000;
     world.expire();
-    assert_eq!(world.status(), Status::Ongoing);
+    assert_eq!(world.status(), TransactionStatus::Ongoing);
     world.now.wall.0 += 1_000;
     world.expire();
     assert!(!world.mark().commit);
-    assert_eq!(world.status(), Status::CompleteAbort);
+    assert_eq!(world.status(), TransactionStatus::CompleteAbort);
 }
 
 #[test]
@@ -389,7 +390,7 @@ fn a_transaction_does_not_outlast_its_time_because_the_date_is_put_back() {
     world.say(add(FIRST));
     world.now.wall.0 -= 5_000_000;
     world.pass(61_000);
-    assert_eq!(world.status(), Status::PrepareAbort);
+    assert_eq!(world.status(), TransactionStatus::PrepareAbort);
 }
 
 #[test]
@@ -401,9 +402,9 @@ fn a_leader_term_that_comes_late_aborts_after_a_moment() {
     // On a full disk leader terms follow each other: none may try at once.
     let mut world = World::at(world.log.clone(), world.now);
     world.pass(999);
-    assert_eq!(world.status(), Status::Ongoing);
+    assert_eq!(world.status(), TransactionStatus::Ongoing);
     world.pass(1);
-    assert_eq!(world.status(), Status::PrepareAbort);
+    assert_eq!(world.status(), TransactionStatus::PrepareAbort);
 }
 
 #[test]
@@ -415,10 +416,10 @@ fn what_was_decided_is_carried_out_after_a_crash() {
     let mut world = World::over(world.log.clone());
     assert_eq!(
         (world.calls.len(), world.status()),
-        (1, Status::PrepareCommit)
+        (1, TransactionStatus::PrepareCommit)
     );
     assert!(world.mark().commit);
-    assert_eq!(world.status(), Status::CompleteCommit);
+    assert_eq!(world.status(), TransactionStatus::CompleteCommit);
     world.say(add(SECOND));
     let mut world = World::over(world.log.clone());
     assert!(world.calls.is_empty());
@@ -434,12 +435,12 @@ fn an_abort_of_nothing_leaves_the_markers_of_the_last_one_due() {
     world.say(end(FIRST, true, 2));
     let ticket = world.ask(end(SECOND, false, 2));
     world.commit();
-    assert_eq!(world.status(), Status::PrepareCommit);
+    assert_eq!(world.status(), TransactionStatus::PrepareCommit);
     assert!(!world.told.contains_key(&ticket));
     assert!(world.mark().commit);
     let third = (SECOND.0, SECOND.1 + 1);
     assert_eq!(world.told[&ticket], Response::Producer(third));
-    assert_eq!(world.status(), Status::CompleteAbort);
+    assert_eq!(world.status(), TransactionStatus::CompleteAbort);
 }
 
 #[test]
@@ -478,7 +479,7 @@ fn ids_that_nobody_uses_are_forgotten_and_the_others_listed() {
     let mut world = World::new();
     world.init(None);
     let list = |states: &[&str]| {
-        Request::List(Filter {
+        Request::List(TransactionFilter {
             states: states.iter().map(|it| it.to_string()).collect(),
             producers: Vec::new(),
             duration_ms: -1,
@@ -515,7 +516,7 @@ fn requests_with_the_next_producer_id_wait_for_the_markers() {
         (init(Some(ROTATED), ProducerId(7)), bumped),
     ] {
         for commit in [true, false] {
-            let mut world = World::loaded(LAST, Status::Ongoing, 2);
+            let mut world = World::loaded(LAST, TransactionStatus::Ongoing, 2);
             assert_eq!(world.say(end(LAST, commit, 2)), Response::Producer(ROTATED));
             let mut world = World::over(world.log);
             let ticket = world.ask(request.clone());
@@ -530,7 +531,7 @@ fn requests_with_the_next_producer_id_wait_for_the_markers() {
 #[test]
 fn abort_after_a_timeout_at_the_last_epoch_rotates_the_producer_id() {
     for restart in [false, true] {
-        let mut world = World::loaded(LAST, Status::Ongoing, 2);
+        let mut world = World::loaded(LAST, TransactionStatus::Ongoing, 2);
         world.pass(61_000);
         if restart {
             world = World::over(world.log);
@@ -551,7 +552,7 @@ fn abort_after_a_timeout_at_the_last_epoch_rotates_the_producer_id() {
 #[test]
 fn init_during_a_transaction_at_the_last_epoch_rotates_the_producer_id() {
     for (version, known) in [(1, None), (1, Some(LAST)), (2, None), (2, Some(LAST))] {
-        let mut world = World::loaded(LAST, Status::Ongoing, version);
+        let mut world = World::loaded(LAST, TransactionStatus::Ongoing, version);
         let ticket = world.ask(init(known, ROTATED.0));
         world.commit();
         assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
@@ -564,7 +565,7 @@ fn init_during_a_transaction_at_the_last_epoch_rotates_the_producer_id() {
 
 #[test]
 fn older_client_keeps_the_last_epoch_until_it_initializes() {
-    let mut world = World::loaded(LAST, Status::Ongoing, 1);
+    let mut world = World::loaded(LAST, TransactionStatus::Ongoing, 1);
     assert_eq!(world.say(end(LAST, true, 1)), Response::Producer(LAST));
     assert_eq!(world.mark().producer, LAST);
     for _ in 0..2 {
@@ -576,17 +577,17 @@ fn older_client_keeps_the_last_epoch_until_it_initializes() {
 #[test]
 fn stored_epoch_beyond_the_last_one_recovers() {
     let beyond = (LAST.0, i16::MAX);
-    let mut world = World::loaded(beyond, Status::Ongoing, 2);
+    let mut world = World::loaded(beyond, TransactionStatus::Ongoing, 2);
     assert_eq!(world.say(end(beyond, true, 2)), Response::Producer(ROTATED));
     assert_eq!(world.mark().producer, beyond);
     assert_eq!(world.say(end(beyond, true, 2)), Response::Producer(ROTATED));
 
-    let mut world = World::loaded(beyond, Status::Ongoing, 2);
+    let mut world = World::loaded(beyond, TransactionStatus::Ongoing, 2);
     world.pass(61_000);
     assert_eq!(world.mark().producer, beyond);
     assert_eq!(world.say(add(beyond)), FENCED);
 
-    let mut world = World::loaded((LAST.0, i16::MIN), Status::CompleteAbort, 2);
+    let mut world = World::loaded((LAST.0, i16::MIN), TransactionStatus::CompleteAbort, 2);
     let response = world.say(init(None, ROTATED.0));
     assert_eq!(response, Response::Producer(ROTATED));
 }
@@ -599,7 +600,7 @@ fn timed_out_producer_resumes_with_init_from_version_2() {
         (1, FIRST, FENCED),
         (1, LAST, FENCED),
     ] {
-        let mut world = World::loaded(producer, Status::Ongoing, version);
+        let mut world = World::loaded(producer, TransactionStatus::Ongoing, version);
         world.pass(61_000);
         world.mark();
         for _ in 0..2 {
@@ -614,7 +615,7 @@ fn timed_out_producer_resumes_with_init_from_version_2() {
 fn init_retried_after_a_failed_append_bumps_the_epoch() {
     let mut world = World::new();
     world.init(None);
-    world.log.refuse = Some(Refused::Full);
+    world.log.refuse = Some(AppendRejection::Full);
     world.ask(init(Some(FIRST), ProducerId(7)));
     world.log.refuse = None;
     assert_eq!(world.init(Some(FIRST)), Response::Producer(SECOND));

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_coordinator::{
-    CommitOffsets, Fetched, Groups, Identity, Join, Joined, NewCommit, Record, Request, Response,
-    Settings, State, Sync, Synced, View,
+    ClassicGroupState, CommitOffsets, FetchedOffset, GroupCoordinatorConfig, GroupView, Groups,
+    JoinGroup, JoinGroupResult, MemberIdentity, NewCommit, Record, Request, Response, SyncGroup,
+    SyncGroupResult,
 };
 use ottla_machine::{
     Cause, Entry, Forgets, LeaderEpoch, Now, Offset, ProducerId, Rng, Switch, Ticket, Time, WallMs,
 };
-use ottla_metadata::Fold;
+use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::messages::{MetadataRecord, PartitionRecord, TopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
-use ottla_replicated::{Outcome, Refused, Runtime, Tail};
+use ottla_replicated::{AppendRejection, Runtime, StepOutcome, Tail};
 
 /// A key and a value, as they stand in the log.
 type Pair = (Bytes, Option<Bytes>);
@@ -25,7 +26,7 @@ type Pair = (Bytes, Option<Bytes>);
 pub struct Log {
     pub records: Vec<Pair>,
     pub appends: usize,
-    pub refuse: Option<Refused>,
+    pub refuse: Option<AppendRejection>,
 }
 
 impl Tail<Record> for Log {
@@ -34,7 +35,7 @@ impl Tail<Record> for Log {
         records: &[Record],
         _: bool,
         _: Option<(ProducerId, i16)>,
-    ) -> Result<Offset, Refused> {
+    ) -> Result<Offset, AppendRejection> {
         if let Some(refused) = self.refuse {
             return Err(refused);
         }
@@ -49,7 +50,7 @@ impl Tail<Record> for Log {
 pub struct World {
     pub runtime: Runtime<Groups>,
     pub log: Log,
-    pub view: View,
+    pub view: GroupView,
     pub now: Now,
     tickets: u32,
     told: BTreeMap<u32, Response>,
@@ -76,8 +77,8 @@ pub fn subscription(topics: &[&str]) -> Bytes {
 }
 
 /// A consumer that joins group g.
-pub fn consumer(member: &str) -> Join {
-    Join {
+pub fn consumer(member: &str) -> JoinGroup {
+    JoinGroup {
         group: "g".into(),
         member: member.into(),
         instance: None,
@@ -93,15 +94,15 @@ pub fn consumer(member: &str) -> Join {
 }
 
 /// One with a static id.
-pub fn fixed(instance: &str) -> Join {
-    Join {
+pub fn fixed(instance: &str) -> JoinGroup {
+    JoinGroup {
         instance: Some(instance.into()),
         ..consumer("")
     }
 }
 
-pub fn who(member: &str, generation: i32) -> Identity {
-    Identity {
+pub fn who(member: &str, generation: i32) -> MemberIdentity {
+    MemberIdentity {
         group: "g".into(),
         generation,
         member: member.into(),
@@ -123,9 +124,9 @@ impl World {
         let mut world = World {
             runtime: Runtime::new(Groups::new(), Offset(0)),
             log: Log::default(),
-            view: View {
+            view: GroupView {
                 image: Arc::default(),
-                settings: Arc::new(Settings::new(&statics)),
+                settings: Arc::new(GroupCoordinatorConfig::new(&statics)),
                 rng: Rng::new([3; 32]),
                 switch: Switch::default(),
             },
@@ -154,7 +155,7 @@ impl World {
 
     /// These are the topics, with so many partitions each.
     pub fn topics(&mut self, topics: &[(&str, i32)]) {
-        let mut fold = Fold::new();
+        let mut fold = ImageBuilder::new();
         let mut offset = 0;
         let mut apply = |record: MetadataRecord<'_>| {
             let bytes = record.encode(record.write_version()).unwrap();
@@ -196,7 +197,7 @@ impl World {
         self.tickets
     }
 
-    fn take(&mut self, outcome: Outcome<Groups>) {
+    fn take(&mut self, outcome: StepOutcome<Groups>) {
         for (ticket, response) in outcome.replies {
             self.tell(ticket, response);
         }
@@ -274,21 +275,21 @@ impl World {
         told.unwrap_or_else(|| panic!("{ticket} waits still"))
     }
 
-    pub fn joined(&mut self, ticket: u32) -> Joined {
+    pub fn joined(&mut self, ticket: u32) -> JoinGroupResult {
         match self.told(ticket) {
             Response::Joined(joined) => *joined,
             other => panic!("{other:?}"),
         }
     }
 
-    pub fn synced(&mut self, ticket: u32) -> Result<Synced, ErrorCode> {
+    pub fn synced(&mut self, ticket: u32) -> Result<SyncGroupResult, ErrorCode> {
         match self.told(ticket) {
             Response::Synced(synced) => synced,
             other => panic!("{other:?}"),
         }
     }
 
-    pub fn join(&mut self, join: Join) -> u32 {
+    pub fn join(&mut self, join: JoinGroup) -> u32 {
         self.ask(Request::Join(Box::new(join)))
     }
 
@@ -305,7 +306,7 @@ impl World {
         let assignments = assignments
             .iter()
             .map(|(id, it)| ((*id).into(), Bytes::copy_from_slice(it.as_bytes())));
-        self.ask(Request::Sync(Box::new(Sync {
+        self.ask(Request::Sync(Box::new(SyncGroup {
             identity: who(member, generation),
             protocol_type: None,
             protocol: None,
@@ -328,7 +329,7 @@ impl World {
         })
     }
 
-    pub fn commit_offset(&mut self, identity: Identity, topic: &str, offset: i64) -> u32 {
+    pub fn commit_offset(&mut self, identity: MemberIdentity, topic: &str, offset: i64) -> u32 {
         self.ask(Request::Commit(Box::new(CommitOffsets {
             identity,
             knows_group_not_found: true,
@@ -346,7 +347,7 @@ impl World {
     }
 
     /// Anybody commits, and it is durable.
-    pub fn committed(&mut self, identity: Identity, topic: &str, offset: i64) -> ErrorCode {
+    pub fn committed(&mut self, identity: MemberIdentity, topic: &str, offset: i64) -> ErrorCode {
         let ticket = self.commit_offset(identity, topic, offset);
         self.commit();
         match self.told(ticket) {
@@ -361,7 +362,11 @@ impl World {
         self.fetched(topic, false).map_or(-2, |it| it.offset)
     }
 
-    pub fn fetched(&mut self, topic: &str, require_stable: bool) -> Result<Fetched, ErrorCode> {
+    pub fn fetched(
+        &mut self,
+        topic: &str,
+        require_stable: bool,
+    ) -> Result<FetchedOffset, ErrorCode> {
         let ticket = self.ask(Request::FetchOffsets {
             group: "g".into(),
             topics: Some(vec![(topic.into(), vec![0])]),
@@ -375,7 +380,7 @@ impl World {
     }
 
     /// Where the group is; `None`: there is none.
-    pub fn state(&mut self) -> Option<State> {
+    pub fn state(&mut self) -> Option<ClassicGroupState> {
         let ticket = self.ask(Request::Describe("g".into()));
         self.commit();
         match self.told(ticket) {
@@ -394,7 +399,7 @@ impl World {
 
     /// The members have joined: their leader assigns to each its own name.
     pub fn assign(&mut self, ids: &[String], tickets: &[u32]) -> (Vec<String>, i32) {
-        let answers: Vec<Joined> = tickets.iter().map(|it| self.joined(*it)).collect();
+        let answers: Vec<JoinGroupResult> = tickets.iter().map(|it| self.joined(*it)).collect();
         let generation = answers[0].generation;
         let leader = answers[0].leader.to_string();
         let everybody: Vec<(&str, &str)> = ids.iter().map(|it| (&**it, &**it)).collect();
@@ -436,7 +441,7 @@ pub fn pending(producer: i64, offset: i64) -> (Record, Option<(ProducerId, i16)>
         group: "g".into(),
         topic: "t".into(),
         partition: 0,
-        commit: Some(ottla_coordinator::Commit {
+        commit: Some(ottla_coordinator::CommittedOffset {
             offset,
             leader_epoch: -1,
             metadata: "".into(),

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::{Definition, Kind, Valid};
+use super::{ConfigType, Definition, Valid};
 
 /// An invalid value for a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,25 +75,27 @@ impl Definition {
     /// The valid values, as a phrase that follows "expected".
     pub fn allowed(&self) -> String {
         let kind = match self.kind {
-            Kind::Boolean => "true or false",
-            Kind::String | Kind::Password => "a string",
-            Kind::Class => "a class name",
-            Kind::List => "a comma-separated list",
-            Kind::Double => "a number",
-            Kind::Int | Kind::Long | Kind::Short => "an integer",
+            ConfigType::Boolean => "true or false",
+            ConfigType::String | ConfigType::Password => "a string",
+            ConfigType::Class => "a class name",
+            ConfigType::List => "a comma-separated list",
+            ConfigType::Double => "a number",
+            ConfigType::Int | ConfigType::Long | ConfigType::Short => "an integer",
         };
         match self.valid {
-            Valid::Any if self.kind == Kind::Short => "a 16-bit integer".to_owned(),
-            Valid::Any if self.kind == Kind::Int => "a 32-bit integer".to_owned(),
-            Valid::Any if self.kind == Kind::Long => "a 64-bit integer".to_owned(),
+            Valid::Any if self.kind == ConfigType::Short => "a 16-bit integer".to_owned(),
+            Valid::Any if self.kind == ConfigType::Int => "a 32-bit integer".to_owned(),
+            Valid::Any if self.kind == ConfigType::Long => "a 64-bit integer".to_owned(),
             Valid::Any => kind.to_owned(),
-            Valid::Filled if self.kind == Kind::List => format!("{kind} without empty entries"),
+            Valid::Filled if self.kind == ConfigType::List => {
+                format!("{kind} without empty entries")
+            }
             Valid::Filled => "a non-empty string".to_owned(),
             Valid::AtLeast(low) => format!("{kind} from {low} to {}", bounds(self.kind).1),
             Valid::Between(low, high) => format!("{kind} from {low} to {high}"),
             Valid::BetweenOr(low, high, also) => format!("{kind} from {low} to {high}, or {also}"),
             Valid::Fraction(low, high) => format!("{kind} from {low} to {high}"),
-            Valid::OneOf(names) | Valid::AnyCase(names) if self.kind == Kind::List => {
+            Valid::OneOf(names) | Valid::AnyCase(names) if self.kind == ConfigType::List => {
                 format!(
                     "a comma-separated list of distinct values from: {}",
                     names.join(", ")
@@ -109,16 +111,16 @@ impl Definition {
 
     fn is_valid(&self, value: &str) -> bool {
         match self.kind {
-            Kind::Boolean => parse_boolean(value).is_some(),
-            Kind::Int | Kind::Long | Kind::Short => {
+            ConfigType::Boolean => parse_boolean(value).is_some(),
+            ConfigType::Int | ConfigType::Long | ConfigType::Short => {
                 let (low, high) = bounds(self.kind);
                 parse_whole(value).is_some_and(|n| n >= low && n <= high && self.in_range(n))
             }
-            Kind::Double => value
+            ConfigType::Double => value
                 .parse::<f64>()
                 .is_ok_and(|n| n.is_finite() && self.is_fraction(n)),
-            Kind::List => self.is_list(value),
-            Kind::String | Kind::Class | Kind::Password => self.is_text(value),
+            ConfigType::List => self.is_list(value),
+            ConfigType::String | ConfigType::Class | ConfigType::Password => self.is_text(value),
         }
     }
 
@@ -167,12 +169,12 @@ impl Definition {
 }
 
 /// The value as Kafka prints it once it has parsed it.
-pub(super) fn printed(kind: Kind, text: &str) -> String {
+pub(super) fn printed(kind: ConfigType, text: &str) -> String {
     let text = trimmed(text);
     match kind {
-        Kind::Boolean => text.to_ascii_lowercase(),
-        Kind::List => entries(text).collect::<Vec<_>>().join(","),
-        Kind::Int | Kind::Long | Kind::Short => {
+        ConfigType::Boolean => text.to_ascii_lowercase(),
+        ConfigType::List => entries(text).collect::<Vec<_>>().join(","),
+        ConfigType::Int | ConfigType::Long | ConfigType::Short => {
             parse_whole(text).map_or_else(|| text.to_owned(), |number| number.to_string())
         }
         _ => text.to_owned(),
@@ -193,10 +195,10 @@ pub(super) fn parse_whole(value: &str) -> Option<i64> {
     value.parse().ok()
 }
 
-fn bounds(kind: Kind) -> (i64, i64) {
+fn bounds(kind: ConfigType) -> (i64, i64) {
     match kind {
-        Kind::Short => (i16::MIN.into(), i16::MAX.into()),
-        Kind::Int => (i32::MIN.into(), i32::MAX.into()),
+        ConfigType::Short => (i16::MIN.into(), i16::MAX.into()),
+        ConfigType::Int => (i32::MIN.into(), i32::MAX.into()),
         _ => (i64::MIN, i64::MAX),
     }
 }

@@ -15,7 +15,7 @@ pub enum Scope {
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ConfigType {
     /// `true` or `false`, case-insensitive.
     Boolean,
     /// A string.
@@ -36,19 +36,19 @@ pub enum Kind {
     Password,
 }
 
-impl Kind {
+impl ConfigType {
     /// The type code in DescribeConfigs.
     pub const fn code(self) -> i8 {
         match self {
-            Kind::Boolean => 1,
-            Kind::String => 2,
-            Kind::Int => 3,
-            Kind::Short => 4,
-            Kind::Long => 5,
-            Kind::Double => 6,
-            Kind::List => 7,
-            Kind::Class => 8,
-            Kind::Password => 9,
+            ConfigType::Boolean => 1,
+            ConfigType::String => 2,
+            ConfigType::Int => 3,
+            ConfigType::Short => 4,
+            ConfigType::Long => 5,
+            ConfigType::Double => 6,
+            ConfigType::List => 7,
+            ConfigType::Class => 8,
+            ConfigType::Password => 9,
         }
     }
 }
@@ -102,7 +102,7 @@ pub enum Importance {
 
 /// Whether a setting can be updated dynamically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum UpdateMode {
     /// Only with a restart.
     ReadOnly,
     /// Per broker.
@@ -121,7 +121,7 @@ pub struct Definition {
     /// Its key.
     pub name: &'static str,
     /// Its type.
-    pub kind: Kind,
+    pub kind: ConfigType,
     /// Kafka's default.
     pub preset: Preset,
     /// The constraint on its values.
@@ -129,7 +129,7 @@ pub struct Definition {
     /// Kafka's importance rating.
     pub importance: Importance,
     /// Whether it can be updated dynamically.
-    pub mode: Mode,
+    pub mode: UpdateMode,
     /// Kafka does not document it and reports it only if it is set.
     pub internal: bool,
     /// It requests TLS, SASL or ACLs, which Ottla lacks, so setting it stops startup.
@@ -141,7 +141,7 @@ pub struct Definition {
 impl Definition {
     /// Whether its values are hidden from clients and logs.
     pub fn is_sensitive(&self) -> bool {
-        self.kind == Kind::Password
+        self.kind == ConfigType::Password
     }
 
     /// Kafka's default, if it has one.

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 
 use super::check::printed;
 use super::{
-    Definition, Layers, Mode, Scope, StaticConfig, broker_names, definitions, lookup,
+    Definition, Layers, Scope, StaticConfig, UpdateMode, broker_names, definitions, lookup,
     topic_synonyms,
 };
 
 /// The source of a value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub enum Source {
+pub enum ConfigSource {
     /// Set on the topic.
     Topic = 1,
     /// A per-broker dynamic config.
@@ -32,7 +32,7 @@ pub enum Source {
     Group = 8,
 }
 
-impl Source {
+impl ConfigSource {
     /// The number in DescribeConfigs and CreateTopics.
     pub const fn code(self) -> i8 {
         self as i8
@@ -47,18 +47,18 @@ pub struct Synonym {
     /// The value as it was set; `None` if it is sensitive.
     pub value: Option<String>,
     /// Where it is set.
-    pub source: Source,
+    pub source: ConfigSource,
 }
 
 /// The description of one config.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub struct ConfigEntry {
     /// The key.
     pub key: &'static Definition,
     /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
     /// Where it comes from.
-    pub source: Source,
+    pub source: ConfigSource,
     /// Whether changing it requires a restart.
     pub read_only: bool,
     /// The values of all layers, in descending order of precedence.
@@ -66,7 +66,7 @@ pub struct Entry {
 }
 
 /// Every key of a topic. Internal keys only where they are set.
-pub fn describe_topic(layers: &Layers<'_>) -> Vec<Entry> {
+pub fn describe_topic(layers: &Layers<'_>) -> Vec<ConfigEntry> {
     let is_set = |name: &str| layers.topic.is_some_and(|values| values.contains_key(name));
     definitions(Scope::Topic)
         .iter()
@@ -75,24 +75,24 @@ pub fn describe_topic(layers: &Layers<'_>) -> Vec<Entry> {
         .collect()
 }
 
-fn topic_entry(key: &'static Definition, layers: &Layers<'_>) -> Entry {
+fn topic_entry(key: &'static Definition, layers: &Layers<'_>) -> ConfigEntry {
     let value = layers.topic_value(key).value;
     let mut synonyms = Vec::new();
     if layers.topic.is_some_and(|own| own.contains_key(key.name)) {
         synonyms.push(Synonym {
             name: key.name,
             value: value.clone(),
-            source: Source::Topic,
+            source: ConfigSource::Topic,
         });
     }
     if let Some((first, _)) = topic_synonyms(key.name).first() {
         synonyms.extend(chain(first, layers));
     }
-    Entry {
+    ConfigEntry {
         key,
         source: synonyms
             .first()
-            .map_or(Source::Default, |first| first.source),
+            .map_or(ConfigSource::Default, |first| first.source),
         value,
         read_only: false,
         synonyms,
@@ -100,16 +100,16 @@ fn topic_entry(key: &'static Definition, layers: &Layers<'_>) -> Entry {
 }
 
 /// Every key of this broker. Internal keys only where they are set.
-pub fn describe_broker(layers: &Layers<'_>) -> Vec<Entry> {
+pub fn describe_broker(layers: &Layers<'_>) -> Vec<ConfigEntry> {
     definitions(Scope::Broker)
         .iter()
         .map(|key| broker_entry(key, chain(key.name, layers)))
-        .filter(|entry| !entry.key.internal || entry.source != Source::Default)
+        .filter(|entry| !entry.key.internal || entry.source != ConfigSource::Default)
         .collect()
 }
 
 /// The cluster's dynamic defaults: only what is set.
-pub fn describe_cluster(cluster: &BTreeMap<String, String>) -> Vec<Entry> {
+pub fn describe_cluster(cluster: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
     definitions(Scope::Broker)
         .iter()
         .filter_map(|key| {
@@ -117,7 +117,7 @@ pub fn describe_cluster(cluster: &BTreeMap<String, String>) -> Vec<Entry> {
             let only = Synonym {
                 name: key.name,
                 value: shown(key, text),
-                source: Source::DynamicDefaultBroker,
+                source: ConfigSource::DynamicDefaultBroker,
             };
             Some(broker_entry(key, vec![only]))
         })
@@ -125,7 +125,7 @@ pub fn describe_cluster(cluster: &BTreeMap<String, String>) -> Vec<Entry> {
 }
 
 /// Every key of a group.
-pub fn describe_group(own: &BTreeMap<String, String>, statics: &StaticConfig) -> Vec<Entry> {
+pub fn describe_group(own: &BTreeMap<String, String>, statics: &StaticConfig) -> Vec<ConfigEntry> {
     let keys = definitions(Scope::Group).iter();
     let entries = keys.map(|key| {
         let fallback = lookup(Scope::Broker, &format!("group.{}", key.name));
@@ -134,15 +134,15 @@ pub fn describe_group(own: &BTreeMap<String, String>, statics: &StaticConfig) ->
             Some(Synonym {
                 name: broker.name,
                 value: Some(set.or(broker.default())?.to_owned()),
-                source: set.map_or(Source::Default, |_| Source::StaticBroker),
+                source: set.map_or(ConfigSource::Default, |_| ConfigSource::StaticBroker),
             })
         });
         let of_key = key.default().map(|value| Synonym {
             name: key.name,
             value: Some(value.to_owned()),
-            source: Source::Default,
+            source: ConfigSource::Default,
         });
-        own_entry(key, own, Source::Group, of_broker.or(of_key))
+        own_entry(key, own, ConfigSource::Group, of_broker.or(of_key))
     });
     entries.collect()
 }
@@ -157,10 +157,10 @@ pub(super) fn group_default<'a>(name: &str, statics: &'a StaticConfig) -> Option
 }
 
 /// The keys of a client metrics subscription that are set, if there is one.
-pub fn describe_client_metrics(own: &BTreeMap<String, String>) -> Vec<Entry> {
+pub fn describe_client_metrics(own: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
     let keys = definitions(Scope::ClientMetrics).iter();
     let set = keys.filter(|key| own.contains_key(key.name));
-    set.map(|key| own_entry(key, own, Source::ClientMetrics, None))
+    set.map(|key| own_entry(key, own, ConfigSource::ClientMetrics, None))
         .collect()
 }
 
@@ -168,9 +168,9 @@ pub fn describe_client_metrics(own: &BTreeMap<String, String>) -> Vec<Entry> {
 fn own_entry(
     key: &'static Definition,
     own: &BTreeMap<String, String>,
-    source: Source,
+    source: ConfigSource,
     otherwise: Option<Synonym>,
-) -> Entry {
+) -> ConfigEntry {
     let set = own.get(key.name).map(|value| Synonym {
         name: key.name,
         value: Some(value.clone()),
@@ -178,29 +178,29 @@ fn own_entry(
     });
     let synonyms: Vec<Synonym> = set.into_iter().chain(otherwise).collect();
     let holds = synonyms.first();
-    Entry {
+    ConfigEntry {
         key,
         value: holds
             .and_then(|it| it.value.as_deref())
             .map(|text| printed(key.kind, text)),
-        source: holds.map_or(Source::Default, |it| it.source),
+        source: holds.map_or(ConfigSource::Default, |it| it.source),
         read_only: false,
         synonyms,
     }
 }
 
-fn broker_entry(key: &'static Definition, synonyms: Vec<Synonym>) -> Entry {
+fn broker_entry(key: &'static Definition, synonyms: Vec<Synonym>) -> ConfigEntry {
     let holds = synonyms.first();
     let value = match holds {
         Some(first) => first.value.as_deref().map(|text| printed(key.kind, text)),
         None if key.is_sensitive() => None,
         None => key.default().map(str::to_owned),
     };
-    Entry {
+    ConfigEntry {
         key,
         value,
-        source: holds.map_or(Source::Default, |first| first.source),
-        read_only: key.mode == Mode::ReadOnly,
+        source: holds.map_or(ConfigSource::Default, |first| first.source),
+        read_only: key.mode == UpdateMode::ReadOnly,
         synonyms,
     }
 }
@@ -214,9 +214,9 @@ fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
     let names = broker_names(name);
     let mut all = Vec::new();
     let dynamic = [
-        (layers.broker, Source::DynamicBroker),
-        (layers.cluster, Source::DynamicDefaultBroker),
-        (Some(layers.statics.all()), Source::StaticBroker),
+        (layers.broker, ConfigSource::DynamicBroker),
+        (layers.cluster, ConfigSource::DynamicDefaultBroker),
+        (Some(layers.statics.all()), ConfigSource::StaticBroker),
     ];
     for (layer, source) in dynamic {
         let Some(values) = layer else { continue };
@@ -238,7 +238,7 @@ fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
             all.push(Synonym {
                 name: key.name,
                 value: shown(key, text),
-                source: Source::Default,
+                source: ConfigSource::Default,
             });
         }
     }

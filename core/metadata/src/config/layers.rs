@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::check::{parse_boolean, parse_whole, printed};
 use super::statics::converted;
-use super::{Definition, Scope, Source, StaticConfig, lookup, topic_synonyms};
+use super::{ConfigSource, Definition, Scope, StaticConfig, lookup, topic_synonyms};
 
 /// The sources of values, in descending order of precedence.
 #[derive(Clone, Copy)]
@@ -26,7 +26,7 @@ pub struct Resolved {
     /// The value; `None` where the default is none.
     pub value: Option<String>,
     /// Where it comes from.
-    pub source: Source,
+    pub source: ConfigSource,
 }
 
 impl<'a> Layers<'a> {
@@ -56,7 +56,7 @@ impl<'a> Layers<'a> {
         let own = self
             .topic
             .and_then(|values| values.get(key.name).cloned())
-            .map(|value| (value, Source::Topic));
+            .map(|value| (value, ConfigSource::Topic));
         let dynamic = |layer: Option<&BTreeMap<String, String>>, source| {
             let values = layer?;
             let found = fallbacks.iter().find_map(|(name, unit)| {
@@ -67,11 +67,11 @@ impl<'a> Layers<'a> {
         };
         let candidates = [
             own,
-            dynamic(self.broker, Source::DynamicBroker),
-            dynamic(self.cluster, Source::DynamicDefaultBroker),
+            dynamic(self.broker, ConfigSource::DynamicBroker),
+            dynamic(self.cluster, ConfigSource::DynamicDefaultBroker),
             self.statics
                 .for_topic(fallbacks)
-                .map(|value| (value, Source::StaticBroker)),
+                .map(|value| (value, ConfigSource::StaticBroker)),
         ];
         for (value, source) in candidates.into_iter().flatten() {
             if fits(&value) {
@@ -83,12 +83,12 @@ impl<'a> Layers<'a> {
         }
         Resolved {
             value: key.default().map(str::to_owned),
-            source: Source::Default,
+            source: ConfigSource::Default,
         }
     }
 
     /// The effective value of an integer topic config.
-    pub fn whole(&self, name: &str) -> i64 {
+    pub fn integer(&self, name: &str) -> i64 {
         let value = self.typed(name).and_then(|value| parse_whole(&value));
         assert!(value.is_some(), "C1: {name} does not resolve to an integer");
         value.unwrap_or_default()

@@ -23,9 +23,9 @@ mod topic;
 mod validate;
 
 pub use check::{BadValue, entries};
-pub use definition::{Definition, Importance, Kind, Mode, Preset, Scope, Valid};
+pub use definition::{ConfigType, Definition, Importance, Preset, Scope, UpdateMode, Valid};
 pub use describe::{
-    Entry, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster,
+    ConfigEntry, ConfigSource, Synonym, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
 pub use keys::{definitions, lookup};

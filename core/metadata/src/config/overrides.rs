@@ -6,7 +6,9 @@
 use ottla_machine::NodeId;
 
 use super::statics::converted;
-use super::{Definition, Layers, Mode, Scope, Source, broker_names, definitions, topic_synonyms};
+use super::{
+    ConfigSource, Definition, Layers, Scope, UpdateMode, broker_names, definitions, topic_synonyms,
+};
 
 /// A static setting whose value differs from the dynamic config that replaces it.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,14 +17,14 @@ pub struct Override {
     static_value: String,
     dynamic_key: &'static Definition,
     dynamic_value: String,
-    source: Source,
+    source: ConfigSource,
 }
 
 /// The settings that the operator configured and that dynamic configs override.
 pub fn overrides(layers: &Layers<'_>) -> Vec<Override> {
     // Listeners are bound before the metadata is read, so their dynamic values never apply.
     let is_dynamic = |key: &&Definition| {
-        key.mode != Mode::ReadOnly && !key.security && !key.name.starts_with("listener")
+        key.mode != UpdateMode::ReadOnly && !key.security && !key.name.starts_with("listener")
     };
     let keys = definitions(Scope::Broker).iter().filter(is_dynamic);
     keys.filter_map(|key| override_by(key, layers)).collect()
@@ -30,8 +32,8 @@ pub fn overrides(layers: &Layers<'_>) -> Vec<Override> {
 
 fn override_by(key: &'static Definition, layers: &Layers<'_>) -> Option<Override> {
     let dynamic = [
-        (layers.broker, Source::DynamicBroker),
-        (layers.cluster, Source::DynamicDefaultBroker),
+        (layers.broker, ConfigSource::DynamicBroker),
+        (layers.cluster, ConfigSource::DynamicDefaultBroker),
     ];
     let (dynamic_value, source) = dynamic.into_iter().find_map(|(layer, source)| {
         let value = layer?.get(key.name)?;
@@ -64,11 +66,12 @@ impl Override {
         let (name, dynamic_name) = (self.static_name, self.dynamic_key.name);
         let (value, dynamic_value) = (&self.static_value, &self.dynamic_value);
         let (scope, entity) = match self.source {
-            Source::DynamicBroker => ("per-broker", format!("--entity-name {node}")),
+            ConfigSource::DynamicBroker => ("per-broker", format!("--entity-name {node}")),
             _ => ("cluster-wide", "--entity-default".to_owned()),
         };
         // The controller rejects removing this default while ELR is enabled.
-        let change = if self.source != Source::DynamicBroker && name == "min.insync.replicas" {
+        let change = if self.source != ConfigSource::DynamicBroker && name == "min.insync.replicas"
+        {
             format!("--add-config {name}={value}")
         } else {
             format!("--delete-config {dynamic_name}")

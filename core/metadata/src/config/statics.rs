@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::check::{entries, parse_boolean, parse_whole};
-use super::{BadValue, Definition, Layers, Mode, Scope, Unit, broker_names, lookup, nearest};
+use super::{BadValue, Definition, Layers, Scope, Unit, UpdateMode, broker_names, lookup, nearest};
 
 /// The defaults of a single node that differ from Kafka's. DescribeConfigs reports them as static
 /// settings. [`StaticConfig::for_cluster_size`] scales them for a cluster.
@@ -122,7 +122,7 @@ impl StaticConfig {
         let replicas = brokers.clamp(1, INTERNAL_TOPIC_REPLICAS);
         scaled.scale("offsets.topic.replication.factor", replicas);
         scaled.scale("transaction.state.log.replication.factor", replicas);
-        let replicas = scaled.whole("transaction.state.log.replication.factor");
+        let replicas = scaled.integer("transaction.state.log.replication.factor");
         let min_isr = if replicas >= 3 { 2 } else { 1 };
         scaled.scale("transaction.state.log.min.isr", min_isr);
         scaled
@@ -153,7 +153,7 @@ impl StaticConfig {
             .flatten()
         {
             if let Some(key) = lookup(Scope::Broker, name)
-                && key.mode != Mode::ReadOnly
+                && key.mode != UpdateMode::ReadOnly
                 && key.check(value).is_ok()
             {
                 for synonym in broker_names(key.name) {
@@ -183,7 +183,7 @@ impl StaticConfig {
     }
 
     /// The effective value of an integer setting that is required or has a default.
-    pub fn whole(&self, name: &str) -> i64 {
+    pub fn integer(&self, name: &str) -> i64 {
         let value = self.text(name).and_then(parse_whole);
         assert!(value.is_some(), "S1: {name} is not an integer");
         value.unwrap_or_default()

@@ -24,7 +24,7 @@ fn statics(pairs: &[(&str, &str)]) -> StaticConfig {
     statics
 }
 
-fn entry(entries: &[Entry], name: &str) -> Entry {
+fn entry(entries: &[ConfigEntry], name: &str) -> ConfigEntry {
     let found = entries.iter().find(|entry| entry.key.name == name);
     assert!(found.is_some(), "{name} is described");
     found.cloned().unwrap_or_else(|| entries[0].clone())
@@ -64,7 +64,7 @@ fn every_fallback_is_a_broker_key_whose_default_gives_the_topics() {
         }
         let resolved = Layers::of(&defaults).topic_value(key);
         assert_eq!(resolved.value.as_deref(), key.default());
-        assert_eq!(resolved.source, Source::Default);
+        assert_eq!(resolved.source, ConfigSource::Default);
     }
 }
 
@@ -153,23 +153,27 @@ fn the_stronger_layer_wins_and_units_are_converted() {
     let broker = own(&[("log.segment.bytes", "2097152")]);
     let topic = own(&[("retention.bytes", "99")]);
     let mut layers = Layers::of(&statics);
-    assert_eq!(layers.whole("retention.ms"), 7_200_000);
+    assert_eq!(layers.integer("retention.ms"), 7_200_000);
     layers.cluster = Some(&cluster);
     layers.broker = Some(&broker);
     layers.topic = Some(&topic);
     let found = |name: &str| lookup(Scope::Topic, name).map(|key| layers.topic_value(key));
     for (name, value, source) in [
-        ("retention.ms", "420000", Source::DynamicDefaultBroker),
-        ("min.insync.replicas", "2", Source::DynamicDefaultBroker),
-        ("segment.bytes", "2097152", Source::DynamicBroker),
-        ("retention.bytes", "99", Source::Topic),
-        ("segment.ms", "604800000", Source::Default),
+        ("retention.ms", "420000", ConfigSource::DynamicDefaultBroker),
+        (
+            "min.insync.replicas",
+            "2",
+            ConfigSource::DynamicDefaultBroker,
+        ),
+        ("segment.bytes", "2097152", ConfigSource::DynamicBroker),
+        ("retention.bytes", "99", ConfigSource::Topic),
+        ("segment.ms", "604800000", ConfigSource::Default),
     ] {
         let value = Some(value.to_owned());
         assert_eq!(found(name), Some(Resolved { value, source }), "{name}");
     }
     let forever = self::statics(&[("log.retention.hours", "-1")]);
-    assert_eq!(Layers::of(&forever).whole("retention.ms"), -1);
+    assert_eq!(Layers::of(&forever).integer("retention.ms"), -1);
 }
 
 #[test]
@@ -193,9 +197,9 @@ fn what_is_set_while_a_broker_runs_holds_over_what_was_configured() {
         cluster: Some(&cluster),
         ..Layers::of(&statics)
     });
-    assert_eq!(running.whole("log.cleaner.backoff.ms"), 10);
-    assert_eq!(running.whole("producer.id.expiration.ms"), 7);
-    assert_eq!(running.whole("num.partitions"), 1, "it is read only");
+    assert_eq!(running.integer("log.cleaner.backoff.ms"), 10);
+    assert_eq!(running.integer("producer.id.expiration.ms"), 7);
+    assert_eq!(running.integer("num.partitions"), 1, "it is read only");
     assert_eq!(running.configured("log.retention.hours"), None);
 }
 
@@ -251,15 +255,21 @@ fn groups_stay_within_the_bounds_of_their_brokers() {
         let chain = found.synonyms.iter().map(|it| (it.name, it.source));
         (found.value, found.source, chain.collect::<Vec<_>>())
     };
-    let configured = ("group.consumer.session.timeout.ms", Source::StaticBroker);
+    let configured = (
+        "group.consumer.session.timeout.ms",
+        ConfigSource::StaticBroker,
+    );
     let value = Some("50000".to_owned());
     assert_eq!(
         shown(&none),
-        (value, Source::StaticBroker, vec![configured])
+        (value, ConfigSource::StaticBroker, vec![configured])
     );
     let value = Some("45000".to_owned());
-    let own = ("consumer.session.timeout.ms", Source::Group);
-    assert_eq!(shown(&set), (value, Source::Group, vec![own, configured]));
+    let own = ("consumer.session.timeout.ms", ConfigSource::Group);
+    assert_eq!(
+        shown(&set),
+        (value, ConfigSource::Group, vec![own, configured])
+    );
 }
 
 #[test]
@@ -361,17 +371,17 @@ fn what_java_would_not_parse_is_refused() {
 #[test]
 fn shipped_values_are_shown_as_configured() {
     let statics = StaticConfig::new();
-    assert_eq!(statics.whole("offsets.topic.replication.factor"), 1);
-    assert_eq!(statics.whole("group.initial.rebalance.delay.ms"), 0);
+    assert_eq!(statics.integer("offsets.topic.replication.factor"), 1);
+    assert_eq!(statics.integer("group.initial.rebalance.delay.ms"), 0);
     let shown = entry(
         &describe_broker(&Layers::of(&statics)),
         "transaction.state.log.min.isr",
     );
-    assert_eq!(shown.source, Source::StaticBroker);
+    assert_eq!(shown.source, ConfigSource::StaticBroker);
     assert_eq!(shown.value.as_deref(), Some("1"));
     assert!(shown.read_only);
-    let sources: Vec<Source> = shown.synonyms.iter().map(|s| s.source).collect();
-    assert_eq!(sources, [Source::StaticBroker, Source::Default]);
+    let sources: Vec<ConfigSource> = shown.synonyms.iter().map(|s| s.source).collect();
+    assert_eq!(sources, [ConfigSource::StaticBroker, ConfigSource::Default]);
     assert_eq!(statics.without_effect(), [""; 0]);
 }
 
@@ -395,7 +405,10 @@ fn settings_without_effect_are_listed_except_security_settings() {
 fn secrets_are_never_described() {
     let statics = statics(&[("ssl.key.password", "hunter2")]);
     let shown = entry(&describe_broker(&Layers::of(&statics)), "ssl.key.password");
-    assert_eq!((shown.value, shown.source), (None, Source::StaticBroker));
+    assert_eq!(
+        (shown.value, shown.source),
+        (None, ConfigSource::StaticBroker)
+    );
     assert_eq!(shown.synonyms.len(), 1);
     assert_eq!(shown.synonyms[0].value, None);
 }
@@ -446,7 +459,7 @@ fn internal_topic_defaults_scale_with_the_cluster_unless_set() {
             "transaction.state.log.replication.factor",
             "transaction.state.log.min.isr",
         ]
-        .map(|name| statics.whole(name))
+        .map(|name| statics.integer(name))
     };
     assert_eq!(scaled(&[], 1), [1, 1, 1]);
     assert_eq!(scaled(&[], 2), [2, 2, 1]);

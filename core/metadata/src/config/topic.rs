@@ -56,7 +56,7 @@ impl TopicConfig {
     /// Resolves each config through the layers.
     pub fn resolve(layers: &Layers<'_>) -> TopicConfig {
         // The catalog limits each of these configs to 32 bits.
-        let int = |name| i32::try_from(layers.whole(name)).unwrap_or(i32::MAX);
+        let int = |name| i32::try_from(layers.integer(name)).unwrap_or(i32::MAX);
         let policy = layers.text("cleanup.policy").unwrap_or_default();
         let policies: Vec<&str> = entries(&policy).collect();
         let segment_bytes = match layers.text("internal.segment.bytes") {
@@ -72,22 +72,22 @@ impl TopicConfig {
             compression_gzip_level: int("compression.gzip.level"),
             compression_lz4_level: int("compression.lz4.level"),
             compression_zstd_level: int("compression.zstd.level"),
-            delete_retention_ms: layers.whole("delete.retention.ms"),
+            delete_retention_ms: layers.integer("delete.retention.ms"),
             index_interval_bytes: int("index.interval.bytes"),
             max_message_bytes: int("max.message.bytes"),
-            timestamp_after_max_ms: layers.whole("message.timestamp.after.max.ms"),
-            timestamp_before_max_ms: layers.whole("message.timestamp.before.max.ms"),
+            timestamp_after_max_ms: layers.integer("message.timestamp.after.max.ms"),
+            timestamp_before_max_ms: layers.integer("message.timestamp.before.max.ms"),
             append_time: time == "LogAppendTime",
             min_cleanable_dirty_ratio: ratio.parse().unwrap_or(0.5),
-            min_compaction_lag_ms: layers.whole("min.compaction.lag.ms"),
-            max_compaction_lag_ms: layers.whole("max.compaction.lag.ms"),
+            min_compaction_lag_ms: layers.integer("min.compaction.lag.ms"),
+            max_compaction_lag_ms: layers.integer("max.compaction.lag.ms"),
             min_insync_replicas: int("min.insync.replicas"),
-            retention_bytes: layers.whole("retention.bytes"),
-            retention_ms: layers.whole("retention.ms"),
+            retention_bytes: layers.integer("retention.bytes"),
+            retention_ms: layers.integer("retention.ms"),
             segment_bytes,
             segment_index_bytes: int("segment.index.bytes"),
-            segment_jitter_ms: layers.whole("segment.jitter.ms"),
-            segment_ms: layers.whole("segment.ms"),
+            segment_jitter_ms: layers.integer("segment.jitter.ms"),
+            segment_ms: layers.integer("segment.ms"),
         }
     }
 }

@@ -11,7 +11,7 @@ use super::check::{entries, parse_whole, trimmed};
 use super::describe::group_default;
 use super::statics::{broker_key, converted};
 use super::{
-    BadValue, Layers, Mode, Scope, StaticConfig, definitions, lookup, nearest, topic_synonyms,
+    BadValue, Layers, Scope, StaticConfig, UpdateMode, definitions, lookup, nearest, topic_synonyms,
 };
 
 /// The reason for rejecting configs.
@@ -89,8 +89,8 @@ pub fn normalize(scope: Scope, name: &str, value: &str) -> String {
 pub fn check_topic(layers: &Layers<'_>) -> Result<(), BadConfig> {
     each(Scope::Topic, layers.topic.into_iter().flatten())?;
     let (least, most) = (
-        layers.whole("min.compaction.lag.ms"),
-        layers.whole("max.compaction.lag.ms"),
+        layers.integer("min.compaction.lag.ms"),
+        layers.integer("max.compaction.lag.ms"),
     );
     if least > most {
         return Err(BadConfig::Conflict(format!(
@@ -113,7 +113,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
         return Err(BadConfig::Unknown(Scope::Broker, name.to_owned()));
     };
     let for_listener = name != key.name;
-    if key.mode == Mode::ReadOnly {
+    if key.mode == UpdateMode::ReadOnly {
         return conflict(format!("Cannot update these configs dynamically: [{name}]"));
     }
     if key.security {
@@ -125,12 +125,12 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
         });
     }
     key.check(value).map_err(BadConfig::Value)?;
-    if for_all && key.mode == Mode::PerBroker {
+    if for_all && key.mode == UpdateMode::PerBroker {
         return conflict(format!(
             "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
         ));
     }
-    if key.mode == Mode::PerBroker && name.starts_with("listener") {
+    if key.mode == UpdateMode::PerBroker && name.starts_with("listener") {
         return conflict(format!(
             "Cannot update {name} dynamically: change the broker's configuration and restart it"
         ));
@@ -172,7 +172,7 @@ pub fn check_group(
         ] {
             let limit = format!("group.{kind}.{bound}.{}", what.trim_start_matches("num."));
             let bounded = lookup(Scope::Broker, &limit).is_some();
-            if bounded && number(name).map(|it| it.cmp(&statics.whole(&limit))) == Some(order) {
+            if bounded && number(name).map(|it| it.cmp(&statics.integer(&limit))) == Some(order) {
                 return conflict(format!("{name} must be {said} {limit}"));
             }
         }

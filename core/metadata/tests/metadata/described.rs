@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::config::{Entry, Layers, StaticConfig, describe_cluster, describe_topic};
+use ottla_metadata::config::{ConfigEntry, Layers, StaticConfig, describe_cluster, describe_topic};
 use ottla_protocol::messages::DescribeConfigsResponse;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::{Reader, ResponseHeader};
@@ -22,7 +22,7 @@ const BROKER: i8 = 4;
 type Told = (String, Option<String>, bool, i8, bool, Vec<Synonym>, i8);
 type Synonym = (String, Option<String>, i8);
 
-fn told(entry: &Entry, version: i16, synonyms: bool) -> Told {
+fn told(entry: &ConfigEntry, version: i16, synonyms: bool) -> Told {
     let chain = entry.synonyms.iter();
     let chain = chain.map(|one| (one.name.to_owned(), one.value.clone(), one.source.code()));
     (
@@ -131,7 +131,7 @@ fn cluster_defaults(version: i16) -> BTreeMap<String, String> {
     pairs(&[("min.insync.replicas", value)])
 }
 
-fn topic(result: &DescribeConfigsResult<'_>, version: i16) -> Vec<Entry> {
+fn topic(result: &DescribeConfigsResult<'_>, version: i16) -> Vec<ConfigEntry> {
     // The topic's own settings are those that Kafka marks as the topic's.
     let own: BTreeMap<String, String> = result
         .configs
@@ -150,6 +150,6 @@ fn topic(result: &DescribeConfigsResult<'_>, version: i16) -> Vec<Entry> {
     describe_topic(&layers)
 }
 
-fn cluster(version: i16) -> Vec<Entry> {
+fn cluster(version: i16) -> Vec<ConfigEntry> {
     describe_cluster(&cluster_defaults(version))
 }

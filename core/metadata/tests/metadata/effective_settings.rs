@@ -57,7 +57,7 @@ fn settings_have_a_description_exactly_if_the_code_reads_them() {
 #[test]
 fn setting_names_are_spelled_out() {
     for (path, text) in product_code() {
-        for getter in ["whole", "is", "list", "configured", "explicit"] {
+        for getter in ["integer", "is", "list", "configured", "explicit"] {
             let computed = text.contains(&format!(".{getter}(&format!("));
             assert!(!computed, "{path} computes the name of a setting");
         }

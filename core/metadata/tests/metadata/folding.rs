@@ -1,7 +1,7 @@
 //! The rules of folding, one by one: records in, images and deltas out.
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch};
-use ottla_metadata::{Delta, Fold, Image, Partition, Resource, TopicChange, Unfit};
+use ottla_metadata::{Delta, Image, ImageBuilder, Partition, ReplayError, Resource, TopicChange};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
     AbortTransactionRecord, AccessControlEntryRecord, BeginTransactionRecord,
@@ -14,12 +14,12 @@ use ottla_protocol::messages::{
 /// A log that is folded as it is written.
 #[derive(Default)]
 struct Log {
-    fold: Fold,
+    fold: ImageBuilder,
     next: i64,
 }
 
 impl Log {
-    fn write(&mut self, record: MetadataRecord<'_>) -> Result<(), Unfit> {
+    fn write(&mut self, record: MetadataRecord<'_>) -> Result<(), ReplayError> {
         let value = record.encode(record.write_version()).unwrap();
         let offset = Offset(self.next);
         let written = self.fold.apply(offset, LeaderEpoch(1), &value);
@@ -255,7 +255,7 @@ fn what_does_not_fit_is_a_sentence() {
 
 #[test]
 fn bytes_that_are_no_record_are_refused() {
-    let mut fold = Fold::new();
+    let mut fold = ImageBuilder::new();
     for bytes in [
         &b""[..],
         b"\x01",
@@ -330,13 +330,13 @@ fn a_topic_takes_its_settings_along() {
 fn names_that_look_alike_are_found() {
     let mut log = Log::default();
     log.take([topic("a.b", A)]);
-    assert_eq!(log.image().alike("a_b"), Some("a.b"));
-    assert_eq!(log.image().alike("a.b"), None, "itself");
-    assert_eq!(log.image().alike("ab"), None);
+    assert_eq!(log.image().colliding_topic("a_b"), Some("a.b"));
+    assert_eq!(log.image().colliding_topic("a.b"), None, "itself");
+    assert_eq!(log.image().colliding_topic("ab"), None);
     log.take([MetadataRecord::RemoveTopic(RemoveTopicRecord {
         topic_id: A,
     })]);
-    assert_eq!(log.image().alike("a_b"), None);
+    assert_eq!(log.image().colliding_topic("a_b"), None);
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn a_snapshot_tells_in_which_epoch_a_broker_has_served() {
     assert_eq!((broker.epoch, broker.served_epoch), (9, 5));
     let mut records = image.records(Switch::default());
     let records = records.slice(usize::MAX, usize::MAX);
-    let again = Fold::snapshot(records, image.offset, image.epoch).unwrap();
+    let again = ImageBuilder::snapshot(records, image.offset, image.epoch).unwrap();
     assert_eq!(again.image(), &image);
 }
 
@@ -458,17 +458,17 @@ fn what_is_not_served_is_kept_as_it_came() {
     let image = log.image();
     assert_eq!(image.acls(), 1);
     assert_eq!(
-        image.kept().count(),
+        image.retained().count(),
         2,
         "the second quota replaced the first"
     );
-    assert!(image.kept().any(|(_, value)| *value == bytes));
+    assert!(image.retained().any(|(_, value)| *value == bytes));
     let gone = RemoveAccessControlEntryRecord { id: A };
     log.take([
         MetadataRecord::RemoveAccessControlEntry(gone),
         quota(0.0, true),
     ]);
-    assert_eq!(log.image().kept().count(), 0);
+    assert_eq!(log.image().retained().count(), 0);
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::fmt::Write;
 use std::io::Read;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch};
-use ottla_metadata::config::{Layers, Source, StaticConfig, describe_topic};
-use ottla_metadata::{Fold, Image, RecoveryState, Resource, Topic};
+use ottla_metadata::config::{ConfigSource, Layers, StaticConfig, describe_topic};
+use ottla_metadata::{Image, ImageBuilder, RecoveryState, Resource, Topic};
 use ottla_record::{Batches, Header};
 
 const CLEAN: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-clean.tar.gz");
@@ -53,15 +53,15 @@ fn values(segment: &[u8]) -> Vec<(Offset, LeaderEpoch, Option<Vec<u8>>)> {
     all
 }
 
-fn folded(archive: &[u8]) -> Fold {
+fn folded(archive: &[u8]) -> ImageBuilder {
     let files = metadata_files(archive);
     let segment = &files["00000000000000000000.log"];
-    let mut fold = Fold::new();
+    let mut fold = ImageBuilder::new();
     let mut count = 0;
     for (offset, epoch, value) in values(segment) {
         match value {
             Some(value) => fold.apply(offset, epoch, &value).unwrap(),
-            None => fold.passed(offset, epoch),
+            None => fold.advance_to(offset, epoch),
         }
         count += 1;
     }
@@ -86,7 +86,7 @@ fn told(image: &Image, topic: &Topic, statics: &StaticConfig) -> String {
     let layers: Layers<'_> = image.layers(Some(&topic.name), NodeId(1), statics);
     let configs: Vec<String> = describe_topic(&layers)
         .iter()
-        .filter(|entry| entry.source != Source::Default)
+        .filter(|entry| entry.source != ConfigSource::Default)
         .map(|entry| {
             let value = entry.value.clone().unwrap_or_default();
             format!("{}={value}", entry.key.name)
@@ -201,7 +201,7 @@ fn features_and_what_is_not_served_are_kept() {
     assert!(image.acls() > 0);
     for record in [11, 14, 18] {
         assert!(
-            image.kept().any(|(kept, _)| kept.record == record),
+            image.retained().any(|(kept, _)| kept.record == record),
             "a record of kind {record} is kept"
         );
     }
@@ -217,7 +217,7 @@ fn the_image_as_records_folds_into_the_image() {
         let records = image
             .records(Switch::default())
             .slice(usize::MAX, usize::MAX);
-        let again = Fold::snapshot(&records, image.offset, image.epoch).unwrap();
+        let again = ImageBuilder::snapshot(&records, image.offset, image.epoch).unwrap();
         assert_eq!(again.image(), image);
         assert_eq!(again.image().offset, image.offset);
         again.image().check();
@@ -226,9 +226,9 @@ fn the_image_as_records_folds_into_the_image() {
         // In slices of any size, by count or by length, and whatever else holds a part of the image.
         for (most, most_bytes) in [(1, usize::MAX), (7, usize::MAX), (usize::MAX, 100)] {
             let (mut slices, mut sliced) = (same.clone(), Vec::new());
-            while !slices.is_over() {
+            while !slices.is_finished() {
                 let slice = slices.slice(most, most_bytes);
-                assert!(!slice.is_empty() || slices.is_over());
+                assert!(!slice.is_empty() || slices.is_finished());
                 assert!(slice.len() < 60, "a slice of {}", slice.len());
                 sliced.extend(slice);
             }
@@ -251,7 +251,7 @@ fn a_snapshot_has_kafkas_order_and_all_that_is_kept() {
     kinds.retain(|kind| *kind != 2);
     kinds.dedup();
     assert_eq!(kinds, [12, 0, 27, 3, 4, 14, 15, 18, 11]);
-    for (_, value) in fold.image().kept() {
+    for (_, value) in fold.image().retained() {
         assert!(records.contains(value));
     }
 }
@@ -259,7 +259,7 @@ fn a_snapshot_has_kafkas_order_and_all_that_is_kept() {
 #[test]
 fn a_snapshot_that_ends_within_a_transaction_is_none() {
     let begin = [1, 23, 0, 0];
-    let ended = Fold::snapshot([begin], Offset(9), LeaderEpoch(1));
+    let ended = ImageBuilder::snapshot([begin], Offset(9), LeaderEpoch(1));
     assert!(ended.is_err_and(|unfit| unfit.why.contains("transaction")));
 }
 

@@ -6,7 +6,7 @@ use ottla_coordinator::transaction::{self, Markers, Transactions};
 use ottla_coordinator::{Groups, Timer};
 use ottla_machine::{Cause, Effects, Emit, Entry, Now, Offset, ProducerId, Ticket, Time};
 use ottla_protocol::{DecodeError, ErrorCode};
-use ottla_replicated::{Passed, Refused, Runtime};
+use ottla_replicated::{AppendRejection, CommitOutcome, Runtime};
 
 use crate::coordinator::log::CoordinatorLog;
 use crate::coordinator::tenant::{Begin, Stored, Tenant};
@@ -277,14 +277,14 @@ impl<T: Tenant> Host<T> {
     }
 }
 
-fn outcome<T: Tenant>(outcome: ottla_replicated::Outcome<T>) -> Outcome {
+fn outcome<T: Tenant>(outcome: ottla_replicated::StepOutcome<T>) -> Outcome {
     let replies = outcome.replies.into_iter();
     let replies = replies.map(|(ticket, response)| (ticket, T::answer(response)));
     let refused = outcome.refused.into_iter().map(|(ticket, why)| {
         let error = match why {
-            Refused::NotLeader => ErrorCode::NotCoordinator,
-            Refused::TooLarge => ErrorCode::MessageTooLarge,
-            Refused::Full => ErrorCode::CoordinatorNotAvailable,
+            AppendRejection::NotLeader => ErrorCode::NotCoordinator,
+            AppendRejection::TooLarge => ErrorCode::MessageTooLarge,
+            AppendRejection::Full => ErrorCode::CoordinatorNotAvailable,
         };
         (ticket, T::refusal(error))
     });
@@ -294,7 +294,7 @@ fn outcome<T: Tenant>(outcome: ottla_replicated::Outcome<T>) -> Outcome {
     }
 }
 
-fn passed<T: Tenant>(passed: Passed<T>) -> Outcome {
+fn passed<T: Tenant>(passed: CommitOutcome<T>) -> Outcome {
     let answers = passed.replies.into_iter();
     Outcome {
         answers: answers

@@ -9,7 +9,7 @@ use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_record::{Builder, BuilderSettings, Compression};
 use ottla_replica::{Acks, Replica};
-use ottla_replicated::{Refused, Tail};
+use ottla_replicated::{AppendRejection, Tail};
 
 use crate::coordinator::tenant::Stored;
 
@@ -42,9 +42,9 @@ impl CoordinatorLog<'_> {
         })
     }
 
-    fn write(&mut self, batch: Builder) -> Result<(), Refused> {
+    fn write(&mut self, batch: Builder) -> Result<(), AppendRejection> {
         let appended = self.replica.append_own(self.now, batch.finish());
-        appended.map(drop).map_err(|_| Refused::Full)
+        appended.map(drop).map_err(|_| AppendRejection::Full)
     }
 }
 
@@ -54,17 +54,17 @@ impl<R: Stored> Tail<R> for CoordinatorLog<'_> {
         records: &[R],
         atomic: bool,
         producer: Option<(ProducerId, i16)>,
-    ) -> Result<Offset, Refused> {
+    ) -> Result<Offset, AppendRejection> {
         let may = self.replica.validate_append(Acks::All);
         may.map_err(|error| match error {
-            ErrorCode::NotEnoughReplicas => Refused::Full,
-            _ => Refused::NotLeader,
+            ErrorCode::NotEnoughReplicas => AppendRejection::Full,
+            _ => AppendRejection::NotLeader,
         })?;
         let base = self.replica.log().assigned();
         let mut encoded = Vec::with_capacity(records.len());
         for record in records {
             // What cannot be written is longer than a field may be.
-            encoded.push(record.encode().map_err(|_| Refused::TooLarge)?);
+            encoded.push(record.encode().map_err(|_| AppendRejection::TooLarge)?);
         }
         let mut batches = Vec::with_capacity(1);
         let mut batch = self.builder(base.0, producer);
@@ -72,13 +72,13 @@ impl<R: Stored> Tail<R> for CoordinatorLog<'_> {
             let len = key.len() + value.as_ref().map_or(0, |value| value.len()) + RECORD_FRAME;
             if batch.count() > 0 && batch.size() + len > self.max_bytes {
                 if atomic {
-                    return Err(Refused::TooLarge);
+                    return Err(AppendRejection::TooLarge);
                 }
                 let next = self.builder(batch.next_offset(), producer);
                 batches.push(std::mem::replace(&mut batch, next));
             }
             if batch.size() + len > self.max_bytes {
-                return Err(Refused::TooLarge);
+                return Err(AppendRejection::TooLarge);
             }
             batch.append(self.now.wall.0, Some(key), value.as_deref(), &[]);
         }

@@ -64,16 +64,16 @@ impl Stored for transaction::Record {
 }
 
 impl Tenant for group::Groups {
-    fn view(begin: Begin<'_>) -> group::View {
-        group::View {
+    fn view(begin: Begin<'_>) -> group::GroupView {
+        group::GroupView {
             image: begin.image,
-            settings: Arc::new(group::Settings::new(begin.statics)),
+            settings: Arc::new(group::GroupCoordinatorConfig::new(begin.statics)),
             rng: begin.rng,
             switch: begin.switch,
         }
     }
 
-    fn look(view: &mut group::View, image: Arc<Image>) {
+    fn look(view: &mut group::GroupView, image: Arc<Image>) {
         view.image = image;
     }
 
@@ -91,16 +91,18 @@ impl Tenant for group::Groups {
 }
 
 impl Tenant for transaction::Transactions {
-    fn view(begin: Begin<'_>) -> transaction::View {
-        transaction::View {
+    fn view(begin: Begin<'_>) -> transaction::TransactionView {
+        transaction::TransactionView {
             image: begin.image,
-            settings: Arc::new(transaction::Settings::new(begin.statics)),
+            settings: Arc::new(transaction::TransactionCoordinatorConfig::new(
+                begin.statics,
+            )),
             epoch: begin.epoch,
             switch: begin.switch,
         }
     }
 
-    fn look(view: &mut transaction::View, image: Arc<Image>) {
+    fn look(view: &mut transaction::TransactionView, image: Arc<Image>) {
         view.image = image;
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
-use ottla_metadata::{Fold, Image, Partition};
+use ottla_metadata::{Image, ImageBuilder, Partition};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
     BrokerRegistrationChangeRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
@@ -15,14 +15,14 @@ pub const DIR_ID: Uuid = Uuid([7; 16]);
 
 #[derive(Clone)]
 pub struct Cluster {
-    fold: Fold,
+    fold: ImageBuilder,
     offset: i64,
 }
 
 impl Cluster {
     pub fn new() -> Cluster {
         Cluster {
-            fold: Fold::new(),
+            fold: ImageBuilder::new(),
             offset: 0,
         }
     }

@@ -1,6 +1,6 @@
 //! Groups over a disk: what was told of a commit is there after whatever happens.
 
-use ottla_coordinator::{CommitOffsets, Identity, NewCommit, Request, Response};
+use ottla_coordinator::{CommitOffsets, MemberIdentity, NewCommit, Request, Response};
 use ottla_machine::Ticket;
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
@@ -50,7 +50,7 @@ impl World {
             metadata: metadata.into(),
         };
         self.coordinate(Request::Commit(Box::new(CommitOffsets {
-            identity: Identity {
+            identity: MemberIdentity {
                 group: group.into(),
                 generation: -1,
                 member: "".into(),

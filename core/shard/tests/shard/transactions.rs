@@ -1,7 +1,7 @@
 //! Transactions in partitions: none begins that its coordinator does not know of, and its end reaches records and commits alike.
 
-use ottla_coordinator::transaction::{self, Status};
-use ottla_coordinator::{CommitOffsets, Identity, NewCommit, Request, Response};
+use ottla_coordinator::transaction::{self, TransactionStatus};
+use ottla_coordinator::{CommitOffsets, MemberIdentity, NewCommit, Request, Response};
 use ottla_machine::{Fault, Offset, ProducerId, Ticket};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
@@ -170,7 +170,7 @@ fn offsets_count_when_their_transaction_is_committed() {
     for (epoch, commit) in [(0, false), (1, true)] {
         let ticket = world.ticket();
         let request = Request::Commit(Box::new(CommitOffsets {
-            identity: Identity {
+            identity: MemberIdentity {
                 group: "g".into(),
                 generation: -1,
                 member: "".into(),
@@ -366,7 +366,7 @@ impl World {
         }
     }
 
-    fn status(&mut self) -> Status {
+    fn status(&mut self) -> TransactionStatus {
         match self.ask_coordinator(transaction::Request::Describe("tx".into())) {
             transaction::Response::Described(transaction) => transaction.status,
             other => panic!("{other:?}"),
@@ -410,9 +410,9 @@ fn reloaded_coordinator_completes_a_transaction_only_after_its_own_markers() {
         panic!("each coordinator writes the markers: {:?}", world.calls);
     };
     world.called(earlier, Ok(()));
-    assert_eq!(world.status(), Status::PrepareCommit);
+    assert_eq!(world.status(), TransactionStatus::PrepareCommit);
     world.called(own, Ok(()));
-    assert_eq!(world.status(), Status::CompleteCommit);
+    assert_eq!(world.status(), TransactionStatus::CompleteCommit);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! to the controller's response.
 
 use bytes::Bytes;
-use ottla_controller::{ConfigAlteration, ConfigChange, Refusal};
+use ottla_controller::{ApiError, ConfigAlteration, ConfigChange};
 use ottla_machine::NodeId;
 use ottla_metadata::config::check_broker;
 use ottla_metadata::resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
@@ -44,7 +44,7 @@ pub(super) fn validate(call: &Call, node: NodeId) -> Option<(Vec<Rejected>, usiz
     Some((rejected, valid))
 }
 
-fn validate_values(alteration: &ConfigAlteration) -> Result<(), Refusal> {
+fn validate_values(alteration: &ConfigAlteration) -> Result<(), ApiError> {
     match alteration.resource.kind {
         BROKER => {}
         // The controller validates these.

@@ -71,7 +71,7 @@ fn what_kafkas_directory_holds_and_is_not_served_outlives_its_log() {
         world.rest();
         let image = world.broker.committed_image().expect("an image").clone();
         let kept = |image: &ottla_metadata::Image| -> Vec<(u16, bytes::Bytes)> {
-            let all = image.kept();
+            let all = image.retained();
             all.map(|(kept, value)| (kept.record, value.clone()))
                 .collect()
         };

@@ -4,22 +4,26 @@ use ottla_machine::{Emit, Ticket, planted};
 use ottla_protocol::ErrorCode;
 
 use super::revival::take_up;
-use crate::group::messages::{Identity, Response, State};
-use crate::group::soft::Soft;
+use crate::group::messages::{ClassicGroupState, MemberIdentity, Response};
+use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn heartbeat<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
-    who: &Identity,
+    who: &MemberIdentity,
 ) {
     let heard = hear(soft, turn, who);
     turn.answer(ticket, Response::Heartbeat(heard));
     soft.drop_if_idle(turn, &who.group);
 }
 
-fn hear<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, who: &Identity) -> Result<(), ErrorCode> {
+fn hear<E: Emit>(
+    soft: &mut GroupSoftState,
+    turn: &mut Turn<'_, E>,
+    who: &MemberIdentity,
+) -> Result<(), ErrorCode> {
     if who.group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
@@ -32,10 +36,14 @@ fn hear<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>, who: &Identity) -> Res
         membership.touch(turn, &who.member);
     }
     match membership.state(turn.metadata(&who.group)) {
-        State::Empty => Err(ErrorCode::UnknownMemberId),
-        State::PreparingRebalance if !planted!(turn.fx, "heartbeat-hides-the-rebalance") => {
+        ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
+        ClassicGroupState::PreparingRebalance
+            if !planted!(turn.fx, "heartbeat-hides-the-rebalance") =>
+        {
             Err(ErrorCode::RebalanceInProgress)
         }
-        State::PreparingRebalance | State::CompletingRebalance | State::Stable => Ok(()),
+        ClassicGroupState::PreparingRebalance
+        | ClassicGroupState::CompletingRebalance
+        | ClassicGroupState::Stable => Ok(()),
     }
 }

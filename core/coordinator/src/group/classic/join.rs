@@ -9,31 +9,31 @@ use super::members::{Member, Membership, Phase};
 use super::revival::take_up;
 use crate::group::delete::forget_kept;
 use crate::group::limits;
-use crate::group::messages::{Join, Joined, Response, State};
-use crate::group::record::Metadata;
-use crate::group::soft::Soft;
+use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult, Response};
+use crate::group::record::ClassicGroupMetadata;
+use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
 pub(in crate::group) fn join<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
-    join: Join,
+    join: JoinGroup,
 ) {
     if let Err(error) = judge(turn, &join) {
-        return turn.joined(ticket, Joined::refused(error, &join.member));
+        return turn.joined(ticket, JoinGroupResult::refused(error, &join.member));
     }
     let stored = turn.stored(&join.group);
     if stored.is_some_and(|it| it.kept.as_ref().is_some_and(|kept| !kept.gives_way())) {
         let error = ErrorCode::InconsistentGroupProtocol;
-        return turn.joined(ticket, Joined::refused(error, ""));
+        return turn.joined(ticket, JoinGroupResult::refused(error, ""));
     }
     let new_id = new_member_id(soft, &join);
     let is_known = take_up(soft, turn, &join.group).is_some();
     if !is_known && !join.member.is_empty() {
         let error = ErrorCode::UnknownMemberId;
-        return turn.joined(ticket, Joined::refused(error, &join.member));
+        return turn.joined(ticket, JoinGroupResult::refused(error, &join.member));
     }
     let group = Arc::clone(&join.group);
     let membership = soft
@@ -44,7 +44,7 @@ pub(in crate::group) fn join<E: Emit>(
         membership.remove(turn, &join.member);
         membership.complete_if_all_joined(turn);
         let error = ErrorCode::GroupMaxSizeReached;
-        turn.joined(ticket, Joined::refused(error, ""));
+        turn.joined(ticket, JoinGroupResult::refused(error, ""));
     } else if join.member.is_empty() {
         membership.join_new(turn, ticket, &join, new_id);
     } else {
@@ -54,7 +54,7 @@ pub(in crate::group) fn join<E: Emit>(
     soft.drop_if_idle(turn, &group);
 }
 
-fn judge<E>(turn: &Turn<'_, E>, join: &Join) -> Result<(), ErrorCode> {
+fn judge<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCode> {
     let settings = &turn.view.settings;
     let session = settings.min_session_timeout_ms..=settings.max_session_timeout_ms;
     if join.group.is_empty() {
@@ -67,7 +67,7 @@ fn judge<E>(turn: &Turn<'_, E>, join: &Join) -> Result<(), ErrorCode> {
 }
 
 /// `client-uuid`, or `instance-uuid`.
-fn new_member_id(soft: &mut Soft, join: &Join) -> Arc<str> {
+fn new_member_id(soft: &mut GroupSoftState, join: &JoinGroup) -> Arc<str> {
     if !join.member.is_empty() {
         return Arc::clone(&join.member);
     }
@@ -113,12 +113,12 @@ impl Membership {
         &mut self,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
-        join: &Join,
+        join: &JoinGroup,
         id: Arc<str>,
     ) {
         if !self.supports(&join.protocol_type, &join.protocols) {
             let error = ErrorCode::InconsistentGroupProtocol;
-            return turn.joined(ticket, Joined::refused(error, ""));
+            return turn.joined(ticket, JoinGroupResult::refused(error, ""));
         }
         let stored = turn.stored(&self.group);
         let gives_way = stored.filter(|it| it.kept.is_some());
@@ -127,15 +127,15 @@ impl Membership {
             forget_kept(turn, &self.group, stored, |_| true);
         }
         if is_new {
-            let metadata = Metadata {
+            let metadata = ClassicGroupMetadata {
                 since: turn.wall(),
-                ..Metadata::default()
+                ..ClassicGroupMetadata::default()
             };
             turn.store(&Arc::clone(&self.group), metadata);
         }
         let instance = join.instance.as_ref();
         let earlier = instance.and_then(|it| self.instances.get(it)).cloned();
-        let stable = self.state(turn.metadata(&self.group)) == State::Stable;
+        let stable = self.state(turn.metadata(&self.group)) == ClassicGroupState::Stable;
         let fences = stable || !planted!(turn.fx, "static-member-fenced-when-stable-only");
         if let Some(earlier) = earlier.filter(|_| fences) {
             return self.join_in_place_of(turn, ticket, join, &earlier, id);
@@ -146,7 +146,7 @@ impl Membership {
         self.pending.insert(Arc::clone(&id));
         let timer = Timer::Member(Arc::clone(&self.group), Arc::clone(&id));
         turn.set(timer, join.session_timeout_ms.into());
-        let answer = Joined::refused(ErrorCode::MemberIdRequired, &id);
+        let answer = JoinGroupResult::refused(ErrorCode::MemberIdRequired, &id);
         let response = Response::Joined(Box::new(answer));
         if is_new {
             turn.answer_with_records(ticket, response);
@@ -155,10 +155,10 @@ impl Membership {
         }
     }
 
-    fn join_again<E: Emit>(&mut self, turn: &mut Turn<'_, E>, ticket: Ticket, join: &Join) {
+    fn join_again<E: Emit>(&mut self, turn: &mut Turn<'_, E>, ticket: Ticket, join: &JoinGroup) {
         let id = &join.member;
         let refuse = |turn: &mut Turn<'_, E>, error| {
-            turn.joined(ticket, Joined::refused(error, id));
+            turn.joined(ticket, JoinGroupResult::refused(error, id));
         };
         if !self.supports(&join.protocol_type, &join.protocols) {
             return refuse(turn, ErrorCode::InconsistentGroupProtocol);
@@ -167,7 +167,7 @@ impl Membership {
             return self.add(turn, ticket, join, Arc::clone(id));
         }
         if let Err(error) = self.validate(id, join.instance.as_deref()) {
-            let mut answer = Joined::refused(error, id);
+            let mut answer = JoinGroupResult::refused(error, id);
             answer.protocol = None;
             return turn.joined(ticket, answer);
         }
@@ -178,11 +178,11 @@ impl Membership {
             .is_some_and(|it| it.protocols == join.protocols);
         match state {
             // Perhaps it has never seen the answer to its last join.
-            State::CompletingRebalance if same => {
+            ClassicGroupState::CompletingRebalance if same => {
                 let answer = self.current(id, self.is_leader(id));
                 self.tell_current(turn, ticket, id, answer);
             }
-            State::Stable
+            ClassicGroupState::Stable
                 if same
                     && (!self.is_leader(id)
                         || planted!(turn.fx, "leaders-join-does-not-rebalance")) =>
@@ -191,8 +191,10 @@ impl Membership {
                 self.tell_current(turn, ticket, id, answer);
             }
             // A leader that joins again wants a rebalance: topics may have changed.
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
-                if state != State::PreparingRebalance {
+            ClassicGroupState::PreparingRebalance
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable => {
+                if state != ClassicGroupState::PreparingRebalance {
                     let why = match same {
                         true => "leads and wants another assignment",
                         false => "has another subscription",
@@ -202,7 +204,7 @@ impl Membership {
                 self.update(turn, ticket, join, id);
                 self.rebalance(turn);
             }
-            State::Empty => refuse(turn, ErrorCode::UnknownMemberId),
+            ClassicGroupState::Empty => refuse(turn, ErrorCode::UnknownMemberId),
         }
     }
 
@@ -213,7 +215,7 @@ impl Membership {
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
         id: &Arc<str>,
-        answer: Joined,
+        answer: JoinGroupResult,
     ) {
         self.touch(turn, id);
         let response = Response::Joined(Box::new(answer));
@@ -221,7 +223,13 @@ impl Membership {
     }
 
     /// A new member.
-    fn add<E: Emit>(&mut self, turn: &mut Turn<'_, E>, ticket: Ticket, join: &Join, id: Arc<str>) {
+    fn add<E: Emit>(
+        &mut self,
+        turn: &mut Turn<'_, E>,
+        ticket: Ticket,
+        join: &JoinGroup,
+        id: Arc<str>,
+    ) {
         if let Phase::Preparing {
             initial: Some(initial),
         } = &mut self.phase
@@ -252,7 +260,7 @@ impl Membership {
         &mut self,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
-        join: &Join,
+        join: &JoinGroup,
         id: &Arc<str>,
     ) {
         let Some(member) = self.members.get_mut(id) else {
@@ -263,7 +271,10 @@ impl Membership {
         member.session_timeout_ms = join.session_timeout_ms;
         if let Some(before) = member.joining.replace(ticket) {
             sometimes!(turn.fx, "a member joined again before it was answered");
-            turn.joined(before, Joined::refused(ErrorCode::RebalanceInProgress, id));
+            turn.joined(
+                before,
+                JoinGroupResult::refused(ErrorCode::RebalanceInProgress, id),
+            );
         }
     }
 
@@ -273,7 +284,7 @@ impl Membership {
         &mut self,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
-        join: &Join,
+        join: &JoinGroup,
         earlier: &Arc<str>,
         id: Arc<str>,
     ) {
@@ -285,9 +296,13 @@ impl Membership {
         self.update(turn, ticket, join, &id);
         self.touch(turn, &id);
         match state {
-            State::Stable if self.select_protocol() == self.protocol => {}
-            State::CompletingRebalance | State::Stable => return self.prepare(turn),
-            State::PreparingRebalance | State::Empty => return self.complete_if_all_joined(turn),
+            ClassicGroupState::Stable if self.select_protocol() == self.protocol => {}
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
+                return self.prepare(turn);
+            }
+            ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => {
+                return self.complete_if_all_joined(turn);
+            }
         }
         sometimes!(turn.fx, "a static member came back to a stable group");
         let assignment = |of: &str| {
@@ -305,13 +320,13 @@ impl Membership {
         }
         let leads = self.is_leader(&id);
         let answer = if join.can_skip_assignment {
-            Joined {
+            JoinGroupResult {
                 skip_assignment: leads,
                 ..self.current(&id, leads)
             }
         } else {
             // It must not take itself for the leader, who would assign.
-            Joined {
+            JoinGroupResult {
                 leader,
                 ..self.current(&id, false)
             }
@@ -327,7 +342,7 @@ impl Membership {
         turn.cancel(Timer::Member(Arc::clone(&self.group), Arc::clone(earlier)));
         if let Some(ticket) = member.joining.take() {
             sometimes!(turn.fx, "a static member was fenced while it waited");
-            let mut answer = Joined::refused(ErrorCode::FencedInstanceId, earlier);
+            let mut answer = JoinGroupResult::refused(ErrorCode::FencedInstanceId, earlier);
             answer.protocol = None;
             turn.joined(ticket, answer);
         }

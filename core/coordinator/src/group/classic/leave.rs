@@ -8,11 +8,11 @@ use ottla_protocol::ErrorCode;
 use super::members::{Membership, Phase};
 use super::revival::take_up;
 use crate::group::messages::Response;
-use crate::group::soft::Soft;
+use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn leave<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,

@@ -8,8 +8,8 @@ use ottla_machine::{Emit, Level, Ticket, quoted};
 use ottla_protocol::ErrorCode;
 
 use super::reads::Reads;
-use crate::group::messages::{Join, Joined, State};
-use crate::group::record::{CONSUMER, Metadata, StoredMember};
+use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult};
+use crate::group::record::{CONSUMER, ClassicGroupMetadata, StoredMember};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
@@ -78,7 +78,7 @@ pub(in crate::group) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(join: &Join) -> Member {
+    pub(super) fn new(join: &JoinGroup) -> Member {
         Member {
             instance: join.instance.clone(),
             client_id: Arc::clone(&join.client_id),
@@ -136,8 +136,8 @@ impl Membership {
     }
 
     /// A group of which only this is known.
-    pub(super) fn stored(group: &Arc<str>, metadata: Option<&Metadata>) -> Membership {
-        let nothing = Metadata::default();
+    pub(super) fn stored(group: &Arc<str>, metadata: Option<&ClassicGroupMetadata>) -> Membership {
+        let nothing = ClassicGroupMetadata::default();
         let metadata = metadata.unwrap_or(&nothing);
         let members = metadata.members.iter().map(|member| {
             let it = Member::stored(member, metadata.protocol.as_ref());
@@ -168,19 +168,22 @@ impl Membership {
     }
 
     /// Where the group is, given what the log says of it.
-    pub(in crate::group) fn state(&self, stored: Option<&Metadata>) -> State {
+    pub(in crate::group) fn state(
+        &self,
+        stored: Option<&ClassicGroupMetadata>,
+    ) -> ClassicGroupState {
         match self.phase {
-            Phase::Empty => State::Empty,
-            Phase::Preparing { .. } => State::PreparingRebalance,
+            Phase::Empty => ClassicGroupState::Empty,
+            Phase::Preparing { .. } => ClassicGroupState::PreparingRebalance,
             Phase::Joined if stored.is_some_and(|it| it.generation == self.generation) => {
-                State::Stable
+                ClassicGroupState::Stable
             }
-            Phase::Joined => State::CompletingRebalance,
+            Phase::Joined => ClassicGroupState::CompletingRebalance,
         }
     }
 
     /// Whether nothing is here that the log does not say.
-    pub(in crate::group) fn is_idle(&self, stored: Option<&Metadata>) -> bool {
+    pub(in crate::group) fn is_idle(&self, stored: Option<&ClassicGroupMetadata>) -> bool {
         self.phase == Phase::Empty
             && self.pending.is_empty()
             && self.generation == stored.map_or(0, |it| it.generation)
@@ -259,7 +262,7 @@ impl Membership {
     }
 
     /// The group's record in this generation.
-    pub(super) fn metadata(&self, assignment: impl Fn(&str) -> Bytes) -> Metadata {
+    pub(super) fn metadata(&self, assignment: impl Fn(&str) -> Bytes) -> ClassicGroupMetadata {
         let members = self.members.iter().map(|(id, member)| StoredMember {
             id: Arc::clone(id),
             instance: member.instance.clone(),
@@ -270,7 +273,7 @@ impl Membership {
             subscription: member.metadata(self.protocol.as_deref()),
             assignment: assignment(id),
         });
-        Metadata {
+        ClassicGroupMetadata {
             members: members.collect(),
             protocol_type: Arc::clone(&self.protocol_type),
             generation: self.generation,
@@ -288,7 +291,10 @@ impl Membership {
             return;
         };
         if let Some(ticket) = member.joining {
-            turn.joined(ticket, Joined::refused(ErrorCode::UnknownMemberId, ""));
+            turn.joined(
+                ticket,
+                JoinGroupResult::refused(ErrorCode::UnknownMemberId, ""),
+            );
         }
         if let Some(ticket) = member.syncing {
             turn.synced(ticket, Err(ErrorCode::UnknownMemberId));
@@ -332,15 +338,15 @@ impl Membership {
     }
 }
 
-impl Joined {
+impl JoinGroupResult {
     /// Why not.
-    pub(in crate::group) fn refused(error: ErrorCode, member: &str) -> Joined {
-        Joined {
+    pub(in crate::group) fn refused(error: ErrorCode, member: &str) -> JoinGroupResult {
+        JoinGroupResult {
             error: Some(error),
             generation: -1,
             protocol: Some("".into()),
             member: member.into(),
-            ..Joined::default()
+            ..JoinGroupResult::default()
         }
     }
 }

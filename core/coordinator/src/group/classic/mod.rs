@@ -1,5 +1,5 @@
 //! Classic groups: membership and rebalancing. [`Membership`] is soft state. The group's stored
-//! state is its [`Metadata`](super::record::Metadata).
+//! state is its [`ClassicGroupMetadata`](super::record::Metadata).
 //!
 //! | phase | event | next |
 //! |---|---|---|

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_protocol::Reader;
 use ottla_protocol::messages::ConsumerProtocolSubscription;
 
-use crate::group::record::{CONSUMER, Metadata};
+use crate::group::record::{CONSUMER, ClassicGroupMetadata};
 
 /// Which topics somebody reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Reads {
     }
 
     /// What the record of a group says, of which nobody has been heard yet.
-    pub(in crate::group) fn stored(metadata: Option<&Metadata>) -> Reads {
+    pub(in crate::group) fn stored(metadata: Option<&ClassicGroupMetadata>) -> Reads {
         let consumers = metadata.filter(|it| &*it.protocol_type == CONSUMER);
         consumers.map_or(Reads::Nothing, |metadata| {
             Reads::said(metadata.members.iter().map(|it| it.subscription.clone()))

@@ -6,8 +6,8 @@ use ottla_machine::{Emit, Level, planted, quoted, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::members::{Initial, Membership, Phase};
-use crate::group::messages::{Joined, Response};
-use crate::group::record::Metadata;
+use crate::group::messages::{JoinGroupResult, Response};
+use crate::group::record::ClassicGroupMetadata;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
@@ -191,7 +191,7 @@ impl Membership {
     }
 
     /// Gives static members the ids under which they are here. Whether any has another.
-    fn rename_who_came_back(&self, metadata: &mut Metadata) -> bool {
+    fn rename_who_came_back(&self, metadata: &mut ClassicGroupMetadata) -> bool {
         let mut renamed = false;
         for member in &mut metadata.members {
             let instance = member.instance.as_ref();
@@ -222,13 +222,13 @@ impl Membership {
     }
 
     /// What a member is told of this generation.
-    pub(super) fn current(&self, id: &Arc<str>, with_members: bool) -> Joined {
+    pub(super) fn current(&self, id: &Arc<str>, with_members: bool) -> JoinGroupResult {
         let protocol = self.protocol.as_deref();
         let members = self.members.iter().map(|(id, member)| {
             let metadata = member.metadata(protocol);
             (Arc::clone(id), member.instance.clone(), metadata)
         });
-        Joined {
+        JoinGroupResult {
             error: None,
             generation: self.generation,
             protocol_type: Some(Arc::clone(&self.protocol_type)),

@@ -9,14 +9,14 @@ use ottla_machine::{Emit, planted, sometimes};
 use super::members::Membership;
 use crate::group::groups::is_foreign;
 use crate::group::limits;
-use crate::group::record::Metadata;
-use crate::group::soft::Soft;
+use crate::group::record::ClassicGroupMetadata;
+use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
 /// The membership of a group that is known, here or in the log; of none of another kind.
 pub(in crate::group) fn take_up<'s, E: Emit>(
-    soft: &'s mut Soft,
+    soft: &'s mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) -> Option<&'s mut Membership> {
@@ -47,7 +47,7 @@ pub(in crate::group) fn take_up<'s, E: Emit>(
 }
 
 /// Takes up the next groups that have members.
-pub(in crate::group) fn revive<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
+pub(in crate::group) fn revive<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
     let Some(after) = soft.reviving.take() else {
         return;
     };
@@ -55,7 +55,7 @@ pub(in crate::group) fn revive<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>)
     let after: (Bound<&str>, Bound<&str>) = (Bound::Excluded(&after), Bound::Unbounded);
     let mut last = None;
     for (group, stored) in turn.hard.groups().range::<str, _>(after).take(most) {
-        let has_members = |it: &Arc<Metadata>| !it.members.is_empty();
+        let has_members = |it: &Arc<ClassicGroupMetadata>| !it.members.is_empty();
         if stored.metadata.as_ref().is_some_and(has_members) {
             take_up(soft, turn, group);
         }

@@ -10,16 +10,16 @@ use ottla_protocol::ErrorCode;
 
 use super::members::Membership;
 use super::revival::take_up;
-use crate::group::messages::{Response, State, Sync, Synced};
-use crate::group::soft::Soft;
+use crate::group::messages::{ClassicGroupState, Response, SyncGroup, SyncGroupResult};
+use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
 pub(in crate::group) fn sync<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
-    sync: Sync,
+    sync: SyncGroup,
 ) {
     let group = Arc::clone(&sync.identity.group);
     if group.is_empty() {
@@ -40,11 +40,11 @@ impl Membership {
         &mut self,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
-        sync: &Sync,
+        sync: &SyncGroup,
     ) -> Result<(), ErrorCode> {
         let stored = turn.metadata(&self.group);
         let state = self.state(stored);
-        if state == State::Empty {
+        if state == ClassicGroupState::Empty {
             return Err(ErrorCode::UnknownMemberId);
         }
         let id = &sync.identity.member;
@@ -54,15 +54,17 @@ impl Membership {
         }
         self.judge_protocol(sync)?;
         match state {
-            State::Empty | State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            State::CompletingRebalance => {
+            ClassicGroupState::Empty | ClassicGroupState::PreparingRebalance => {
+                Err(ErrorCode::RebalanceInProgress)
+            }
+            ClassicGroupState::CompletingRebalance => {
                 self.wait_for_assignment(turn, ticket, id);
                 if self.is_leader(id) {
                     self.assign(turn, &sync.assignments);
                 }
                 Ok(())
             }
-            State::Stable => {
+            ClassicGroupState::Stable => {
                 self.has_asked(turn, id);
                 self.touch(turn, id);
                 let mine = stored.and_then(|it| it.member(id));
@@ -76,7 +78,7 @@ impl Membership {
         }
     }
 
-    fn judge_protocol(&self, sync: &Sync) -> Result<(), ErrorCode> {
+    fn judge_protocol(&self, sync: &SyncGroup) -> Result<(), ErrorCode> {
         let other = |said: Option<&Arc<str>>, mine: Option<&Arc<str>>| {
             said.is_some_and(|said| mine.is_some_and(|mine| mine != said))
         };
@@ -141,8 +143,8 @@ impl Membership {
         sometimes!(turn.fx, "the leader assigned before all had asked", if late);
     }
 
-    fn synced(&self, assignment: Bytes) -> Synced {
-        Synced {
+    fn synced(&self, assignment: Bytes) -> SyncGroupResult {
+        SyncGroupResult {
             protocol_type: Some(Arc::clone(&self.protocol_type)),
             protocol: self.protocol.clone(),
             assignment,

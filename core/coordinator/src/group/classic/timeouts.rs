@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ottla_machine::{Emit, planted, sometimes};
 
 use super::members::{Membership, Phase};
-use crate::group::soft::Soft;
+use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 
 /// A member has been silent for its session, or has not come again with its id.
 pub(in crate::group) fn member_expired<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
     id: &Arc<str>,
@@ -25,7 +25,7 @@ pub(in crate::group) fn member_expired<E: Emit>(
 
 /// The members of a group have had time enough to join.
 pub(in crate::group) fn join_expired<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) {
@@ -45,7 +45,7 @@ pub(in crate::group) fn join_expired<E: Emit>(
 
 /// The members of a generation have had time enough to ask for their assignments.
 pub(in crate::group) fn sync_expired<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) {

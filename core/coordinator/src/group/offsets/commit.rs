@@ -6,13 +6,13 @@ use ottla_protocol::ErrorCode;
 
 use crate::group::classic::take_up;
 use crate::group::groups::is_foreign;
-use crate::group::messages::{CommitOffsets, Response, Said, State};
-use crate::group::record::{Commit, Record};
-use crate::group::soft::{Soft, state_of};
+use crate::group::messages::{ClassicGroupState, CommitOffsets, OffsetResult, Response};
+use crate::group::record::{CommittedOffset, Record};
+use crate::group::soft::{GroupSoftState, state_of};
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn commit<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     commit: CommitOffsets,
@@ -34,7 +34,7 @@ pub(in crate::group) fn commit<E: Emit>(
     for new in commit.commits {
         // Java counts UTF-16.
         let too_large = new.metadata.encode_utf16().count() > most;
-        said.push(Said {
+        said.push(OffsetResult {
             topic: new.topic.clone(),
             topic_id: new.topic_id,
             partition: new.partition,
@@ -50,7 +50,7 @@ pub(in crate::group) fn commit<E: Emit>(
             group: commit.identity.group.clone(),
             topic: new.topic,
             partition: new.partition,
-            commit: Some(Commit {
+            commit: Some(CommittedOffset {
                 offset: new.offset,
                 leader_epoch: new.leader_epoch,
                 metadata: new.metadata,
@@ -68,7 +68,7 @@ pub(in crate::group) fn commit<E: Emit>(
 }
 
 fn judge<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     commit: &CommitOffsets,
 ) -> Result<(), ErrorCode> {
@@ -81,7 +81,7 @@ fn judge<E: Emit>(
             false => Err(ErrorCode::IllegalGeneration),
         };
     };
-    if by_nobody && state == State::Empty {
+    if by_nobody && state == ClassicGroupState::Empty {
         return Ok(());
     }
     let transactional = commit.transaction.is_some();
@@ -101,7 +101,7 @@ fn judge<E: Emit>(
     if !current && !planted!(turn.fx, "commit-of-an-old-generation-taken") {
         return Err(ErrorCode::IllegalGeneration);
     }
-    if state == State::CompletingRebalance && !transactional {
+    if state == ClassicGroupState::CompletingRebalance && !transactional {
         return Err(ErrorCode::RebalanceInProgress);
     }
     membership.touch(turn, &who.member);

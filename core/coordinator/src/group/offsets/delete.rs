@@ -6,13 +6,13 @@ use ottla_machine::{Emit, Ticket};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::reads;
-use crate::group::messages::{Response, Said, State};
+use crate::group::messages::{ClassicGroupState, OffsetResult, Response};
 use crate::group::record::{CONSUMER, Record};
-use crate::group::soft::{Soft, state_of};
+use crate::group::soft::{GroupSoftState, state_of};
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn delete<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
@@ -26,7 +26,7 @@ pub(in crate::group) fn delete<E: Emit>(
     for (topic, partitions) in topics {
         let read = reads.has(topic);
         for partition in partitions {
-            said.push(Said {
+            said.push(OffsetResult {
                 topic: Arc::clone(topic),
                 topic_id: Uuid::ZERO,
                 partition: *partition,
@@ -53,7 +53,7 @@ pub(in crate::group) fn delete<E: Emit>(
     turn.answer_gone(group, ticket, Response::OffsetsDeleted(Ok(said)));
 }
 
-fn judge<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Result<(), ErrorCode> {
+fn judge<E>(soft: &GroupSoftState, turn: &Turn<'_, E>, group: &str) -> Result<(), ErrorCode> {
     if group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
@@ -66,7 +66,7 @@ fn judge<E>(soft: &Soft, turn: &Turn<'_, E>, group: &str) -> Result<(), ErrorCod
             metadata.is_some_and(|it| &*it.protocol_type == CONSUMER)
         }
     };
-    if state != State::Empty && !consumes {
+    if state != ClassicGroupState::Empty && !consumes {
         return Err(ErrorCode::NonEmptyGroup);
     }
     Ok(())

@@ -19,10 +19,10 @@ use super::fetch::is_current;
 use super::reads;
 use crate::group::classic::Reads;
 use crate::group::limits;
-use crate::group::messages::State;
-use crate::group::record::{CONSUMER, Commit, Record};
-use crate::group::soft::{Place, Soft, state};
-use crate::group::stored::Stored;
+use crate::group::messages::ClassicGroupState;
+use crate::group::record::{CONSUMER, CommittedOffset, Record};
+use crate::group::soft::{GroupSoftState, Place, state};
+use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
@@ -36,7 +36,7 @@ enum Quest {
 }
 
 /// Goes on with the walk; at its end the next one is due after `offsets.retention.check.interval.ms`.
-pub(in crate::group) fn expire<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
+pub(in crate::group) fn expire<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
     let place = std::mem::take(&mut soft.expiring);
     match walk(soft, turn, place, Quest::Expired) {
         Some(place) => {
@@ -53,7 +53,7 @@ pub(in crate::group) fn expire<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>)
 }
 
 /// Goes on with the walk that the deletion of a topic has begun.
-pub(in crate::group) fn forget_deleted<E: Emit>(soft: &mut Soft, turn: &mut Turn<'_, E>) {
+pub(in crate::group) fn forget_deleted<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
     let place = std::mem::take(&mut soft.forgetting);
     if let Some(place) = walk(soft, turn, place, Quest::Deleted) {
         soft.forgetting = place;
@@ -63,7 +63,7 @@ pub(in crate::group) fn forget_deleted<E: Emit>(soft: &mut Soft, turn: &mut Turn
 
 /// Goes on from a place for as long as it may; where the next one goes on, if this was not all.
 fn walk<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     mut place: Place,
     quest: Quest,
@@ -115,8 +115,8 @@ fn walk<E: Emit>(
 /// One group on the way.
 struct Here<'a> {
     group: &'a Arc<str>,
-    stored: &'a Stored,
-    state: State,
+    stored: &'a StoredGroup,
+    state: ClassicGroupState,
     quest: Quest,
     reads: Reads,
 }
@@ -174,7 +174,7 @@ impl Here<'_> {
         &self,
         turn: &mut Turn<'_, E>,
         topic: &str,
-        commit: &Commit,
+        commit: &CommittedOffset,
         read: bool,
     ) -> bool {
         if !is_current(turn.view, topic, commit) {
@@ -187,11 +187,11 @@ impl Here<'_> {
 
 /// The group itself goes when nobody is there and nothing is left.
 fn forget_group<E: Emit>(
-    soft: &mut Soft,
+    soft: &mut GroupSoftState,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
-    stored: &Stored,
-    state: State,
+    stored: &StoredGroup,
+    state: ClassicGroupState,
     holds: bool,
 ) {
     soft.drop_if_idle(turn, group);
@@ -200,7 +200,7 @@ fn forget_group<E: Emit>(
     let open = turn.hard.has_open_transaction(group);
     let keeps = holds || expects || open || stored.kept.is_some();
     // A group that had commits alone goes by a record, too, as when it is deleted.
-    if state == State::Empty && !keeps {
+    if state == ClassicGroupState::Empty && !keeps {
         sometimes!(turn.fx, "a group expired");
         soft.memberships.remove(group);
         turn.append(Record::Group {
@@ -212,20 +212,20 @@ fn forget_group<E: Emit>(
 
 fn has_expired<E: Emit>(
     turn: &Turn<'_, E>,
-    state: State,
-    stored: &Stored,
-    commit: &Commit,
+    state: ClassicGroupState,
+    stored: &StoredGroup,
+    commit: &CommittedOffset,
 ) -> bool {
     let metadata = stored.metadata.as_deref();
     let speaks = metadata.filter(|it| !it.protocol_type.is_empty());
     let since = match (speaks, state) {
         // Since nobody is there, or since somebody has committed all the same: unlike Apache Kafka, which takes what was committed just now. An
         // old record does not say since when.
-        (Some(metadata), State::Empty) if metadata.since >= 0 => {
+        (Some(metadata), ClassicGroupState::Empty) if metadata.since >= 0 => {
             metadata.since.max(commit.commit_timestamp)
         }
-        (Some(_), State::Empty) | (None, _) => commit.commit_timestamp,
-        (Some(metadata), State::Stable) if &*metadata.protocol_type == CONSUMER => {
+        (Some(_), ClassicGroupState::Empty) | (None, _) => commit.commit_timestamp,
+        (Some(metadata), ClassicGroupState::Stable) if &*metadata.protocol_type == CONSUMER => {
             commit.commit_timestamp
         }
         (Some(_), _) => return false, // X1

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, planted};
 use ottla_protocol::ErrorCode;
 
-use crate::group::messages::{Fetched, FetchedTopic, Response};
-use crate::group::record::Commit;
-use crate::group::stored::Stored;
+use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
+use crate::group::record::CommittedOffset;
+use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
-use crate::group::view::View;
+use crate::group::view::GroupView;
 
 pub(in crate::group) fn fetch<E: Emit>(
     turn: &mut Turn<'_, E>,
@@ -22,11 +22,14 @@ pub(in crate::group) fn fetch<E: Emit>(
     let require_stable = require_stable && !planted!(turn.fx, "unstable-offset-shown");
     let open =
         |topic: &str, partition| require_stable && turn.hard.has_pending(group, topic, partition);
-    let say = |topic: &str, partition, commit: Option<&Commit>| {
+    let say = |topic: &str, partition, commit: Option<&CommittedOffset>| {
         if open(topic, partition) {
             return (partition, Err(ErrorCode::UnstableOffsetCommit));
         }
-        (partition, Ok(commit.map_or_else(Fetched::none, fetched)))
+        (
+            partition,
+            Ok(commit.map_or_else(FetchedOffset::none, fetched)),
+        )
     };
     let of_topic = |(topic, partitions): (Arc<str>, Vec<i32>)| {
         let commit = |partition| {
@@ -55,10 +58,13 @@ pub(in crate::group) fn fetch<E: Emit>(
     turn.answer_of(group, ticket, Response::Offsets(all));
 }
 
-type OfTopic<'a> = (&'a Arc<str>, Vec<(i32, &'a Commit)>);
+type OfTopic<'a> = (&'a Arc<str>, Vec<(i32, &'a CommittedOffset)>);
 
 /// All commits that are shown.
-fn shown<'a>(view: &'a View, stored: Option<&'a Stored>) -> impl Iterator<Item = OfTopic<'a>> + 'a {
+fn shown<'a>(
+    view: &'a GroupView,
+    stored: Option<&'a StoredGroup>,
+) -> impl Iterator<Item = OfTopic<'a>> + 'a {
     let topics = stored.into_iter().flat_map(|it| &it.topics);
     let topics = topics.map(|(topic, partitions)| {
         let commits = partitions.iter();
@@ -70,13 +76,13 @@ fn shown<'a>(view: &'a View, stored: Option<&'a Stored>) -> impl Iterator<Item =
 }
 
 /// Whether the topic of a commit is still the one that it was made for.
-pub(super) fn is_current(view: &View, topic: &str, commit: &Commit) -> bool {
+pub(super) fn is_current(view: &GroupView, topic: &str, commit: &CommittedOffset) -> bool {
     let now = view.image.topic_named(topic);
     now.is_some_and(|now| commit.topic_id.is_zero() || commit.topic_id == now.id)
 }
 
-fn fetched(commit: &Commit) -> Fetched {
-    Fetched {
+fn fetched(commit: &CommittedOffset) -> FetchedOffset {
+    FetchedOffset {
         offset: commit.offset,
         leader_epoch: commit.leader_epoch,
         metadata: commit.metadata.clone(),

@@ -11,10 +11,10 @@ pub(super) use expiry::{expire, forget_deleted};
 pub(super) use fetch::fetch;
 
 use super::classic::{Membership, Reads};
-use super::stored::Stored;
+use super::stored::StoredGroup;
 
 /// What the members of a group read. Of a group that nobody has asked for yet its record tells.
-fn reads(membership: Option<&Membership>, stored: Option<&Stored>) -> Reads {
+fn reads(membership: Option<&Membership>, stored: Option<&StoredGroup>) -> Reads {
     membership.map_or_else(
         || Reads::stored(stored.and_then(|it| it.metadata.as_deref())),
         Membership::reads,

@@ -21,7 +21,7 @@ macro_rules! keys {
             $crate::config::Definition {
                 scope: $crate::config::Scope::$scope,
                 name: $name,
-                kind: $crate::config::Kind::$kind,
+                kind: $crate::config::ConfigType::$kind,
                 preset: keys!(@preset $preset),
                 valid: keys!(@valid $valid),
                 importance: $crate::config::Importance::$importance,
@@ -45,10 +45,10 @@ macro_rules! keys {
     (@valid [$low:literal .. $high:literal or $also:literal]) => { $crate::config::Valid::BetweenOr($low, $high, $also) };
     (@valid [$low:literal .. $high:literal]) => { $crate::config::Valid::Between($low, $high) };
     (@valid [$low:literal ..]) => { $crate::config::Valid::AtLeast($low) };
-    (@mode readonly) => { $crate::config::Mode::ReadOnly };
-    (@mode broker) => { $crate::config::Mode::PerBroker };
-    (@mode cluster) => { $crate::config::Mode::ClusterWide };
-    (@mode dynamic) => { $crate::config::Mode::Dynamic };
+    (@mode readonly) => { $crate::config::UpdateMode::ReadOnly };
+    (@mode broker) => { $crate::config::UpdateMode::PerBroker };
+    (@mode cluster) => { $crate::config::UpdateMode::ClusterWide };
+    (@mode dynamic) => { $crate::config::UpdateMode::Dynamic };
     (@internal internal) => { true };
     (@internal $(security)?) => { false };
     (@security security) => { true };
