@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::task::{Context, Poll};
 
-use ottla_driver::{Call, DriverCore};
+use ottla_driver::{DriverCore, Syscall};
 use ottla_machine::limits::{TURN_BYTES, TURN_EVENTS, TURN_ROUNDS};
 use ottla_machine::{Effect, Effects, Event, Job, Machine, Note, Now, Output, Switch, Time};
 use tokio::time::{Sleep, sleep_until};
@@ -362,8 +362,8 @@ impl<M: Machine> Running<M> {
     fn make_those_that_wait(&mut self) {
         while let Some((id, call)) = self.core.next_call() {
             let done = match call {
-                Call::File(lane, root, call) => self.files.submit(id, lane, root, call),
-                Call::Net(call) => self.sockets.submit(id, call, &mut *self.files),
+                Syscall::File(lane, root, call) => self.files.submit(id, lane, root, call),
+                Syscall::Net(call) => self.sockets.submit(id, call, &mut *self.files),
             };
             if let Some(done) = done {
                 self.core.back(id, done);

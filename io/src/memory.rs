@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane, Looked, Opened, Path};
+use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane, Opened, Path, Stat};
 use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
 use ottla_media::{Media, MediaError, Node, Opening, Status};
 
@@ -208,7 +208,7 @@ impl Surface<'_> {
             }
             FileCall::Lookup { path } => {
                 let status = self.media.status(&self.path(&path));
-                CallDone::Looked(status.map(looked).map_err(errno))
+                CallDone::Stat(status.map(looked).map_err(errno))
             }
             FileCall::StatFs { .. } => CallDone::Space(Ok(self.media.space())),
         }
@@ -272,8 +272,8 @@ fn kind(status: Status) -> Kind {
     if status.is_dir { Kind::Dir } else { Kind::File }
 }
 
-fn looked(status: Status) -> Looked {
-    Looked {
+fn looked(status: Status) -> Stat {
+    Stat {
         kind: kind(status),
         len: status.len,
         node: status.node.0,

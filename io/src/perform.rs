@@ -7,10 +7,10 @@ use std::thread;
 
 use bytes::Bytes;
 use ottla_driver::limits::SLICES;
-use ottla_driver::{CallDone, Errno, Fd, FileCall, Looked, Opened, Path};
+use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path, Stat};
 use ottla_machine::{DirEntry, Kind, Mode, Name};
 use rustix::buffer::spare_capacity;
-use rustix::fs::{self, AtFlags, FileType, OFlags, Stat};
+use rustix::fs::{self, AtFlags, FileType, OFlags};
 use rustix::io::Errno as Os;
 
 use crate::descriptors::{PAUSE, Want, may_have};
@@ -83,7 +83,7 @@ fn make(call: FileCall, place: Place<'_>) -> (CallDone, Option<(Fd, OwnedFd)>) {
                 Err(os) => (CallDone::Opened(Err(errno(os))), None),
             };
         }
-        FileCall::Lookup { path } => CallDone::Looked(look(root, &path).map_err(errno)),
+        FileCall::Lookup { path } => CallDone::Stat(look(root, &path).map_err(errno)),
         FileCall::ListDir { path, after, most } => {
             let listed = list(root, &path, after.as_ref(), most as usize);
             CallDone::Listed(listed.map_err(errno))
@@ -184,7 +184,8 @@ fn sync_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
 
 /// Creates a directory, or succeeds if it already exists.
 fn make_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
-    let there = |stat: Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+    let there =
+        |stat: rustix::fs::Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
     match fs::mkdirat(root, relative(path), fs::Mode::from(0o755)) {
         Err(Os::EXIST) if fs::statat(root, relative(path), AtFlags::empty()).is_ok_and(there) => {
             Ok(())
@@ -193,7 +194,7 @@ fn make_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
     }
 }
 
-fn length(stat: &Stat) -> u64 {
+fn length(stat: &rustix::fs::Stat) -> u64 {
     u64::try_from(stat.st_size).unwrap_or(0)
 }
 
@@ -205,10 +206,10 @@ fn kind(file_type: FileType) -> Kind {
     }
 }
 
-fn look(root: &LogDir, path: &Path) -> Result<Looked, Os> {
+fn look(root: &LogDir, path: &Path) -> Result<Stat, Os> {
     let stat = fs::statat(root, relative(path), AtFlags::SYMLINK_NOFOLLOW)?;
     let kind = kind(FileType::from_raw_mode(stat.st_mode));
-    Ok(Looked {
+    Ok(Stat {
         kind,
         len: if kind == Kind::File { length(&stat) } else { 0 },
         node: stat.st_ino,

@@ -226,7 +226,7 @@ mod tests {
             let rest = "file/below".into();
             let path = Path { root: Dir(0), rest };
             let done = files.submit(CallId(n), Lane::Inline, Dir(0), FileCall::Lookup { path });
-            let failed = CallDone::Looked(Err(Errno::Other(libc::ENOTDIR)));
+            let failed = CallDone::Stat(Err(Errno::Other(libc::ENOTDIR)));
             assert_eq!(done, Some(failed));
         }
         let note = files.note().expect("a word for the operator");

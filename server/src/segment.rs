@@ -8,7 +8,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_log::limits::REPAIR_BYTES;
-use ottla_log::{Scan, Scanned, by_checksum};
+use ottla_log::{Scan, Scanned, repair_header};
 use ottla_machine::{File, Offset, Switch};
 use ottla_record::{Batch, HEADER_LEN, Header, Malformed};
 
@@ -132,7 +132,7 @@ fn is_whole(bytes: &[u8]) -> bool {
 fn mended(file: &RealFile, at: u64, size: u64) -> io::Result<Option<Found>> {
     let mut bytes = read_at(file, at, (size - at).min(REPAIR_BYTES) as usize)?;
     let whole = at + bytes.len() as u64 == size;
-    let Some(header) = by_checksum(&bytes, whole, Offset(0)) else {
+    let Some(header) = repair_header(&bytes, whole, Offset(0)) else {
         return Ok(None);
     };
     bytes.truncate(header.size());

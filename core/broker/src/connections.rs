@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{
-    Conn, Effects, Emit, How, Inspect, Level, NodeId, Now, Peer, Switch, Time, Timers, planted,
-    sometimes,
+    CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Peer, Switch, Time, Timers,
+    planted, sometimes,
 };
 
 use crate::Broker;
@@ -120,7 +120,7 @@ impl Connections {
         let all = self.all.iter_mut();
         for (conn, connection) in all.filter(|(_, it)| of_client(it) && !it.ended) {
             connection.ended = true;
-            fx.close(*conn, How::Now);
+            fx.close(*conn, CloseMode::Now);
         }
     }
 
@@ -128,7 +128,7 @@ impl Connections {
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let of_node = usize::from(peer.listener) >= self.clients;
         if self.stopping && !of_node {
-            fx.close(conn, How::Now);
+            fx.close(conn, CloseMode::Now);
             return;
         }
         if self.all.len() >= self.most {
@@ -140,7 +140,7 @@ impl Connections {
             if let Some(text) = self.repeated.line(now.mono, "max.connections", text) {
                 fx.note(Level::Warn, text);
             }
-            fx.close(conn, How::Now);
+            fx.close(conn, CloseMode::Now);
             return;
         }
         self.accepted += 1;
@@ -343,7 +343,7 @@ impl Connections {
                 fx.send(conn, parts);
             }
             if connection.ended {
-                fx.close(conn, How::Drained);
+                fx.close(conn, CloseMode::Drained);
             }
         }
         for place in 0..self.hungry.len() {
@@ -387,7 +387,7 @@ impl Connections {
             } else if !connection.ended {
                 sometimes!(fx, "an idle connection was closed");
                 connection.ended = true;
-                fx.close(conn, How::Now);
+                fx.close(conn, CloseMode::Now);
             }
         }
     }
@@ -420,7 +420,7 @@ impl Connections {
             Level::Warn,
             format!("{} was closed: {why}", connection.peer),
         );
-        fx.close(conn, How::Now);
+        fx.close(conn, CloseMode::Now);
     }
 
     /// When `settle` is due.

@@ -50,7 +50,7 @@ pub use boot::{MetaProperties, clean_shutdown};
 pub use messages::{BrokerCommand, BrokerReply, Cause, QuorumSettings, StartBroker};
 pub use metadata_node::MetadataLogView;
 pub use node::Broker;
-pub use ottla_log::{Phase, ProducerView};
+pub use ottla_log::{LogPhase, ProducerView};
 pub use ottla_shard::{LOGS, PartitionId, ReplicaView};
 pub use quorum_view::{QuorumNode, QuorumReplica, QuorumView};
 pub use request_faults::{Harm, RequestFault, SPARED_CLIENT};

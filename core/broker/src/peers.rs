@@ -27,7 +27,7 @@ use bytes::Bytes;
 use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings, Versions};
 use ottla_controller::{Request, Response};
 use ottla_machine::{
-    Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Ticket, Time, Why,
+    CloseReason, Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Ticket, Time,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
@@ -289,7 +289,7 @@ impl Peers {
     }
 
     /// A connection is no more.
-    pub fn on_closed(&mut self, now: Now, conn: Conn, why: Why) {
+    pub fn on_closed(&mut self, now: Now, conn: Conn, why: CloseReason) {
         self.stirred = true;
         let Some(key) = self.by_conn.remove(&conn) else {
             return;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
-    Conn, Effect, Effects, Endpoint, How, Machine, Now, Rng, Time, Want, Why, sometimes,
+    CloseMode, CloseReason, Conn, Effect, Effects, Endpoint, Machine, Now, Rng, Time, Want,
+    sometimes,
 };
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader, ResponseHeader, request};
@@ -188,12 +189,12 @@ impl<C: Call> Channel<C> {
     }
 
     /// Handles a closed connection or a failed connection attempt.
-    pub fn on_closed(&mut self, now: Now, conn: Conn, why: Why, ended: &mut Vec<Ended<C>>) {
+    pub fn on_closed(&mut self, now: Now, conn: Conn, why: CloseReason, ended: &mut Vec<Ended<C>>) {
         if self.conn() != Some(conn) {
             return; // it was given up
         }
         let failure = match why {
-            Why::Refused => Failure::Refused,
+            CloseReason::Refused => Failure::Refused,
             _ => Failure::Lost,
         };
         self.rest(now, failure, ended);
@@ -409,7 +410,7 @@ impl<C: Call> Channel<C> {
         ended: &mut Vec<Ended<C>>,
     ) {
         if let Some(conn) = self.conn() {
-            fx.close(conn, How::Now);
+            fx.close(conn, CloseMode::Now);
         }
         self.rest(now, failure, ended);
     }

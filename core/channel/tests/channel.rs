@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use bytes::BytesMut;
 use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings, limits};
 use ottla_machine::{
-    Conn, Effect, Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Rng, Time, WallMs, Want,
-    Why,
+    CloseReason, Conn, Effect, Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Rng, Time,
+    WallMs, Want,
 };
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::{ApiVersionsResponse, HeartbeatRequest, HeartbeatResponse};
@@ -140,7 +140,7 @@ impl World {
                     self.conn = Some(conn);
                     self.channel.on_opened(self.now, conn);
                 }
-                Effect::Connect(conn, _) => self.closed(conn, Why::Refused),
+                Effect::Connect(conn, _) => self.closed(conn, CloseReason::Refused),
                 Effect::Receive(conn, want) => {
                     assert_eq!(self.conn, Some(conn));
                     assert!(self.want.replace(want).is_none(), "one at a time");
@@ -166,7 +166,7 @@ impl World {
         self.asked.clear();
     }
 
-    fn closed(&mut self, conn: Conn, why: Why) {
+    fn closed(&mut self, conn: Conn, why: CloseReason) {
         self.gone();
         self.channel.on_closed(self.now, conn, why, &mut self.ended);
     }
@@ -352,7 +352,7 @@ fn whether_a_node_that_hung_up_is_gone_is_known_at_once() {
     world.run(usize::MAX);
     assert_eq!(world.results(), [(1, Ok(3))]);
     let conn = world.conn.expect("it has answered");
-    world.closed(conn, Why::Reset);
+    world.closed(conn, CloseReason::Reset);
     world.listens = false;
     world.call(beat(2));
     world.run(usize::MAX);
@@ -439,7 +439,7 @@ fn every_call_ends_once_whatever_the_network_does() {
                 3 => world
                     .conn
                     .into_iter()
-                    .for_each(|conn| world.closed(conn, Why::Reset)),
+                    .for_each(|conn| world.closed(conn, CloseReason::Reset)),
                 4 => world.pass(draw.below(900) as i64),
                 _ => {
                     world.call(beat(made));

@@ -63,7 +63,7 @@ pub enum Lane {
 
 /// A system call for the driver to make.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Call {
+pub enum Syscall {
     /// A file call, to run in the given lane of the given log directory.
     File(Lane, Dir, FileCall),
     /// A network call.
@@ -178,7 +178,7 @@ pub enum FileCall {
         /// The maximum number of entries.
         most: u32,
     },
-    /// Reads an entry's metadata without opening it. Returns [`CallDone::Looked`].
+    /// Reads an entry's metadata without opening it. Returns [`CallDone::Stat`].
     Lookup {
         /// The entry to inspect.
         path: Path,
@@ -209,7 +209,7 @@ impl FileCall {
     pub fn failed(self, errno: Errno) -> CallDone {
         match self {
             FileCall::Openat { .. } => CallDone::Opened(Err(errno)),
-            FileCall::Lookup { .. } => CallDone::Looked(Err(errno)),
+            FileCall::Lookup { .. } => CallDone::Stat(Err(errno)),
             FileCall::ListDir { .. } => CallDone::Listed(Err(errno)),
             FileCall::StatFs { .. } => CallDone::Space(Err(errno)),
             FileCall::Pread { buf, .. } => CallDone::Read {
@@ -305,7 +305,7 @@ pub struct Opened {
 
 /// The metadata of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Looked {
+pub struct Stat {
     /// The entry's type.
     pub kind: Kind,
     /// The length in bytes, for a regular file.
@@ -333,7 +333,7 @@ pub enum CallDone {
     /// The result of `Openat`.
     Opened(Result<Opened, Errno>),
     /// The result of `Lookup`.
-    Looked(Result<Looked, Errno>),
+    Stat(Result<Stat, Errno>),
     /// The result of `Pwritev`.
     Written {
         /// The call's buffers, unchanged.
@@ -378,7 +378,7 @@ impl CallDone {
         match self {
             CallDone::Plain(Err(errno))
             | CallDone::Opened(Err(errno))
-            | CallDone::Looked(Err(errno))
+            | CallDone::Stat(Err(errno))
             | CallDone::Listed(Err(errno))
             | CallDone::Space(Err(errno))
             | CallDone::Read {

@@ -488,7 +488,7 @@ impl Disk {
             switch: self.switch,
         };
         let result = match removing.removal.back(done, &mut nodes) {
-            Step::Call(call) => {
+            Step::Syscall(call) => {
                 return self.again(Waiting::Removal { task }, Lane::Bulk, root, call);
             }
             Step::Done(result) => Some(result),

@@ -32,12 +32,13 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_machine::{
-    Conn, Dir, DiskOp, DiskOutput, Effect, Event, Fault, Machine, Op, Output, Peer, Switch, Why,
+    CloseReason, Conn, Dir, DiskOp, DiskOutput, Effect, Event, Fault, Machine, Op, Output, Peer,
+    Switch,
 };
 
 pub use call::{
-    Call, CallDone, CallId, Errno, Fd, FileCall, Lane, Looked, NetCall, Opened, Path,
-    SendfileErrno, SentFile,
+    CallDone, CallId, Errno, Fd, FileCall, Lane, NetCall, Opened, Path, SendfileErrno, SentFile,
+    Stat, Syscall,
 };
 pub use net::NO_LISTENER;
 
@@ -55,7 +56,7 @@ pub enum Outcome {
     /// See [`Event::Sent`].
     Sent(Conn, u64),
     /// See [`Event::Closed`].
-    Closed(Conn, Why),
+    Closed(Conn, CloseReason),
     /// See [`Event::Done`].
     Done(Op, Result<DiskOutput, Fault>),
 }
@@ -200,7 +201,7 @@ impl DriverCore {
 
     /// The next call to make. After every [`DriverCore::take`] and [`DriverCore::back`], call this
     /// until it returns `None`.
-    pub fn next_call(&mut self) -> Option<(CallId, Call)> {
+    pub fn next_call(&mut self) -> Option<(CallId, Syscall)> {
         let (waiting, call) = loop {
             let next = self.next_of_all();
             let mut answered = false;
@@ -226,16 +227,16 @@ impl DriverCore {
         Some((CallId(key), call))
     }
 
-    fn next_of_all(&mut self) -> Option<(Waiting, Call)> {
+    fn next_of_all(&mut self) -> Option<(Waiting, Syscall)> {
         if let Some((waiting, call)) = self.net.next_close() {
-            return Some((Waiting::Net(waiting), Call::Net(call)));
+            return Some((Waiting::Net(waiting), Syscall::Net(call)));
         }
-        let file = |(waiting, lane, root, call)| (waiting, Call::File(lane, root, call));
+        let file = |(waiting, lane, root, call)| (waiting, Syscall::File(lane, root, call));
         if let Some(next) = self.disk.next(&mut self.events) {
             return Some(file(next));
         }
         if let Some((waiting, call)) = self.net.next(&mut self.disk) {
-            return Some((Waiting::Net(waiting), Call::Net(call)));
+            return Some((Waiting::Net(waiting), Syscall::Net(call)));
         }
         // A connection may have asked for a range of a file that has no descriptor.
         self.disk.next(&mut self.events).map(file)

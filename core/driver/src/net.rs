@@ -18,7 +18,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use ottla_machine::{Conn, Endpoint, Fault, File, How, Part, Parts, Peer, Switch, Want, Why};
+use ottla_machine::{
+    CloseMode, CloseReason, Conn, Endpoint, Fault, File, Part, Parts, Peer, Switch, Want,
+};
 
 use crate::Outcome;
 use crate::call::{CallDone, Errno, Fd, NetCall, SendfileErrno, SentFile};
@@ -45,7 +47,7 @@ enum Phase {
     Connecting { drains: bool },
     Open,
     Draining,
-    Closing(Why),
+    Closing(CloseReason),
 }
 
 #[derive(Clone, Debug)]
@@ -186,7 +188,7 @@ impl Net {
                     length,
                 } => {
                     let Some(fd) = disk.pin(file, at, length) else {
-                        return self.end(conn, Why::Disk(file, Fault::Gone), disk);
+                        return self.end(conn, CloseReason::Disk(file, Fault::Gone), disk);
                     };
                     state.queue.push_back(Out::Range {
                         file,
@@ -203,27 +205,27 @@ impl Net {
         }
     }
 
-    pub(crate) fn close(&mut self, conn: Conn, how: How, disk: &mut Disk) {
+    pub(crate) fn close(&mut self, conn: Conn, how: CloseMode, disk: &mut Disk) {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
         };
         match (how, state.phase) {
-            (How::Drained, Phase::Open) if !state.queue.is_empty() => {
+            (CloseMode::Drained, Phase::Open) if !state.queue.is_empty() => {
                 state.phase = Phase::Draining;
                 state.want = None;
             }
-            (How::Drained, Phase::Connecting { .. }) if !state.queue.is_empty() => {
+            (CloseMode::Drained, Phase::Connecting { .. }) if !state.queue.is_empty() => {
                 state.phase = Phase::Connecting { drains: true };
                 state.want = None;
             }
-            (How::Drained, Phase::Draining) => {}
-            _ => self.end(conn, Why::Asked, disk),
+            (CloseMode::Drained, Phase::Draining) => {}
+            _ => self.end(conn, CloseReason::Requested, disk),
         }
     }
 
     /// Drops the queued output and closes the connection. The first reason given is the one
     /// reported.
-    fn end(&mut self, conn: Conn, why: Why, disk: &mut Disk) {
+    fn end(&mut self, conn: Conn, why: CloseReason, disk: &mut Disk) {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
         };
@@ -437,7 +439,7 @@ impl Net {
             return;
         };
         match result {
-            Ok(0) => self.end(conn, Why::Eof, disk),
+            Ok(0) => self.end(conn, CloseReason::Eof, disk),
             Ok(_) if buf.len() >= want.least => {
                 assert!(buf.len() <= want.most, "N2: more was received than fits");
                 state.want = None;
@@ -502,7 +504,7 @@ impl Net {
             // The range ends where there is nothing: what was promised is gone.
             Ok(SentFile::Count(0)) => {
                 let file = *file;
-                self.end(conn, Why::Disk(file, Fault::Broken), disk);
+                self.end(conn, CloseReason::Disk(file, Fault::Broken), disk);
             }
             Ok(SentFile::Count(count)) => {
                 *at += count as u64;
@@ -529,7 +531,7 @@ impl Net {
             Err(SendfileErrno::Conn(errno)) => self.end(conn, why(errno), disk),
             Err(SendfileErrno::File(errno)) => {
                 let file = *file;
-                self.end(conn, Why::Disk(file, errno.fault()), disk);
+                self.end(conn, CloseReason::Disk(file, errno.fault()), disk);
             }
         }
     }
@@ -581,7 +583,7 @@ impl Net {
         if !state.queue.is_empty() {
             self.senders.push_back(conn);
         } else if state.phase == Phase::Draining {
-            self.end(conn, Why::Asked, disk);
+            self.end(conn, CloseReason::Requested, disk);
         }
     }
 }
@@ -598,10 +600,10 @@ fn count_sent(state: &mut State, conn: Conn, count: usize, counted: &mut Vec<Con
     state.sent += count as u64;
 }
 
-fn why(errno: Errno) -> Why {
+fn why(errno: Errno) -> CloseReason {
     match errno {
-        Errno::Refused => Why::Refused,
-        Errno::TimedOut => Why::TimedOut,
-        _ => Why::Reset,
+        Errno::Refused => CloseReason::Refused,
+        Errno::TimedOut => CloseReason::TimedOut,
+        _ => CloseReason::Reset,
     }
 }

@@ -96,7 +96,7 @@ impl Removal {
     /// Handles the completion of the outstanding call.
     pub(crate) fn back(&mut self, done: CallDone, nodes: &mut impl OpenNodes) -> Step {
         match (self.stage, done) {
-            (Stage::Look, CallDone::Looked(Ok(looked))) => match looked.kind {
+            (Stage::Look, CallDone::Stat(Ok(looked))) => match looked.kind {
                 Kind::Dir => self.list(self.path.clone()),
                 _ if looked.len <= self.slice() || looked.links > 1 => self.unlink(),
                 _ => {
@@ -148,7 +148,7 @@ impl Removal {
 
     fn failed(&mut self, stage: Stage, done: &CallDone, nodes: &mut impl OpenNodes) -> Step {
         let errno = match done {
-            CallDone::Looked(Err(errno))
+            CallDone::Stat(Err(errno))
             | CallDone::Plain(Err(errno))
             | CallDone::Listed(Err(errno)) => *errno,
             other => panic!("R1: {other:?} is no answer at {stage:?}"),

@@ -53,18 +53,18 @@ pub struct LogConfig {
     /// Internal, set for the metadata log of a single-node quorum: each run of the process starts
     /// one epoch, and only after all earlier records are durable. Recovery uses this to distinguish
     /// corruption from a torn write.
-    pub one_epoch_a_life: bool,
+    pub one_epoch_per_run: bool,
     /// Internal, set for the metadata log: the owner checks whether the log ends at the expected
     /// offset, because only the owner knows about snapshots.
-    pub end_is_judged: bool,
+    pub owner_checks_end: bool,
     /// Internal, set for the metadata log: attempt a write even if preallocation fails, since the
     /// file system may have reserved space. Otherwise no topic could be deleted to free space on a
     /// full disk.
-    pub insists: bool,
+    pub writes_without_preallocation: bool,
     /// Internal, set for `__consumer_offsets`: a durable batch with a checksum mismatch stays in
     /// the log, and readers must verify checksums. The corruption then loses only that batch's
     /// records instead of making all of the partition's groups unavailable.
-    pub keeps_damage: bool,
+    pub keeps_corrupt_batches: bool,
     /// Internal: the last shutdown was clean, so the entire log was durable even though it is being
     /// recovered.
     pub was_durable: bool,
@@ -94,10 +94,10 @@ impl Default for LogConfig {
             compression: None,
             strict_validation: false,
             producer_id_expiration_ms: 86_400_000,
-            one_epoch_a_life: false,
-            end_is_judged: false,
-            insists: false,
-            keeps_damage: false,
+            one_epoch_per_run: false,
+            owner_checks_end: false,
+            writes_without_preallocation: false,
+            keeps_corrupt_batches: false,
             was_durable: false,
         }
     }

@@ -9,7 +9,7 @@ use ottla_record::{Batch, Malformed};
 
 use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
 use crate::read::time_lookup::times;
-use crate::{LogConfig, Origin, Ready, Refusal};
+use crate::{AppendRejection, LogConfig, Origin, Ready};
 
 /// A CPU-bound job that owns its inputs.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub enum LogJob {
 #[derive(Clone, Debug)]
 pub enum LogProduct {
     /// The result of `Validate`. Pass a valid batch to [`crate::Log::append_ready`].
-    Validated(Result<Ready, Refusal>),
+    Validated(Result<Ready, AppendRejection>),
     /// The result of `Times`. Store it in [`crate::Blocks`].
     Times(Result<Bytes, Malformed>),
     /// The result of `Map`. Pass it to [`crate::Log::on_product`].

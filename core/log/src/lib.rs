@@ -27,7 +27,7 @@
 //! Invariants:
 //! - A1: `assigned >= written >= flushed`, and `written >= high watermark >= start`.
 //! - A2: at most one write is outstanding, and it starts after all earlier writes. Its space was
-//!   preallocated, unless [`LogConfig::insists`] is set.
+//!   preallocated, unless [`LogConfig::writes_without_preallocation`] is set.
 //! - A3: segment offsets are increasing, and only the last segment is written to.
 //! - A4: no write is issued until the directory and `partition.metadata` are durable. Data does not
 //!   count as flushed until its file's directory entry is durable.
@@ -62,10 +62,10 @@ pub use disk::rewrite::{Progress, Rewrite};
 pub use job::{LogJob, LogProduct};
 pub use log::Log;
 pub use messages::{
-    Appended, Dirty, Found, LogEvent, Origin, Phase, Place, Prepared, ProducerView, Ready, Refusal,
-    RefusalKind, Slice, Start,
+    AppendRejection, Appended, Dirty, Found, LogEvent, LogPhase, Origin, Place, Prepared,
+    ProducerView, Ready, RejectionKind, Slice, Start,
 };
-pub use open::repair::by_checksum;
+pub use open::repair::repair_header;
 pub use producer_state::ProducerEntry;
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use segments::scan::{Scan, Scanned};

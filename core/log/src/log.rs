@@ -23,13 +23,13 @@ use crate::segments::Segment;
 use crate::segments::warming::{SealedSegments, Warming};
 use crate::shutdown::Shutdown;
 use crate::transactions::EndedTransaction;
-use crate::{Dirty, LogConfig, LogEvent, Phase, Place, Start};
+use crate::{Dirty, LogConfig, LogEvent, LogPhase, Place, Start};
 
 /// One partition's log.
 #[derive(Clone, Debug)]
 pub struct Log {
     pub(crate) config: Arc<LogConfig>,
-    pub(crate) phase: Phase,
+    pub(crate) phase: LogPhase,
     /// Whether the owner has received [`LogEvent::Opened`].
     pub(crate) announced: bool,
     pub(crate) ops: Ops,
@@ -72,7 +72,7 @@ impl Log {
     /// Starts opening a log. With [`Start::Absent`], the directory is created at the first append.
     ///
     /// The owner then calls `on_done` and `settle` until it receives [`LogEvent::Opened`],
-    /// [`LogEvent::Damaged`] or [`LogEvent::Offline`].
+    /// [`LogEvent::Corrupt`] or [`LogEvent::Offline`].
     pub fn open(
         place: Place,
         config: Arc<LogConfig>,
@@ -84,7 +84,7 @@ impl Log {
         let dir = names.dir();
         let mut log = Log {
             config,
-            phase: Phase::Opening,
+            phase: LogPhase::Opening,
             announced: false,
             ops: Ops::new(place.owner),
             names,
@@ -120,7 +120,7 @@ impl Log {
             shutdown: None,
         };
         match start {
-            Start::Absent => log.phase = Phase::Open,
+            Start::Absent => log.phase = LogPhase::Open,
             Start::Clean { .. } | Start::Recover { .. } => {
                 let opening = Opening::begin(log.clone(), start, fx);
                 log.opening = Some(Box::new(opening));
@@ -134,7 +134,7 @@ impl Log {
     ///
     /// The recovery point must cover everything below `end` that is known to be durable. Otherwise,
     /// the next startup could not detect the loss of that data.
-    pub fn open_cut(
+    pub fn open_truncated(
         place: Place,
         config: Arc<LogConfig>,
         start: Start,
@@ -151,19 +151,19 @@ impl Log {
 
     /// Stores an unfinished `opening`, or replaces `self` with the log that it produced.
     fn take_opened(&mut self, opening: Box<Opening>, out: &mut Vec<LogEvent>) {
-        if opening.log.phase == Phase::Opening {
+        if opening.log.phase == LogPhase::Opening {
             self.opening = Some(opening);
             return;
         }
         *self = opening.log;
-        if self.phase == Phase::Open {
+        if self.phase == LogPhase::Open {
             self.announced = true;
             out.push(LogEvent::Opened);
         }
     }
 
     /// The current lifecycle phase.
-    pub fn phase(&self) -> Phase {
+    pub fn phase(&self) -> LogPhase {
         self.phase
     }
 
@@ -178,7 +178,7 @@ impl Log {
     ) {
         if matches!(
             self.phase,
-            Phase::Offline(_) | Phase::Damaged | Phase::Closed
+            LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closed
         ) {
             return;
         }
@@ -237,13 +237,13 @@ impl Log {
         out: &mut Vec<LogEvent>,
     ) -> Option<Dirty> {
         match self.phase {
-            Phase::Opening => {
+            LogPhase::Opening => {
                 if let Some(mut opening) = self.opening.take() {
                     opening.settle(fx, out);
                     self.take_opened(opening, out);
                 }
             }
-            Phase::Open | Phase::Closing => {
+            LogPhase::Open | LogPhase::Closing => {
                 if !self.announced {
                     self.announced = true;
                     out.push(LogEvent::Opened);
@@ -263,7 +263,7 @@ impl Log {
                 out.extend(self.files_to_close.drain(..).map(LogEvent::FileToClose));
                 self.settle_shutdown(now, fx, out);
             }
-            Phase::Offline(_) | Phase::Damaged | Phase::Closed => return None,
+            LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closed => return None,
         }
         self.dirty()
     }
@@ -272,9 +272,9 @@ impl Log {
     /// unfinished.
     pub fn deadline(&self) -> Option<Time> {
         let unfinished = match self.phase {
-            Phase::Offline(_) | Phase::Damaged | Phase::Closed => return None,
-            Phase::Opening => self.opening.as_deref().is_some_and(Opening::is_ready),
-            Phase::Open | Phase::Closing => {
+            LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closed => return None,
+            LogPhase::Opening => self.opening.as_deref().is_some_and(Opening::is_ready),
+            LogPhase::Open | LogPhase::Closing => {
                 !self.announced
                     || self.sealed.loading.iter().any(Warming::is_ready)
                     || self.can_write()
@@ -301,10 +301,10 @@ impl Log {
 
     /// Takes the log offline because its disk can no longer be trusted.
     pub(crate) fn offline(&mut self, fault: Fault, what: &str, out: &mut Vec<LogEvent>) {
-        if matches!(self.phase, Phase::Offline(_)) {
+        if matches!(self.phase, LogPhase::Offline(_)) {
             return;
         }
-        self.phase = Phase::Offline(fault);
+        self.phase = LogPhase::Offline(fault);
         self.ops.clear();
         self.compaction.running = None;
         self.sealed.loading.clear();
@@ -317,12 +317,12 @@ impl Log {
     /// Marks the log as damaged: durable data is corrupt and must not be truncated like a torn
     /// write.
     pub(crate) fn refuse(&mut self, what: &str, out: &mut Vec<LogEvent>) {
-        self.phase = Phase::Damaged;
+        self.phase = LogPhase::Corrupt;
         self.directory.state = DirectoryState::There;
         self.ops.clear();
         let opened = self.take_files();
         out.extend(opened.into_iter().map(LogEvent::FileToClose));
-        out.push(LogEvent::Damaged(format!(
+        out.push(LogEvent::Corrupt(format!(
             "{}: {what}",
             self.directory.name
         )));

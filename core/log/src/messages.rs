@@ -46,7 +46,7 @@ pub enum Start {
 
 /// The lifecycle phase of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum LogPhase {
     /// The log is reading its files and cannot be used yet.
     Opening,
     /// The log accepts appends and reads.
@@ -55,7 +55,7 @@ pub enum Phase {
     Offline(Fault),
     /// Durable data is corrupt or missing. The files are left untouched, and the log can only be
     /// removed.
-    Damaged,
+    Corrupt,
     /// The log is stopping or being removed.
     Closing,
     /// All files have been released.
@@ -87,7 +87,7 @@ pub enum LogEvent {
     FileToClose(File),
     /// Opening found that durable data is corrupt or missing. This log cannot be served, but the
     /// rest of the disk may be healthy.
-    Damaged(String),
+    Corrupt(String),
     /// The disk can no longer be trusted. Take the log directory offline.
     Offline(Fault, String),
     /// The directory of a log that is being removed has been durably renamed to this name. The old
@@ -147,7 +147,7 @@ pub struct ProducerView {
 
 /// The reason an append was rejected. Each variant corresponds to a Kafka error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusalKind {
+pub enum RejectionKind {
     /// `CORRUPT_MESSAGE`: the checksum, magic or length is invalid.
     Corrupt,
     /// `UNSUPPORTED_FOR_MESSAGE_FORMAT`: a leader has sent a message of format 0 or 1.
@@ -178,19 +178,19 @@ pub enum RefusalKind {
 
 /// The error for a rejected append.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct AppendRejection {
     /// The reason for the rejection.
-    pub kind: RefusalKind,
+    pub kind: RejectionKind,
     /// The error message.
     pub message: String,
     /// The invalid records: the index of each in the batch, and its error message.
     pub record_errors: Vec<(i32, Option<String>)>,
 }
 
-impl Refusal {
+impl AppendRejection {
     /// Creates a rejection without record errors.
-    pub fn new(kind: RefusalKind, message: impl Into<String>) -> Refusal {
-        Refusal {
+    pub fn new(kind: RejectionKind, message: impl Into<String>) -> AppendRejection {
+        AppendRejection {
             kind,
             message: message.into(),
             record_errors: Vec::new(),

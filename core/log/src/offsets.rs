@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_machine::{Emit, LeaderEpoch, Offset, Switch, planted};
 
-use crate::{Log, LogConfig, Phase, ProducerView};
+use crate::{Log, LogConfig, LogPhase, ProducerView};
 
 impl Log {
     /// The log end offset: the next offset to assign.
@@ -31,7 +31,7 @@ impl Log {
     /// again.
     pub fn recovery_point(&self) -> Offset {
         let aborted = self.rewrites.oldest_aborted().map(Offset);
-        let active = self.active().filter(|_| self.phase == Phase::Open);
+        let active = self.active().filter(|_| self.phase == LogPhase::Open);
         let active = active.and_then(|active| self.aborted.first_from(Offset(active.base)));
         let saved = self.epochs.saved_to().min(self.flushed);
         let untold = aborted.into_iter().chain(active);
@@ -160,7 +160,7 @@ impl Log {
 
     /// Asserts the invariants.
     pub fn check(&self) {
-        if self.phase == Phase::Opening {
+        if self.phase == LogPhase::Opening {
             return;
         }
         assert!(

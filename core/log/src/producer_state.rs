@@ -15,7 +15,7 @@ use ottla_machine::{Offset, ProducerId, Switch, planted};
 use ottla_record::{Header, NO_SEQUENCE, crc32c, sequence_after};
 
 use crate::limits::REMEMBERED_BATCHES;
-use crate::{EndTransaction, ProducerView, Refusal, RefusalKind};
+use crate::{AppendRejection, EndTransaction, ProducerView, RejectionKind};
 
 const VERSION: i16 = 1;
 const HEADER: usize = 10;
@@ -168,7 +168,7 @@ impl Producers {
         &self,
         header: &Header,
         switch: Switch,
-    ) -> Result<ValidationResult, Refusal> {
+    ) -> Result<ValidationResult, AppendRejection> {
         let Some(known) = self.by_id.get(&ProducerId(header.producer_id)) else {
             return Ok(ValidationResult::New);
         };
@@ -186,8 +186,8 @@ impl Producers {
             }
         }
         if header.producer_epoch < known.epoch {
-            return Err(Refusal::new(
-                RefusalKind::InvalidProducerEpoch,
+            return Err(AppendRejection::new(
+                RejectionKind::InvalidProducerEpoch,
                 format!(
                     "producer {} has epoch {} here; a batch of epoch {} comes too late",
                     header.producer_id, known.epoch, header.producer_epoch
@@ -195,8 +195,8 @@ impl Producers {
             ));
         }
         if known.transaction.is_some() && !header.is_transactional() {
-            return Err(Refusal::new(
-                RefusalKind::InvalidTransaction,
+            return Err(AppendRejection::new(
+                RejectionKind::InvalidTransaction,
                 format!(
                     "producer {} has a transaction open here, and the batch is not part of it",
                     header.producer_id
@@ -215,8 +215,8 @@ impl Producers {
         if first == expected || known.epoch == -1 || planted!(switch, "sequence-gap-accepted") {
             Ok(ValidationResult::New)
         } else {
-            Err(Refusal::new(
-                RefusalKind::OutOfOrderSequence,
+            Err(AppendRejection::new(
+                RejectionKind::OutOfOrderSequence,
                 format!(
                     "producer {} of epoch {} sent sequence {first} where {expected} is next",
                     header.producer_id, header.producer_epoch
@@ -287,7 +287,7 @@ impl Producers {
         &self,
         end: &EndTransaction,
         epoch_per_transaction: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AppendRejection> {
         let Some(known) = self.by_id.get(&end.producer_id) else {
             return Ok(());
         };
@@ -297,8 +297,8 @@ impl Producers {
             && known.transaction.is_some()
             && end.producer_epoch == known.epoch;
         if end.producer_epoch < known.epoch || is_late {
-            return Err(Refusal::new(
-                RefusalKind::InvalidProducerEpoch,
+            return Err(AppendRejection::new(
+                RejectionKind::InvalidProducerEpoch,
                 format!(
                     "producer {} has epoch {} here; the end of a transaction of epoch {} comes too late",
                     end.producer_id, known.epoch, end.producer_epoch
@@ -306,8 +306,8 @@ impl Producers {
             ));
         }
         if end.coordinator_epoch < known.coordinator_epoch {
-            return Err(Refusal::new(
-                RefusalKind::FencedCoordinator,
+            return Err(AppendRejection::new(
+                RejectionKind::FencedCoordinator,
                 format!(
                     "a coordinator of epoch {} has ended a transaction of producer {} since; this one has epoch {}",
                     known.coordinator_epoch, end.producer_id, end.coordinator_epoch
@@ -548,7 +548,7 @@ mod tests {
         *Batch::parse(&builder.finish()).expect("a batch").header()
     }
 
-    fn kind(producers: &Producers, header: &Header) -> Result<ValidationResult, RefusalKind> {
+    fn kind(producers: &Producers, header: &Header) -> Result<ValidationResult, RejectionKind> {
         let validated = producers.validate(header, Switch::default());
         validated.map_err(|refusal| refusal.kind)
     }
@@ -570,19 +570,19 @@ mod tests {
         // A gap, a part of a batch, and what lies before.
         for sequence in [10, 8, 5] {
             let refused = kind(&p, &header(1, 0, sequence, 1, 0));
-            assert_eq!(refused, Err(RefusalKind::OutOfOrderSequence));
+            assert_eq!(refused, Err(RejectionKind::OutOfOrderSequence));
         }
         assert_eq!(kind(&p, &header(1, 0, 9, 1, 0)), Ok(ValidationResult::New));
         // A new epoch starts at 0, an old one is refused.
         assert_eq!(
             kind(&p, &header(1, 1, 9, 1, 0)),
-            Err(RefusalKind::OutOfOrderSequence)
+            Err(RejectionKind::OutOfOrderSequence)
         );
         assert_eq!(kind(&p, &header(1, 1, 0, 1, 0)), Ok(ValidationResult::New));
         p.apply(&header(1, 1, 0, 1, 2), Switch::default());
         assert_eq!(
             kind(&p, &header(1, 0, 9, 1, 0)),
-            Err(RefusalKind::InvalidProducerEpoch)
+            Err(RejectionKind::InvalidProducerEpoch)
         );
     }
 
@@ -600,7 +600,7 @@ mod tests {
             sequence = sequence_after(sequence, 2);
         }
         assert_eq!(sequence, 6);
-        assert_eq!(kind(&p, &sent[0]), Err(RefusalKind::OutOfOrderSequence));
+        assert_eq!(kind(&p, &sent[0]), Err(RejectionKind::OutOfOrderSequence));
         for (i, batch) in sent.iter().enumerate().skip(1) {
             let result = kind(&p, batch).expect("remembered");
             let base = Offset(i as i64 * 2);
@@ -626,7 +626,10 @@ mod tests {
                 Ok(ValidationResult::Duplicate { .. })
             ));
         }
-        assert_eq!(kind(&back, &sent[1]), Err(RefusalKind::OutOfOrderSequence));
+        assert_eq!(
+            kind(&back, &sent[1]),
+            Err(RejectionKind::OutOfOrderSequence)
+        );
         // Who reads an entry for each producer has the newest batch at last.
         let bytes = p.to_bytes();
         assert_eq!(bytes.len(), HEADER + 5 * ENTRY);

@@ -34,7 +34,7 @@ use crate::disk::ops::Waiting;
 use crate::limits::EXPIRE_PRODUCERS;
 use crate::rewrites::Purpose;
 use crate::segments::{Certainty, Newest, Segment, newest_timestamp};
-use crate::{Log, LogEvent, Phase};
+use crate::{Log, LogEvent, LogPhase};
 
 /// A search for the batch that, according to the time index, has a segment's newest timestamp.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl Log {
     /// Deletes the segments that are past retention or below the log start offset, and expires
     /// inactive producers.
     pub fn retain(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
-        if self.phase != Phase::Open {
+        if self.phase != LogPhase::Open {
             return;
         }
         self.retention.producers_expired_to = None;

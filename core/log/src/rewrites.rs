@@ -12,7 +12,7 @@ use crate::disk::DirectoryState;
 use crate::disk::file_names::{EPOCHS, fixed, name};
 use crate::disk::ops::Waiting;
 use crate::disk::rewrite::{Progress, Rewrite};
-use crate::{Log, LogEvent, Phase};
+use crate::{Log, LogEvent, LogPhase};
 
 /// The file that a rewrite replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl Log {
     pub(crate) fn can_rewrite(&self) -> bool {
         let epochs = self.epochs_due()
             && self.directory.state == DirectoryState::There
-            && self.phase == Phase::Open;
+            && self.phase == LogPhase::Open;
         let any = epochs || !self.rewrites.queue.is_empty();
         any && self.retry_at.is_none() && self.rewrites.current.is_none()
     }
@@ -154,7 +154,7 @@ impl Log {
             return;
         };
         match current.rewrite.on_done(seq, result, fx) {
-            Progress::Going => self.rewrites.current = Some(current),
+            Progress::Pending => self.rewrites.current = Some(current),
             Progress::Done => match current.purpose {
                 Purpose::PartitionMetadata => self.on_metadata_written(),
                 Purpose::Snapshot(offset) => self.on_snapshot(offset, fx),
@@ -178,7 +178,7 @@ impl Log {
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
-        let closing = self.phase == Phase::Closing;
+        let closing = self.phase == LogPhase::Closing;
         if closing && fault == Fault::Full {
             return self.offline(fault, "there is no room for the files of a clean stop", out);
         }
@@ -202,7 +202,7 @@ impl Log {
     }
 
     fn rewrite_again(&mut self, purpose: Purpose, refused: Rewrite, now: Now, fx: &mut impl Emit) {
-        sometimes!(fx, "a file of a clean stop had to be written again", if self.phase == Phase::Closing);
+        sometimes!(fx, "a file of a clean stop had to be written again", if self.phase == LogPhase::Closing);
         let (name, bytes) = refused.into_parts();
         self.rewrites.queue.push_front((purpose, name, bytes));
         self.retry_at = Some(now.mono.after(RETRY));

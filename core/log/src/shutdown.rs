@@ -22,7 +22,7 @@ use crate::disk::DirectoryState;
 use crate::disk::file_names::{aside_name, name};
 use crate::disk::ops::Waiting;
 use crate::rewrites::{Purpose, RETRY};
-use crate::{Log, LogEvent, Phase};
+use crate::{Log, LogEvent, LogPhase};
 
 /// The current stage of stopping or removing a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,20 +45,20 @@ impl Log {
     /// A log that is still opening closes without further changes to its files.
     pub fn stop(&mut self, _now: Now, fx: &mut impl Emit) {
         match self.phase {
-            Phase::Open => {
-                self.phase = Phase::Closing;
+            LogPhase::Open => {
+                self.phase = LogPhase::Closing;
                 self.writer.roll_wanted = false;
                 self.retry_at = None;
                 self.leave_dropped(fx);
                 self.stop_compaction(fx);
                 self.shutdown = Some(Shutdown::Draining);
             }
-            Phase::Opening => {
+            LogPhase::Opening => {
                 sometimes!(fx, "a log was stopped while it was being opened");
                 self.note(Level::Info, "stopped while it was being opened", fx);
                 self.offline_quietly();
             }
-            Phase::Offline(_) | Phase::Damaged | Phase::Closing | Phase::Closed => {}
+            LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closing | LogPhase::Closed => {}
         }
     }
 
@@ -72,7 +72,7 @@ impl Log {
 
     /// Deletes the log: renames its directory, removes it, and then emits [`LogEvent::Closed`].
     pub fn remove(&mut self, fx: &mut impl Emit) {
-        if matches!(self.phase, Phase::Closed) {
+        if matches!(self.phase, LogPhase::Closed) {
             return;
         }
         let absent = self.directory.state == DirectoryState::Absent && self.opening.is_none();
@@ -94,7 +94,7 @@ impl Log {
         self.retry_at = None;
         self.rewrites.give_up();
         self.queue.tail = self.queue.written;
-        self.phase = Phase::Closing;
+        self.phase = LogPhase::Closing;
         self.announced = true;
         open.extend(self.abandon_compaction());
         let files = self.take_files();
@@ -139,7 +139,7 @@ impl Log {
         if let Some(opening) = self.opening.take() {
             *self = opening.log;
         }
-        self.phase = Phase::Closing;
+        self.phase = LogPhase::Closing;
         self.announced = true;
         self.ops.clear();
         self.shutdown = Some(Shutdown::Over);
@@ -191,7 +191,7 @@ impl Log {
                     let files = self.files_to_close.drain(..);
                     out.extend(files.map(LogEvent::FileToClose));
                     self.shutdown = None;
-                    self.phase = Phase::Closed;
+                    self.phase = LogPhase::Closed;
                     out.push(LogEvent::Closed);
                 }
             }

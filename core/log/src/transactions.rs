@@ -14,7 +14,7 @@ use ottla_record::{
 
 use crate::indexes::Aborted;
 use crate::producer_state::{Marker, Producer, ValidationResult};
-use crate::{Appended, Log, Origin, Refusal};
+use crate::{AppendRejection, Appended, Log, Origin};
 
 /// The first `transaction.version` in which a marker has a higher producer epoch than the
 /// transaction's records (KIP-890).
@@ -90,7 +90,7 @@ impl Log {
         now: Now,
         end: EndTransaction,
         epoch: LeaderEpoch,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendRejection> {
         self.producers
             .validate_end(&end, end.version >= EPOCH_PER_TRANSACTION)?;
         let settings = BuilderSettings {

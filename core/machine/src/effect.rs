@@ -7,7 +7,7 @@ use core::fmt;
 #[cfg(feature = "planted")]
 use std::collections::BTreeMap;
 
-use crate::{Conn, DiskOp, Endpoint, How, Level, Machine, Note, Op, Parts, Switch, Want};
+use crate::{CloseMode, Conn, DiskOp, Endpoint, Level, Machine, Note, Op, Parts, Switch, Want};
 
 /// An action that a machine requests from its driver or owner.
 pub enum Effect<M: Machine> {
@@ -22,7 +22,7 @@ pub enum Effect<M: Machine> {
     /// Sends data after everything already queued on the connection.
     Send(Conn, Parts),
     /// Closes a connection.
-    Close(Conn, How),
+    Close(Conn, CloseMode),
     /// Performs a disk operation.
     Disk(Op, DiskOp),
     /// Runs a CPU-bound job outside the step.
@@ -83,9 +83,9 @@ pub trait Emit {
 
 /// An [`Emit`] that discards everything, for testing components that only log and count work.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Forgets;
+pub struct NullEmit;
 
-impl Emit for Forgets {
+impl Emit for NullEmit {
     fn disk(&mut self, _: Op, _: DiskOp) {}
     fn note(&mut self, _: Level, _: String) {}
     fn spend(&mut self, _: Spend, _: usize) {}
@@ -155,7 +155,7 @@ impl<M: Machine> Effects<M> {
     }
 
     /// Closes a connection.
-    pub fn close(&mut self, conn: Conn, how: How) {
+    pub fn close(&mut self, conn: Conn, how: CloseMode) {
         self.list.push(Effect::Close(conn, how));
     }
 

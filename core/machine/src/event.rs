@@ -4,7 +4,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::{Conn, DiskOutput, Fault, Job, Machine, Op, Peer, Why};
+use crate::{CloseReason, Conn, DiskOutput, Fault, Job, Machine, Op, Peer};
 
 /// An input to a machine.
 pub enum Event<M: Machine> {
@@ -18,7 +18,7 @@ pub enum Event<M: Machine> {
     /// once per connection per turn.
     Sent(Conn, u64),
     /// The connection closed. Delivered exactly once per connection.
-    Closed(Conn, Why),
+    Closed(Conn, CloseReason),
     /// An operation completed. Delivered exactly once per [`Op`].
     Done(Op, Result<Output<M>, Fault>),
 }

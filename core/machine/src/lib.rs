@@ -27,13 +27,13 @@ mod time;
 mod timers;
 
 pub use disk::{BadName, DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
-pub use effect::{Effect, Effects, Emit, Forgets, Spend, Spent};
+pub use effect::{Effect, Effects, Emit, NullEmit, Spend, Spent};
 pub use event::{Event, Output};
 pub use ids::{Conn, Dir, File, LeaderEpoch, Names, NodeId, Offset, Op, Owner, ProducerId, Ticket};
 pub use inspect::Inspect;
 pub use job::{Job, NoJob};
 pub use limit::Limit;
-pub use net::{Endpoint, How, Part, Parts, Peer, Want, Why};
+pub use net::{CloseMode, CloseReason, Endpoint, Part, Parts, Peer, Want};
 pub use note::{Level, Note, quoted};
 pub use planted::Switch;
 #[cfg(feature = "planted")]

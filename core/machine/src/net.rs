@@ -37,7 +37,7 @@ pub struct Endpoint {
 
 /// How to close a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum How {
+pub enum CloseMode {
     /// Closes after all queued data has been handed to the kernel.
     Drained,
     /// Closes immediately. Queued data is dropped before any later effect is performed.
@@ -46,7 +46,7 @@ pub enum How {
 
 /// The reason a connection closed. Each connection gets exactly one `Closed` event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum CloseReason {
     /// The peer closed its side of the connection.
     Eof,
     /// The peer or the network reset the connection.
@@ -58,7 +58,7 @@ pub enum Why {
     /// A queued file range could not be read.
     Disk(File, Fault),
     /// The machine requested the close.
-    Asked,
+    Requested,
 }
 
 /// One part of an outgoing message.

@@ -111,18 +111,18 @@ impl Quorum {
                 Err(fault) => self.offline(format!("{DIR} cannot be opened; {fault}"), out),
             },
             Stage::State(mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.stage = Stage::State(load),
+                Loading::Pending => self.stage = Stage::State(load),
                 loaded => self.on_state(loaded, fx, out),
             },
             Stage::Listing => self.on_listed(now, result, fx, out),
             Stage::Replacing(replacing) => self.on_replacing(replacing, result, fx, out),
             Stage::Looking => self.on_looked(now, result, fx, out),
             Stage::Snapshot(mut load, id, older) => match load.on_done(result, fx) {
-                Loading::Going => self.stage = Stage::Snapshot(load, id, older),
+                Loading::Pending => self.stage = Stage::Snapshot(load, id, older),
                 loaded => self.on_snapshot(now, id, older, loaded, fx),
             },
             Stage::Voting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
-                Progress::Going => self.stage = Stage::Voting(rewrite),
+                Progress::Pending => self.stage = Stage::Voting(rewrite),
                 progress => self.on_voted(now, progress, fx, out),
             },
             other => self.stage = other,
@@ -176,7 +176,7 @@ impl Quorum {
             log_start: if is_empty { end } else { known },
             show: false,
         };
-        self.log = Some(Log::open_cut(place, config, start, end, now, fx));
+        self.log = Some(Log::open_truncated(place, config, start, end, now, fx));
     }
 
     fn log_parts(&mut self) -> (ottla_log::Place, Arc<LogConfig>) {
@@ -197,9 +197,9 @@ impl Quorum {
             retention_ms: -1,
             retention_bytes: -1,
             delete: false,
-            one_epoch_a_life: !self.others.any,
-            end_is_judged: true,
-            insists: true,
+            one_epoch_per_run: !self.others.any,
+            owner_checks_end: true,
+            writes_without_preallocation: true,
             was_durable: self.settings.was_durable && self.others.generation == 0,
             max_message_bytes: limits::BATCH_BYTES + (1 << 20),
             ..LogConfig::default()
@@ -442,7 +442,7 @@ impl Quorum {
             .as_mut()
             .map(|claim| claim.on_done(seq, result, fx));
         match progress {
-            Some(Progress::Going) | None => return,
+            Some(Progress::Pending) | None => return,
             Some(Progress::Failed(Fault::Full | Fault::Busy)) if self.others.any => {
                 self.on_no_room_for_state(now);
             }

@@ -10,7 +10,7 @@ use crate::compression::streams::unpacked;
 use crate::compression::{Front, unpack_front};
 use crate::header::{ATTRIBUTES_AT, HEADER_LEN, Header};
 use crate::records::{Record, Records, RecordsIter, stream};
-use crate::{Compression, Malformed, crc32c, unpack};
+use crate::{Compression, Malformed, crc32c, decompress};
 
 /// A borrowed view of a complete record batch.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ impl Stream<'_> {
     ) -> Result<Option<B>, Malformed> {
         let Some(records) = &self.whole else {
             let header = &self.batch.header;
-            let mut reader = unpacked(header.compression()?, self.batch.packed())?;
+            let mut reader = unpacked(header.compression()?, self.batch.payload())?;
             // Half of it: the buffer doubles.
             return stream(&mut *reader, header.records_count, self.limit / 2, see);
         };
@@ -87,7 +87,7 @@ impl<'a> Batch<'a> {
     }
 
     /// The bytes after the header, without decompressing them.
-    pub fn packed(&self) -> &'a [u8] {
+    pub fn payload(&self) -> &'a [u8] {
         &self.bytes[HEADER_LEN..]
     }
 
@@ -99,8 +99,8 @@ impl<'a> Batch<'a> {
     /// Returns the records, decompressing them to at most `limit` bytes if necessary.
     pub fn records(&self, limit: usize) -> Result<Records<'a>, Malformed> {
         let bytes = match self.header.compression()? {
-            Compression::None => Cow::Borrowed(self.packed()),
-            codec => Cow::Owned(unpack(codec, self.packed(), limit)?),
+            Compression::None => Cow::Borrowed(self.payload()),
+            codec => Cow::Owned(decompress(codec, self.payload(), limit)?),
         };
         Records::new(bytes, self.header.records_count)
     }
@@ -109,8 +109,8 @@ impl<'a> Batch<'a> {
     pub fn stream(&self, limit: usize) -> Result<Stream<'a>, Malformed> {
         let (codec, count) = (self.header.compression()?, self.header.records_count);
         let whole = match codec {
-            Compression::None => Some(Cow::Borrowed(self.packed())),
-            _ => match unpack_front(codec, self.packed(), limit)? {
+            Compression::None => Some(Cow::Borrowed(self.payload())),
+            _ => match unpack_front(codec, self.payload(), limit)? {
                 Front::Whole(records) => Some(Cow::Owned(records)),
                 Front::Cut(_) => None,
             },
@@ -128,7 +128,7 @@ impl<'a> Batch<'a> {
     pub fn check_shallow(&self) -> Result<(), Malformed> {
         self.check_count()?;
         match self.header.compression()? {
-            Compression::None => self.walk(self.packed(), true).map(drop),
+            Compression::None => self.walk(self.payload(), true).map(drop),
             _ => Ok(()),
         }
     }
@@ -138,8 +138,8 @@ impl<'a> Batch<'a> {
     pub fn survey(&self, limit: usize) -> Result<Survey, Malformed> {
         self.check_count()?;
         match self.header.compression()? {
-            Compression::None => self.walk(self.packed(), true),
-            codec => match unpack_front(codec, self.packed(), limit)? {
+            Compression::None => self.walk(self.payload(), true),
+            codec => match unpack_front(codec, self.payload(), limit)? {
                 Front::Whole(records) => self.walk(&records, true),
                 Front::Cut(records) => self.walk(&records, false),
             },

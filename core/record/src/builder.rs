@@ -14,7 +14,7 @@ use crate::header::{
 };
 use crate::records::RecordHeader;
 use crate::rewrite::seal;
-use crate::{Compression, pack};
+use crate::{Compression, compress};
 
 /// The header fields of a new batch. The default is an uncompressed batch at offset 0 with no
 /// producer ID.
@@ -211,7 +211,7 @@ impl Builder {
         if codec != Compression::None {
             let packed = match self.ahead {
                 Some((packer, _)) => packer.finish(),
-                None => pack(codec, settings.level, &bytes[HEADER_LEN..]),
+                None => compress(codec, settings.level, &bytes[HEADER_LEN..]),
             };
             bytes.truncate(HEADER_LEN);
             bytes.extend_from_slice(&packed);

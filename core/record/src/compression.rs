@@ -5,7 +5,7 @@
 //!   than 1 MiB). This is true for any window size that a frame requests, because the output itself
 //!   serves as the window. When the output moves to a larger buffer, the old buffer is at most half
 //!   of the limit.
-//! - P2: Kafka's own readers can decompress the output of `pack`.
+//! - P2: Kafka's own readers can decompress the output of `compress`.
 //! - P3: compression with a limit never holds more output than the limit plus one block.
 
 mod gzip;
@@ -80,7 +80,7 @@ impl Compression {
 }
 
 /// Decompresses `packed`. Fails with `TooLarge` if the output would exceed `limit` bytes.
-pub fn unpack(codec: Compression, packed: &[u8], limit: usize) -> Result<Vec<u8>, Malformed> {
+pub fn decompress(codec: Compression, packed: &[u8], limit: usize) -> Result<Vec<u8>, Malformed> {
     match unpack_front(codec, packed, limit)? {
         Front::Whole(bytes) => Ok(bytes),
         Front::Cut(_) => Err(Malformed::TooLarge),
@@ -104,16 +104,16 @@ pub(crate) fn unpack_front(
     match codec {
         Compression::None if packed.len() > limit => Ok(Front::Cut(packed[..limit].to_vec())),
         Compression::None => Ok(Front::Whole(packed.to_vec())),
-        Compression::Gzip => gzip::unpack(packed, limit),
-        Compression::Snappy => snappy::unpack(packed, limit),
-        Compression::Lz4 => lz4::unpack(packed, limit),
-        Compression::Zstd => zstd::unpack(packed, limit),
+        Compression::Gzip => gzip::decompress(packed, limit),
+        Compression::Snappy => snappy::decompress(packed, limit),
+        Compression::Lz4 => lz4::decompress(packed, limit),
+        Compression::Zstd => zstd::decompress(packed, limit),
     }
 }
 
 /// Compresses `bytes`. `level` is specific to the codec: 1 to 9 for gzip, up to 22 for zstd, and
 /// ignored for LZ4 and Snappy. `None` selects the codec's default.
-pub fn pack(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
+pub fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
     pack_within(codec, level, bytes, usize::MAX).expect("P3: nothing is too large for no limit")
 }
 
@@ -130,10 +130,10 @@ pub(crate) fn pack_within(
     };
     let packed = match codec {
         Compression::None => out.write_all(bytes),
-        Compression::Gzip => gzip::pack(level, bytes, &mut out),
-        Compression::Snappy => snappy::pack(bytes, &mut out),
-        Compression::Lz4 => lz4::pack(bytes, &mut out),
-        Compression::Zstd => zstd::pack(level, bytes, &mut out),
+        Compression::Gzip => gzip::compress(level, bytes, &mut out),
+        Compression::Snappy => snappy::compress(bytes, &mut out),
+        Compression::Lz4 => lz4::compress(bytes, &mut out),
+        Compression::Zstd => zstd::compress(level, bytes, &mut out),
     };
     match packed {
         Ok(()) => Ok(out.out),
@@ -201,7 +201,7 @@ pub(crate) fn read(reader: &mut (impl Read + ?Sized), into: &mut [u8]) -> Result
         match reader.read(into) {
             Ok(n) => return Ok(n),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(_) => return Err(Malformed::Packed),
+            Err(_) => return Err(Malformed::Decompression),
         }
     }
 }

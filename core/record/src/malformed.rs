@@ -27,7 +27,7 @@ pub enum Malformed {
     /// The offset deltas are not consecutive from 0 to the last offset delta.
     Offsets,
     /// The compressed data is corrupt.
-    Packed,
+    Decompression,
     /// The decompressed or recompressed records exceed the size limit.
     TooLarge,
     /// The key or value of a control record is invalid.
@@ -49,7 +49,7 @@ impl fmt::Display for Malformed {
             Malformed::Record => f.write_str("a record whose lengths contradict each other"),
             Malformed::Count => f.write_str("the count is not the number of records"),
             Malformed::Offsets => f.write_str("the offset deltas are not consecutive"),
-            Malformed::Packed => f.write_str("the packed records cannot be unpacked"),
+            Malformed::Decompression => f.write_str("the packed records cannot be unpacked"),
             Malformed::TooLarge => {
                 f.write_str("the records are, unpacked or packed again, more than is allowed")
             }

@@ -12,7 +12,7 @@ use crate::header::{
     APPEND_TIME_BIT, ATTRIBUTES_AT, CODEC_MASK, CRC_AT, EPOCH_AT, HEADER_LEN, LENGTH_END,
     MAX_TIMESTAMP_AT,
 };
-use crate::{Batch, Compression, Malformed, crc32c, unpack};
+use crate::{Batch, Compression, Malformed, crc32c, decompress};
 
 /// Returns the first 16 bytes of a batch with the base offset and leader epoch replaced. The rest
 /// of the batch needs no change.
@@ -61,7 +61,7 @@ pub fn recompress(
     limit: usize,
     most: usize,
 ) -> Result<Vec<u8>, Malformed> {
-    let records = unpack(batch.header().compression()?, batch.packed(), limit)?;
+    let records = decompress(batch.header().compression()?, batch.payload(), limit)?;
     let packed = pack_within(codec, level, &records, most.saturating_sub(HEADER_LEN))?;
     drop(records);
     let mut out = Vec::with_capacity(HEADER_LEN + packed.len());

@@ -15,7 +15,7 @@
 //! - V3: a replica without a role has no waiters.
 
 use bytes::Bytes;
-use ottla_log::{Appended, EndTransaction, Log, Origin, Ready, Refusal, RefusalKind};
+use ottla_log::{AppendRejection, Appended, EndTransaction, Log, Origin, Ready, RejectionKind};
 use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::{Header, Malformed};
@@ -239,7 +239,7 @@ impl Replica {
         ticket: Ticket,
         acks: Acks,
         fx: &mut impl Emit,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendRejection> {
         let epoch = self
             .leader
             .as_ref()
@@ -263,7 +263,7 @@ impl Replica {
 
     /// Appends an internal batch that [`Replica::validate_append`] has admitted. The caller tracks
     /// the high watermark itself.
-    pub fn append_own(&mut self, now: Now, batch: Bytes) -> Result<Appended, Refusal> {
+    pub fn append_own(&mut self, now: Now, batch: Bytes) -> Result<Appended, AppendRejection> {
         let epoch = self
             .leader
             .as_ref()
@@ -278,7 +278,7 @@ impl Replica {
         now: Now,
         end: EndTransaction,
         ticket: Ticket,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendRejection> {
         let epoch = self
             .leader
             .as_ref()
@@ -335,12 +335,12 @@ impl Replica {
         mut batches: Bytes,
         epoch: LeaderEpoch,
         high_watermark: Offset,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AppendRejection> {
         assert!(self.leader.is_none(), "a leader does not follow");
         self.leaders = self.leaders.max(high_watermark);
         plant!(self.log.switch(), "batch-of-later-epoch-replicated" => let epoch = LeaderEpoch(i32::MAX));
         while let Some(size) = next_batch_size(&batches, epoch)? {
-            self.log.follow(now, batches.split_to(size))?;
+            self.log.append_as_follower(now, batches.split_to(size))?;
         }
         Ok(())
     }
@@ -430,15 +430,20 @@ impl Replica {
 }
 
 /// The size of the first batch in `bytes`, which were fetched in `epoch`. `None` if it is incomplete.
-fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, Refusal> {
+fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, AppendRejection> {
     let header = match Header::parse(bytes) {
         Ok(header) => header,
         Err(Malformed::Short) => return Ok(None),
         Err(Malformed::OldMagic(magic)) => {
             let why = format!("the log has messages of format {magic}");
-            return Err(Refusal::new(RefusalKind::OldFormat, why));
+            return Err(AppendRejection::new(RejectionKind::OldFormat, why));
         }
-        Err(why) => return Err(Refusal::new(RefusalKind::Corrupt, why.to_string())),
+        Err(why) => {
+            return Err(AppendRejection::new(
+                RejectionKind::Corrupt,
+                why.to_string(),
+            ));
+        }
     };
     // A Kafka leader that is deposed while it sends from a file may truncate and rewrite that file,
     // so the response can end with its successor's batches (KAFKA-18723).
@@ -447,12 +452,12 @@ fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, Re
             "the batch at offset {} has leader epoch {}, but was fetched in epoch {epoch}",
             header.base_offset, header.partition_leader_epoch
         );
-        return Err(Refusal::new(RefusalKind::InvalidRecord, why));
+        return Err(AppendRejection::new(RejectionKind::InvalidRecord, why));
     }
     // No checksum covers the base offset, and offset arithmetic must not overflow.
     if header.base_offset > i64::MAX / 2 {
         let why = format!("a batch has the impossible offset {}", header.base_offset);
-        return Err(Refusal::new(RefusalKind::Corrupt, why));
+        return Err(AppendRejection::new(RejectionKind::Corrupt, why));
     }
     Ok(Some(header.size()).filter(|size| *size <= bytes.len()))
 }

@@ -2,7 +2,7 @@
 //! reset. Each test feeds in causes and checks the responses.
 
 use ottla_machine::{
-    Cause, Deadlines, Decision, Emit, Entry, Forgets, NoJob, Now, Offset, ProducerId, Release,
+    Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, NullEmit, Offset, ProducerId, Release,
     Replicated, Ticket, Time, WallMs,
 };
 
@@ -162,7 +162,7 @@ impl World {
         let cause = Cause::Request(ticket(self.asked), ask);
         let outcome = self
             .runtime
-            .step(at(0), &(), cause, &mut self.log, &mut Forgets);
+            .step(at(0), &(), cause, &mut self.log, &mut NullEmit);
         self.check();
         (by_slot(outcome.replies), by_slot(outcome.refused))
     }
@@ -255,12 +255,12 @@ fn timers_decide_and_cancel() {
     assert_eq!(world.runtime.deadline(), Some(at(50).mono));
     let early = world
         .runtime
-        .on_time(at(49), &(), &mut world.log, &mut Forgets);
+        .on_time(at(49), &(), &mut world.log, &mut NullEmit);
     assert!(early.replies.is_empty());
     assert_eq!(world.runtime.state().sum, 1);
     let due = world
         .runtime
-        .on_time(at(50), &(), &mut world.log, &mut Forgets);
+        .on_time(at(50), &(), &mut world.log, &mut NullEmit);
     assert!(due.replies.is_empty() && due.refused.is_empty() && due.jobs.is_empty());
     assert_eq!(world.log.records, [1, -1]);
     assert_eq!(world.runtime.deadline(), Some(at(1_000).mono));
@@ -340,7 +340,7 @@ fn too_many_waiting_answers_refuse_the_next_request() {
         let cause = Cause::Request(ticket(slot), Ask::Read);
         let outcome = world
             .runtime
-            .step(at(0), &(), cause, &mut world.log, &mut Forgets);
+            .step(at(0), &(), cause, &mut world.log, &mut NullEmit);
         assert!(outcome.replies.is_empty());
     }
     assert_eq!(world.ask(Ask::Peek).1, vec![(2, AppendRejection::Full)]);

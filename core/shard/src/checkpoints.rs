@@ -178,7 +178,7 @@ impl Checkpoints {
         }
         let file = *file;
         match rewrite.on_done(seq, result, fx) {
-            Progress::Going => None,
+            Progress::Pending => None,
             Progress::Done => {
                 self.saving = None;
                 Some(Ok(file))

@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::{Log, Refusal, RefusalKind};
+use ottla_log::{AppendRejection, Log, RejectionKind};
 use ottla_machine::{
     Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
 };
@@ -304,8 +304,14 @@ impl Shard {
 
     /// The leader has sent a batch that cannot be appended. It is fetched again after a backoff,
     /// because it may have been corrupted in transit, or may be deleted on the leader.
-    fn on_bad_batch(&mut self, now: Now, slot: u32, refusal: &Refusal, fx: &mut Effects<Shard>) {
-        let is_old_format = refusal.kind == RefusalKind::OldFormat;
+    fn on_bad_batch(
+        &mut self,
+        now: Now,
+        slot: u32,
+        refusal: &AppendRejection,
+        fx: &mut Effects<Shard>,
+    ) {
+        let is_old_format = refusal.kind == RejectionKind::OldFormat;
         let backoff_ms = match is_old_format {
             true => limits::OLD_FORMAT_BACKOFF_MS,
             false => limits::FETCH_PAUSE_MS,

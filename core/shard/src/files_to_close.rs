@@ -52,7 +52,7 @@ impl Shard {
             let number = self.number();
             self.disk(OpKind::Close, number, DiskOp::Close(file), fx);
         }
-        self.open_cut();
+        self.open_truncated();
         sometimes!(fx, "a file was kept open for an answer in work", if self.holds_files());
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_log::Phase;
+use ottla_log::LogPhase;
 use ottla_machine::{Effects, Emit, LeaderEpoch, Level, Name, NodeId, Now, Spend, sometimes};
 use ottla_metadata::{Delta, Image, Resource, Topic, TopicChange, resource_type};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -461,7 +461,7 @@ impl Shard {
             _ if offline => self.free(slot),
             Stage::Named | Stage::Damaged => self.free(slot),
             Stage::Queued if !found => self.free(slot),
-            Stage::Held(replica) if replica.log().phase() == Phase::Open => {
+            Stage::Held(replica) if replica.log().phase() == LogPhase::Open => {
                 replica.resign(fx, &mut released);
                 replica.log_mut().remove(fx);
                 self.mark_dirty(slot);

@@ -97,7 +97,7 @@ impl Shard {
         };
         let counts = agrees(replica, read);
         plant!(fx, "diverged-fetch-counted" => let counts = true);
-        if replica.log().phase() != ottla_log::Phase::Open || !counts {
+        if replica.log().phase() != ottla_log::LogPhase::Open || !counts {
             return;
         }
         replica.on_fetch(now, by, read.from);

@@ -257,7 +257,7 @@ impl Shard {
                 }
             },
             Reading::Loading { file, mut load } => match load.on_done(result, fx) {
-                Loading::Going => self.dirs[at].reading = Reading::Loading { file, load },
+                Loading::Pending => self.dirs[at].reading = Reading::Loading { file, load },
                 loading => self.on_loaded(at, file, loading, fx),
             },
             Reading::Done => {}
@@ -313,7 +313,7 @@ impl Shard {
                 return self.offline(at, why, fx);
             }
             Loading::TooLong(len) => Err(format!("it has {len} bytes")),
-            Loading::Going => return,
+            Loading::Pending => return,
         };
         match offsets {
             Ok(offsets) => self.dirs[at].checkpoints.load(file, offsets),

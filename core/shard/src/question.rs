@@ -73,7 +73,7 @@ impl From<Absent> for Lack {
         match absent {
             Absent::OutOfRange => ErrorCode::OffsetOutOfRange.into(),
             Absent::Closed => ErrorCode::KafkaStorageError.into(),
-            Absent::Damaged(why) => Lack::Refused(ErrorCode::KafkaStorageError, Some(why)),
+            Absent::Corrupt(why) => Lack::Refused(ErrorCode::KafkaStorageError, Some(why)),
             old => Lack::Old(old),
         }
     }

@@ -69,7 +69,7 @@ impl Shard {
         let log = replica.log();
         // What is being cut has put down where it will end.
         let is_cut = partition.reopening.is_some();
-        if is_cut || matches!(partition.phase(), Some(ottla_log::Phase::Opening)) {
+        if is_cut || matches!(partition.phase(), Some(ottla_log::LogPhase::Opening)) {
             return;
         }
         let known = Known {

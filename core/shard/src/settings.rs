@@ -103,10 +103,10 @@ impl Settings {
             compression: compression(&topic),
             strict_validation: start.strict_validation,
             producer_id_expiration_ms: start.producer_id_expiration_ms,
-            one_epoch_a_life: false,
-            end_is_judged: false,
-            insists: false,
-            keeps_damage: name == GROUPS_TOPIC,
+            one_epoch_per_run: false,
+            owner_checks_end: false,
+            writes_without_preallocation: false,
+            keeps_corrupt_batches: name == GROUPS_TOPIC,
             was_durable: false,
         };
         let throttled = |name| Throttled::resolve(layers, name, start.node);

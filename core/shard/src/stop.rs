@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use ottla_log::Phase;
+use ottla_log::LogPhase;
 use ottla_machine::{Effects, Emit, Now, Spend, Time, sometimes};
 
 use crate::log_dir::LogDir;
@@ -119,34 +119,34 @@ impl Shard {
             // A marker would have Apache Kafka believe its end and append behind the damage.
             Stage::Refused(_) => self.stopping.unclean |= !partition.leaving,
             Stage::Held(replica) => match replica.log().phase() {
-                Phase::Opening if cut.is_some() => {
+                LogPhase::Opening if cut.is_some() => {
                     // Its files are neither as before nor as after the cut: it is stopped when it is open.
                     self.stopping.closing.insert(slot);
                 }
                 // Nothing was changed that recovery would not change again.
-                Phase::Opening => {
+                LogPhase::Opening => {
                     self.stopping.unclean |= unread;
                     replica.log_mut().stop(now, fx);
                     self.stopping.closing.insert(slot);
                     self.mark_dirty(slot);
                 }
-                Phase::Open => {
+                LogPhase::Open => {
                     replica.log_mut().stop(now, fx);
                     self.stopping.closing.insert(slot);
                     self.mark_dirty(slot);
                 }
-                Phase::Offline(_) | Phase::Damaged => self.stopping.unclean = true,
-                Phase::Closing if partition.relocating || cut.is_some() => {
+                LogPhase::Offline(_) | LogPhase::Corrupt => self.stopping.unclean = true,
+                LogPhase::Closing if partition.relocating || cut.is_some() => {
                     partition.reopening = None;
                     self.stopping.closing.insert(slot);
                 }
                 // It was to be cut: it stays as it is, and the checkpoints say so again.
-                Phase::Closed if cut.is_some() => {
+                LogPhase::Closed if cut.is_some() => {
                     partition.reopening = None;
                     self.offsets_moved(slot);
                 }
                 // A deleted topic's directory: the next start goes on with it.
-                Phase::Closing | Phase::Closed => {}
+                LogPhase::Closing | LogPhase::Closed => {}
             },
         }
     }

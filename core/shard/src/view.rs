@@ -1,7 +1,7 @@
 //! A read-only view of a shard's replicas: the state of each, and which ones the last step or
 //! settle touched.
 
-use ottla_log::{Log, Phase, ProducerView};
+use ottla_log::{Log, LogPhase, ProducerView};
 use ottla_machine::{LeaderEpoch, Offset};
 
 use crate::partition::Partition;
@@ -19,7 +19,7 @@ pub struct ReplicaView<'a> {
     /// Whether the replica is unavailable until an operator inspects its files.
     pub damaged: bool,
     /// The log's phase; `None` if it has no log yet.
-    pub phase: Option<Phase>,
+    pub phase: Option<LogPhase>,
     /// The epoch in which this node leads it.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The high watermark.
@@ -62,7 +62,7 @@ impl<'a> ReplicaView<'a> {
 
     /// Whether the log is open. Its offsets are meaningless before that and after a disk failure.
     pub fn is_open(&self) -> bool {
-        self.phase == Some(Phase::Open)
+        self.phase == Some(LogPhase::Open)
     }
 
     /// The producers that its log remembers.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_conformance::{Answer, Disk, ROOT};
-use ottla_driver::{Call, CallDone, CallId, DriverCore, Errno, Fd, FileCall, Lane, Outcome};
+use ottla_driver::{CallDone, CallId, DriverCore, Errno, Fd, FileCall, Lane, Outcome, Syscall};
 use ottla_io::{
     Bell, Files, Finished, Memory, MemoryFiles, Range, RealFiles, Recording, RecordingFiles,
     Threads,
@@ -133,7 +133,7 @@ impl Disk for Arm {
                 self.core.spare_descriptors();
             }
             while let Some((id, call)) = self.core.next_call() {
-                let Call::File(lane, root, call) = call else {
+                let Syscall::File(lane, root, call) = call else {
                     panic!("there are no connections");
                 };
                 if let Some(done) = files.submit(id, lane, root, call) {

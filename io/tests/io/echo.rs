@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ottla_machine::{
-    Conn, Dir, DiskOp, DiskOutput, Effects, Emit, Event, Fault, File, How, Inspect, Job, Machine,
-    Mode, Name, Names, Now, Output, Owner, Part, Parts, Time, Want,
+    CloseMode, Conn, Dir, DiskOp, DiskOutput, Effects, Emit, Event, Fault, File, Inspect, Job,
+    Machine, Mode, Name, Names, Now, Output, Owner, Part, Parts, Time, Want,
 };
 
 const OWNER: Owner = Owner {
@@ -114,7 +114,7 @@ impl Echo {
         while bytes.len() >= 4 {
             let len = u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize;
             if len == 0 || len > LONGEST {
-                return fx.close(conn, How::Now);
+                return fx.close(conn, CloseMode::Now);
             }
             if bytes.len() < 4 + len {
                 let want = Want {

@@ -5,7 +5,7 @@
 //! calls [`over_all`] makes it from then on.
 
 use bytes::Bytes;
-use ottla_machine::{Conn, DiskOp, Fault, File, How, Part, Parts, Rng, Why};
+use ottla_machine::{CloseMode, CloseReason, Conn, DiskOp, Fault, File, Part, Parts, Rng};
 
 use crate::ROOT;
 use crate::scene::{Scene, range, want};
@@ -125,11 +125,11 @@ fn numbers(scene: &mut Scene<'_>) {
     scene.until(|scene| scene.others.iter().all(|other| other.conn.is_some()));
     for peer in peers {
         let conn = scene.others[peer].conn.expect("it was just seen");
-        scene.close(conn, How::Now);
+        scene.close(conn, CloseMode::Now);
     }
     scene.until(|scene| {
         let mut lines = scene.lines.values();
-        lines.all(|line| line.closed == Some(Why::Asked))
+        lines.all(|line| line.closed == Some(CloseReason::Requested))
     });
     // W1: the next one has a number that nobody had.
     let (_, conn) = scene.dial();
@@ -160,7 +160,7 @@ fn portions(scene: &mut Scene<'_>) {
             most = least.max(carry.len()) + some(&mut rng, 4000);
         }
         let line = scene.line(conn);
-        assert_eq!(line.closed, Some(Why::Eof));
+        assert_eq!(line.closed, Some(CloseReason::Eof));
         let rest = said.len() - line.got.len();
         assert!(carry.len() + rest < least.max(1), "the rest was not enough");
     }
@@ -248,7 +248,7 @@ fn many_pieces(scene: &mut Scene<'_>) {
     let pieces = (0..1500).map(|n| bytes(&noise(&mut rng, n % 40)));
     let pieces = pieces.collect();
     scene.send(conn, pieces);
-    scene.close(conn, How::Drained);
+    scene.close(conn, CloseMode::Drained);
     scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
     assert!(scene.heard_all(peer));
 }
@@ -354,9 +354,9 @@ fn drained(scene: &mut Scene<'_>) {
             let parts = vec![range(1, 0, held.len()), bytes(b"and")];
             acts.push(Act::Send(conn, Parts(parts)));
         }
-        acts.push(Act::Close(conn, How::Drained));
+        acts.push(Act::Close(conn, CloseMode::Drained));
         acts.push(Act::Send(conn, Parts(vec![bytes(b"never")])));
-        acts.push(Act::Close(conn, How::Drained));
+        acts.push(Act::Close(conn, CloseMode::Drained));
         scene.act(acts);
         if stops {
             scene.others_come_and_go();
@@ -364,12 +364,12 @@ fn drained(scene: &mut Scene<'_>) {
             scene.does(peer, Does::Listens);
         }
         scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-        assert_eq!(scene.line(conn).closed, Some(Why::Asked));
+        assert_eq!(scene.line(conn).closed, Some(CloseReason::Requested));
         assert!(scene.heard_all(peer), "drained means sent");
     }
     // Nothing is queued: at once.
     let (peer, conn) = scene.dial();
-    scene.close(conn, How::Drained);
+    scene.close(conn, CloseMode::Drained);
     scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
 }
 
@@ -387,20 +387,20 @@ fn closed_now(scene: &mut Scene<'_>) {
         }
         scene.send(conn, vec![range(file, 0, held.len())]);
         if draining {
-            scene.close(conn, How::Drained);
+            scene.close(conn, CloseMode::Drained);
         }
         scene.others_come_and_go();
         assert!(!scene.is_closed(conn));
         let (over, act) = scene.op(write(file, 0, &vec![0; held.len()]));
         scene.act(vec![
-            Act::Close(conn, How::Now),
+            Act::Close(conn, CloseMode::Now),
             act,
             Act::Send(conn, Parts(vec![bytes(b"never")])),
-            Act::Close(conn, How::Now),
+            Act::Close(conn, CloseMode::Now),
         ]);
         scene.until(|scene| scene.is_closed(conn) && scene.done.contains_key(&over));
         assert_eq!(scene.done[&over], DONE);
-        assert_eq!(scene.line(conn).closed, Some(Why::Asked));
+        assert_eq!(scene.line(conn).closed, Some(CloseReason::Requested));
         scene.does(peer, Does::Listens);
         scene.until(|scene| scene.others[peer].ended);
         assert!(!scene.heard_all(peer), "dropped");
@@ -408,7 +408,7 @@ fn closed_now(scene: &mut Scene<'_>) {
         scene.act(vec![
             Act::Receive(conn, want(b"", 1, 1)),
             Act::Send(conn, Parts(vec![bytes(b"never")])),
-            Act::Close(conn, How::Drained),
+            Act::Close(conn, CloseMode::Drained),
         ]);
         scene.others_come_and_go();
     }
@@ -431,7 +431,10 @@ fn lost_range(scene: &mut Scene<'_>) {
             Act::Send(well, Parts(vec![range(1, 5, 90)])),
         ]);
         scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-        assert_eq!(scene.line(conn).closed, Some(Why::Disk(file, fault)));
+        assert_eq!(
+            scene.line(conn).closed,
+            Some(CloseReason::Disk(file, fault))
+        );
         assert!(!scene.heard_all(peer), "what is behind it is dropped");
         scene.until(|scene| scene.heard_all(other));
         assert!(!scene.is_closed(well));
@@ -451,14 +454,14 @@ fn half_closed(scene: &mut Scene<'_>) {
     assert!(!scene.is_closed(conn));
     scene.receive(conn, want(b"", 1, 8));
     scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-    assert_eq!(scene.line(conn).closed, Some(Why::Eof));
+    assert_eq!(scene.line(conn).closed, Some(CloseReason::Eof));
 
     let (peer, conn) = scene.dial();
     scene.does(peer, Does::Finishes);
     scene.send(conn, vec![bytes(&answer)]);
-    scene.close(conn, How::Drained);
+    scene.close(conn, CloseMode::Drained);
     scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-    assert_eq!(scene.line(conn).closed, Some(Why::Asked));
+    assert_eq!(scene.line(conn).closed, Some(CloseReason::Requested));
     assert!(scene.heard_all(peer));
 }
 
@@ -471,11 +474,11 @@ fn left(scene: &mut Scene<'_>) {
         scene.receive(conn, want(b"01", 12, 20));
         scene.until(|scene| scene.is_closed(conn));
         let line = scene.line(conn);
-        assert_eq!((line.closed, line.times), (Some(Why::Eof), 0));
+        assert_eq!((line.closed, line.times), (Some(CloseReason::Eof), 0));
         scene.act(vec![
             Act::Receive(conn, want(b"012", 1, 3)),
             Act::Send(conn, Parts(vec![bytes(b"never")])),
-            Act::Close(conn, How::Now),
+            Act::Close(conn, CloseMode::Now),
         ]);
         scene.others_come_and_go();
         assert_eq!(scene.line(conn).times, 0);
@@ -497,11 +500,11 @@ fn broken(scene: &mut Scene<'_>) {
         assert!(!scene.is_closed(conn));
         scene.does(peer, Does::Resets);
         scene.until(|scene| scene.is_closed(conn));
-        assert_eq!(scene.line(conn).closed, Some(Why::Reset));
+        assert_eq!(scene.line(conn).closed, Some(CloseReason::Reset));
         scene.act(vec![
-            Act::Close(conn, How::Drained),
+            Act::Close(conn, CloseMode::Drained),
             Act::Receive(conn, want(b"", 1, 10)),
-            Act::Close(conn, How::Now),
+            Act::Close(conn, CloseMode::Now),
         ]);
         scene.others_come_and_go();
     }
@@ -534,7 +537,7 @@ fn breaks(scene: &mut Scene<'_>) {
     for conn in conns {
         let why = scene.line(conn).closed;
         assert!(
-            matches!(why, Some(Why::Eof | Why::Reset)),
+            matches!(why, Some(CloseReason::Eof | CloseReason::Reset)),
             "{conn:?}: {why:?}"
         );
     }
@@ -587,7 +590,7 @@ fn many(scene: &mut Scene<'_>) {
             *echoed += 1;
             echo(scene, conn);
         }
-        scene.close(conn, How::Drained);
+        scene.close(conn, CloseMode::Drained);
         scene.until(|scene| scene.others[peer].ended);
         assert!(scene.others[peer].heard == scene.line(conn).got);
     }
@@ -611,7 +614,7 @@ fn refused(scene: &mut Scene<'_>) {
     ]);
     scene.until(|scene| scene.is_closed(conn));
     let line = scene.line(conn);
-    assert_eq!(line.closed, Some(Why::Refused));
+    assert_eq!(line.closed, Some(CloseReason::Refused));
     assert_eq!(line.opened, None);
 }
 
@@ -635,19 +638,19 @@ fn to_itself(scene: &mut Scene<'_>) {
         assert!(scene.line(to).got == said);
     }
     scene.receive(near, want(b"", 1, 1));
-    scene.close(far, How::Now);
+    scene.close(far, CloseMode::Now);
     scene.until(|scene| scene.is_closed(near) && scene.is_closed(far));
-    assert_eq!(scene.line(near).closed, Some(Why::Eof));
-    assert_eq!(scene.line(far).closed, Some(Why::Asked));
+    assert_eq!(scene.line(near).closed, Some(CloseReason::Eof));
+    assert_eq!(scene.line(far).closed, Some(CloseReason::Requested));
     // One that is closed before it is there is never opened.
     let early = Conn(3);
     scene.act(vec![
         Act::Connect(early, to),
-        Act::Close(early, How::Now),
+        Act::Close(early, CloseMode::Now),
         Act::Receive(early, want(b"", 1, 1)),
     ]);
     scene.until(|scene| scene.is_closed(early));
-    assert_eq!(scene.line(early).closed, Some(Why::Asked));
+    assert_eq!(scene.line(early).closed, Some(CloseReason::Requested));
     scene.others_come_and_go();
     assert_eq!(scene.line(early).opened, None);
 }
@@ -660,12 +663,12 @@ fn early_sends(scene: &mut Scene<'_>) {
         Act::Connect(near, to),
         Act::Receive(near, want(b"", 1, 1)),
         Act::Send(near, Parts(vec![bytes(b"hello"), range(1, 0, 5000)])),
-        Act::Close(near, How::Drained),
+        Act::Close(near, CloseMode::Drained),
     ]);
     scene.until(|scene| accepted(scene).is_some());
     let far = accepted(scene).expect("it was just seen");
     scene.receive(far, want(b"", 5005, 6000));
     scene.until(|scene| scene.is_closed(near) && scene.line(far).times == 1);
-    assert_eq!(scene.line(near).closed, Some(Why::Asked));
+    assert_eq!(scene.line(near).closed, Some(CloseReason::Requested));
     assert!(scene.line(far).got == scene.queued(near));
 }

@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_machine::{Conn, DiskOp, Endpoint, File, How, Mode, Part, Parts, Peer, Want, Why};
+use ottla_machine::{
+    CloseMode, CloseReason, Conn, DiskOp, Endpoint, File, Mode, Part, Parts, Peer, Want,
+};
 
 use crate::verbs::{open, write};
 use crate::wire::{Act, Does, Network, News, Told};
@@ -26,7 +28,7 @@ pub(crate) struct Line {
     /// Whose it is, if a peer dialed.
     pub peer: Option<usize>,
     pub opened: Option<Peer>,
-    pub closed: Option<Why>,
+    pub closed: Option<CloseReason>,
     /// What was received, without the carries.
     pub got: Vec<u8>,
     /// How much of `got` the last `Received` brought, its carry included.
@@ -192,7 +194,7 @@ impl<'a> Scene<'a> {
         self.act(vec![Act::Send(conn, Parts(parts))]);
     }
 
-    pub(crate) fn close(&mut self, conn: Conn, how: How) {
+    pub(crate) fn close(&mut self, conn: Conn, how: CloseMode) {
         self.act(vec![Act::Close(conn, how)]);
     }
 
@@ -281,7 +283,7 @@ impl<'a> Scene<'a> {
             self.receive(conn, want(b"", 1, 1));
             self.until(|scene| scene.line(conn).times == 1);
             self.send(conn, vec![Part::Bytes(Bytes::from_static(b"!"))]);
-            self.close(conn, How::Drained);
+            self.close(conn, CloseMode::Drained);
             self.until(|scene| scene.others[peer].ended && scene.is_closed(conn));
             assert_eq!(self.others[peer].heard, b"!");
         }

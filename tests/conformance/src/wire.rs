@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use ottla_machine::{
-    Conn, DiskOp, Effect, Endpoint, Event, How, Machine, Output, Owner, Parts, Peer, Want, Why,
+    CloseMode, CloseReason, Conn, DiskOp, Effect, Endpoint, Event, Machine, Output, Owner, Parts,
+    Peer, Want,
 };
 
 use crate::{Answer, Disk};
@@ -13,7 +14,7 @@ use crate::{Answer, Disk};
 pub enum Act {
     Receive(Conn, Want),
     Send(Conn, Parts),
-    Close(Conn, How),
+    Close(Conn, CloseMode),
     Connect(Conn, Endpoint),
     /// An operation with its number.
     Disk(u64, DiskOp),
@@ -26,7 +27,7 @@ pub enum Told {
     Opened(Conn, Peer),
     Received(Conn, Bytes),
     Sent(Conn, u64),
-    Closed(Conn, Why),
+    Closed(Conn, CloseReason),
     /// What came of the operation of this number.
     Done(u64, Answer),
 }

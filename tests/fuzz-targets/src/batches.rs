@@ -1,8 +1,8 @@
 //! Record batches and what is packed in them.
 
 use ottla_record::{
-    Batch, Batches, Compression, clear_timestamp_type_bit, recompress, restamp_append_time, stamp,
-    unpack,
+    Batch, Batches, Compression, clear_timestamp_type_bit, decompress, recompress,
+    restamp_append_time, stamp,
 };
 
 use crate::Chooser;
@@ -70,9 +70,9 @@ fn question(batch: &Batch<'_>) {
 pub fn unpacked(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let codec = Compression::ALL[usize::from(chooser.byte()) % Compression::ALL.len()];
-    if let Ok(plain) = unpack(codec, chooser.rest(), LIMIT) {
+    if let Ok(plain) = decompress(codec, chooser.rest(), LIMIT) {
         assert!(plain.len() <= LIMIT, "what would be more is refused");
-        let packed = ottla_record::pack(codec, None, &plain);
-        assert_eq!(unpack(codec, &packed, LIMIT), Ok(plain), "T3");
+        let packed = ottla_record::compress(codec, None, &plain);
+        assert_eq!(decompress(codec, &packed, LIMIT), Ok(plain), "T3");
     }
 }

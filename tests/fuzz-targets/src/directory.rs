@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use ottla_log::{
-    Absent, Blocks, Dirty, Log, LogConfig, LogEvent, LogJob, LogProduct, Origin, Phase, Place,
+    Absent, Blocks, Dirty, Log, LogConfig, LogEvent, LogJob, LogPhase, LogProduct, Origin, Place,
     Start,
 };
 use ottla_machine::{
@@ -179,7 +179,7 @@ impl World {
                 Err(Absent::Cold(base)) => {
                     self.log.warm(base, &mut self.fx);
                     self.run();
-                    if matches!(self.log.phase(), Phase::Offline(_)) {
+                    if matches!(self.log.phase(), LogPhase::Offline(_)) {
                         return None;
                     }
                 }
@@ -218,7 +218,7 @@ static STOPPED: LazyLock<Media> = LazyLock::new(|| {
     }
     world.log.stop(NOW, &mut world.fx);
     world.run();
-    assert_eq!(world.log.phase(), Phase::Closed, "{:?}", world.events);
+    assert_eq!(world.log.phase(), LogPhase::Closed, "{:?}", world.events);
     world.disk.killed().media
 });
 
@@ -245,11 +245,11 @@ pub fn directory(bytes: &[u8]) {
     let file = mangled(disk.bytes(&path).as_deref().unwrap_or_default(), chooser);
     disk.put(DIR, name, &file);
     let mut world = World::open(disk, start);
-    if world.log.phase() != Phase::Open {
+    if world.log.phase() != LogPhase::Open {
         return;
     }
     world.read_all();
-    if world.log.phase() != Phase::Open {
+    if world.log.phase() != LogPhase::Open {
         return;
     }
     let origin = Origin::Client {
@@ -259,7 +259,7 @@ pub fn directory(bytes: &[u8]) {
     world.run();
     world.log.retain(NOW, &mut world.fx, &mut world.events);
     world.run();
-    if world.log.phase() == Phase::Open {
+    if world.log.phase() == LogPhase::Open {
         world.log.stop(NOW, &mut world.fx);
         world.run();
     }

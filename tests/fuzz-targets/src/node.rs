@@ -11,8 +11,8 @@ use ottla_broker::config::ListenerAddress;
 use ottla_broker::{Broker, BrokerCommand, BrokerReply, Cause, StartBroker};
 use ottla_log::LogJob;
 use ottla_machine::{
-    Conn, Effect, Effects, Event, Job, Machine, Now, Op, Output, Part, Peer, Time, WallMs, Want,
-    Why,
+    CloseReason, Conn, Effect, Effects, Event, Job, Machine, Now, Op, Output, Part, Peer, Time,
+    WallMs, Want,
 };
 use ottla_media::Media;
 use ottla_metadata::config::{Scope, StaticConfig, lookup};
@@ -198,10 +198,13 @@ impl Node {
             }
             Effect::Close(conn, _) => {
                 self.client(conn).closed = true;
-                self.events.push_back(Event::Closed(conn, Why::Asked));
+                self.events
+                    .push_back(Event::Closed(conn, CloseReason::Requested));
             }
             // A request may have registered another node. It cannot be reached.
-            Effect::Connect(conn, _) => self.events.push_back(Event::Closed(conn, Why::Refused)),
+            Effect::Connect(conn, _) => self
+                .events
+                .push_back(Event::Closed(conn, CloseReason::Refused)),
         }
     }
 
@@ -291,7 +294,7 @@ impl Node {
         let client = self.client.as_mut().expect("it is still there");
         if !client.closed {
             client.closed = true;
-            self.events.push_back(Event::Closed(conn, Why::Eof));
+            self.events.push_back(Event::Closed(conn, CloseReason::Eof));
             self.quiet();
         }
         self.client.take().expect("it was there").got

@@ -8,9 +8,11 @@ use std::process::Command;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_log::{LogConfig, LogJob, LogProduct, Origin, RefusalKind};
+use ottla_log::{LogConfig, LogJob, LogProduct, Origin, RejectionKind};
 use ottla_machine::{Job, WallMs};
-use ottla_record::{Batch, Compression, HEADER_LEN, Header, Malformed, crc32c, pack, unpack};
+use ottla_record::{
+    Batch, Compression, HEADER_LEN, Header, Malformed, compress, crc32c, decompress,
+};
 
 /// What a batch of so many bytes may cost.
 const PACKED: usize = 1 << 20;
@@ -35,14 +37,14 @@ fn batch(codec: Compression, unpacked: usize) -> Bytes {
     let packed = match codec {
         Compression::None => panic!("nothing to unpack"),
         // Members behind each other.
-        Compression::Gzip => repeated(&pack(codec, None, &front), &member(), blocks / 16, b""),
+        Compression::Gzip => repeated(&compress(codec, None, &front), &member(), blocks / 16, b""),
         Compression::Zstd => zstd(&front, blocks),
         // A front whose last block is stored, blocks, an end.
         Compression::Lz4 | Compression::Snappy => {
             let end = if codec == Compression::Lz4 { 4 } else { 0 };
-            let fronts = pack(codec, None, &front);
-            let nothing = pack(codec, None, b"").len() - end;
-            let zeros = pack(codec, None, &ZEROS);
+            let fronts = compress(codec, None, &front);
+            let nothing = compress(codec, None, b"").len() - end;
+            let zeros = compress(codec, None, &ZEROS);
             let (head, tail) = fronts.split_at(fronts.len() - end);
             repeated(head, &zeros[nothing..zeros.len() - end], blocks, tail)
         }
@@ -101,7 +103,7 @@ fn repeated(head: &[u8], piece: &[u8], times: usize, tail: &[u8]) -> Vec<u8> {
 
 /// A member of gzip: 1 MiB of zeros.
 fn member() -> Vec<u8> {
-    pack(Compression::Gzip, Some(9), &vec![0; 16 * BLOCK])
+    compress(Compression::Gzip, Some(9), &vec![0; 16 * BLOCK])
 }
 
 /// A frame that asks for the largest window there is, of blocks that repeat one byte; then a frame that is skipped, up to 1 MiB.
@@ -132,7 +134,7 @@ fn peak() -> usize {
     kib.and_then(|kib| kib.parse::<usize>().ok()).expect("KiB") << 10
 }
 
-fn judged(batch: Bytes, config: LogConfig) -> Result<(), RefusalKind> {
+fn judged(batch: Bytes, config: LogConfig) -> Result<(), RejectionKind> {
     let job = LogJob::Validate {
         config: Arc::new(config),
         now: WallMs(0),
@@ -158,7 +160,7 @@ fn measured(way: &str, batch: Bytes) -> bool {
         "unpack" => {
             let batch = Batch::parse(&batch).expect("a batch");
             let codec = batch.header().compression().expect("a codec");
-            unpack(codec, batch.packed(), ALLOWED + BLOCK).map(drop)
+            decompress(codec, batch.payload(), ALLOWED + BLOCK).map(drop)
         }
         "read" => match LogJob::Times(batch).run() {
             LogProduct::Times(times) => times.map(drop),
@@ -177,7 +179,7 @@ fn measured(way: &str, batch: Bytes) -> bool {
                 _ => wanted(Compression::Zstd),
             };
             judged(batch, config).map_err(|kind| {
-                assert_eq!(kind, RefusalKind::TooLarge);
+                assert_eq!(kind, RejectionKind::TooLarge);
                 Malformed::TooLarge
             })
         }
@@ -232,7 +234,7 @@ fn a_peak_is_seen() {
     if env::var("OTTLA_BOMB").is_ok() {
         let batch = batch(Compression::Zstd, 80 << 20);
         let batch = Batch::parse(&batch).expect("a batch");
-        unpack(Compression::Zstd, batch.packed(), 96 << 20).expect("it unpacks");
+        decompress(Compression::Zstd, batch.payload(), 96 << 20).expect("it unpacks");
         assert!(peak() < COST);
         return;
     }

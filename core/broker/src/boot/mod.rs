@@ -206,7 +206,7 @@ impl Boot {
     ) -> Booting {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Identity(mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.go(Stage::Identity(load)),
+                Loading::Pending => self.go(Stage::Identity(load)),
                 Loading::Done(bytes) => self.on_identity(&bytes, fx),
                 Loading::Failed(Fault::Gone) => {
                     self.disk(
@@ -225,14 +225,14 @@ impl Boot {
             Stage::EnteringMetadata => self.on_entered(result, fx),
             Stage::JudgingMetadata => self.on_metadata_listed(now, result, fx),
             Stage::Formatting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
-                Progress::Going => self.go(Stage::Formatting(rewrite)),
+                Progress::Pending => self.go(Stage::Formatting(rewrite)),
                 Progress::Done => self.format_next(fx),
                 Progress::Failed(fault) => refused(format!(
                     "the directory cannot be formatted ({fault:?}): check room and permissions"
                 )),
             },
             Stage::Marker(mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.go(Stage::Marker(load)),
+                Loading::Pending => self.go(Stage::Marker(load)),
                 loaded => self.on_marker(loaded, fx),
             },
             Stage::Removing | Stage::Syncing { .. } if result.is_err() => refused(format!(
@@ -243,11 +243,11 @@ impl Boot {
             Stage::Syncing { clean: true } => self.read_bootstrap(true, Offset(0), fx),
             Stage::Syncing { clean: false } => self.read_kept(fx),
             Stage::Kept(mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.go(Stage::Kept(load)),
+                Loading::Pending => self.go(Stage::Kept(load)),
                 loaded => self.on_kept(loaded, fx),
             },
             Stage::Durable(mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.go(Stage::Durable(load)),
+                Loading::Pending => self.go(Stage::Durable(load)),
                 loaded => self.on_recovery_points(loaded, fx),
             },
             Stage::Bootstrap {
@@ -255,7 +255,7 @@ impl Boot {
                 clean,
                 durable,
             } => match load.on_done(result, fx) {
-                Loading::Going => self.go(Stage::Bootstrap {
+                Loading::Pending => self.go(Stage::Bootstrap {
                     load,
                     clean,
                     durable,

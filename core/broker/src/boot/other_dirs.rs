@@ -66,7 +66,7 @@ impl Boot {
         let dir = self.other();
         match looking {
             Looking::Identity(mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.look(Looking::Identity(load)),
+                Loading::Pending => self.look(Looking::Identity(load)),
                 Loading::Done(bytes) => self.on_other_identity(&bytes, fx),
                 Loading::Failed(Fault::Gone) => {
                     let (after, most) = (None, LIST);
@@ -90,14 +90,14 @@ impl Boot {
                 other => self.leave_out(format!("it cannot be listed ({other:?})"), fx),
             },
             Looking::Formatting(id, mut rewrite) => match rewrite.on_done(seq, result, fx) {
-                Progress::Going => self.look(Looking::Formatting(id, rewrite)),
+                Progress::Pending => self.look(Looking::Formatting(id, rewrite)),
                 Progress::Done => self.know(Ok(id), true, fx),
                 Progress::Failed(fault) => {
                     self.leave_out(format!("it cannot be formatted ({fault:?})"), fx)
                 }
             },
             Looking::Marker(id, mut load) => match load.on_done(result, fx) {
-                Loading::Going => self.look(Looking::Marker(id, load)),
+                Loading::Pending => self.look(Looking::Marker(id, load)),
                 Loading::Failed(Fault::Gone) => self.sync_other(id, false, fx),
                 Loading::Done(bytes) => {
                     let booted = self.booted.as_mut().expect("the first directory is known");

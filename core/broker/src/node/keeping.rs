@@ -61,7 +61,7 @@ impl Broker {
     ) {
         let rewrite = self.keeping.rewrite.as_mut();
         let progress = rewrite.map(|rewrite| rewrite.on_done(op.seq, result, fx));
-        if !matches!(progress, Some(Progress::Going)) {
+        if !matches!(progress, Some(Progress::Pending)) {
             sometimes!(fx, "a broker's epoch was kept for the time after a crash");
             self.keeping.rewrite = None;
         }

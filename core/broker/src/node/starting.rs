@@ -83,7 +83,7 @@ impl Broker {
                 self.on_booting(now, booting, fx);
             }
             Life::Marking(marked, rewrite) => match rewrite.on_done(op.seq, result, fx) {
-                Progress::Going => {}
+                Progress::Pending => {}
                 Progress::Done => {
                     let marked = *marked + 1;
                     self.mark(marked, fx);

@@ -340,7 +340,7 @@ fn channels_to_an_address_that_is_no_longer_used_are_dropped() {
     let mut pair = Pair::new(0);
     pair.ask(heartbeat());
     for conn in std::mem::take(&mut pair.open) {
-        pair.peers.on_closed(pair.now, conn, Why::Reset);
+        pair.peers.on_closed(pair.now, conn, CloseReason::Reset);
     }
     pair.now.mono = pair.now.mono.after_ms(2 * limits::UNUSED_CHANNEL_MS);
     pair.peers.settle(pair.now, &mut Effects::new());

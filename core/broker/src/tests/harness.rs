@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::{Request, Response};
 use ottla_machine::{
-    Conn, Dir, Effect, Effects, How, LeaderEpoch, Now, Offset, Part, Parts, Peer, Rng, Switch,
-    Ticket, Time, WallMs, Want,
+    CloseMode, Conn, Dir, Effect, Effects, LeaderEpoch, Now, Offset, Part, Parts, Peer, Rng,
+    Switch, Ticket, Time, WallMs, Want,
 };
 use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
@@ -55,7 +55,7 @@ pub struct Client {
     pub from_broker: Vec<u8>,
     pub files: usize,
     pub want: Option<Want>,
-    pub closed: Option<How>,
+    pub closed: Option<CloseMode>,
     pub queued: u64,
     /// Whether the kernel takes what is sent.
     pub stuffed: bool,

@@ -8,7 +8,7 @@ use ottla_controller::{
     Registration, Request, Response, check, check_step, feature_values,
 };
 use ottla_machine::{
-    Cause, Entry, Forgets, NodeId, Now, Offset, ProducerId, Rng, Ticket, Time, WallMs,
+    Cause, Entry, NodeId, Now, NullEmit, Offset, ProducerId, Rng, Ticket, Time, WallMs,
 };
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Endpoint, Image, Partition};
@@ -135,7 +135,7 @@ impl World {
         let cause = Cause::Request(ticket, request);
         let outcome = self
             .runtime
-            .step(self.now, &self.view, cause, &mut self.log, &mut Forgets);
+            .step(self.now, &self.view, cause, &mut self.log, &mut NullEmit);
         let refused = outcome.refused.first().map(|(_, refused)| *refused);
         let mut replies = outcome.replies;
         replies.extend(self.commit(&before));
@@ -149,7 +149,7 @@ impl World {
         let before = self.image().clone();
         let outcome = self
             .runtime
-            .on_time(self.now, &self.view, &mut self.log, &mut Forgets);
+            .on_time(self.now, &self.view, &mut self.log, &mut NullEmit);
         assert!(outcome.replies.is_empty() && outcome.refused.is_empty());
         assert_eq!(self.commit(&before), []);
     }

@@ -10,7 +10,7 @@ use ottla_coordinator::transaction::{
     Transactions,
 };
 use ottla_machine::{
-    Cause, Entry, Forgets, LeaderEpoch, Now, Offset, ProducerId, Switch, Ticket, Time, WallMs,
+    Cause, Entry, LeaderEpoch, Now, NullEmit, Offset, ProducerId, Switch, Ticket, Time, WallMs,
 };
 use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
@@ -148,7 +148,7 @@ impl World {
         let (now, view) = (self.now, &self.view);
         let outcome = self
             .runtime
-            .step(now, view, cause, &mut self.log, &mut Forgets);
+            .step(now, view, cause, &mut self.log, &mut NullEmit);
         self.taken(outcome);
         self.tickets
     }
@@ -165,7 +165,9 @@ impl World {
         self.now.mono = self.now.mono.after_ms(ms);
         self.now.wall.0 += ms;
         let (now, view) = (self.now, &self.view);
-        let outcome = self.runtime.on_time(now, view, &mut self.log, &mut Forgets);
+        let outcome = self
+            .runtime
+            .on_time(now, view, &mut self.log, &mut NullEmit);
         self.taken(outcome);
         self.commit();
     }
@@ -176,7 +178,7 @@ impl World {
         let (now, view) = (self.now, &self.view);
         let outcome = self
             .runtime
-            .step(now, view, cause, &mut self.log, &mut Forgets);
+            .step(now, view, cause, &mut self.log, &mut NullEmit);
         self.taken(outcome);
         self.commit();
     }
@@ -188,7 +190,7 @@ impl World {
         let (now, view) = (self.now, &self.view);
         let outcome = self
             .runtime
-            .step(now, view, cause, &mut self.log, &mut Forgets);
+            .step(now, view, cause, &mut self.log, &mut NullEmit);
         self.taken(outcome);
         self.commit();
         self.pass(1);

@@ -10,7 +10,7 @@ use ottla_coordinator::{
     SyncGroupResult,
 };
 use ottla_machine::{
-    Cause, Entry, Forgets, LeaderEpoch, Now, Offset, ProducerId, Rng, Switch, Ticket, Time, WallMs,
+    Cause, Entry, LeaderEpoch, Now, NullEmit, Offset, ProducerId, Rng, Switch, Ticket, Time, WallMs,
 };
 use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
@@ -192,7 +192,7 @@ impl World {
         let cause = Cause::Request(ticket, request);
         let outcome = self
             .runtime
-            .step(self.now, &self.view, cause, &mut self.log, &mut Forgets);
+            .step(self.now, &self.view, cause, &mut self.log, &mut NullEmit);
         self.take(outcome);
         self.tickets
     }
@@ -241,7 +241,7 @@ impl World {
             self.now.wall = WallMs(wall - until.since(at).as_millis() as i64);
             let outcome = self
                 .runtime
-                .on_time(self.now, &self.view, &mut self.log, &mut Forgets);
+                .on_time(self.now, &self.view, &mut self.log, &mut NullEmit);
             self.take(outcome);
         }
         self.now.mono = until;
@@ -252,7 +252,7 @@ impl World {
     pub fn on_time(&mut self) {
         let outcome = self
             .runtime
-            .on_time(self.now, &self.view, &mut self.log, &mut Forgets);
+            .on_time(self.now, &self.view, &mut self.log, &mut NullEmit);
         self.take(outcome);
     }
 
@@ -261,7 +261,7 @@ impl World {
         let cause = Cause::ViewChanged;
         let outcome = self
             .runtime
-            .step(self.now, &self.view, cause, &mut self.log, &mut Forgets);
+            .step(self.now, &self.view, cause, &mut self.log, &mut NullEmit);
         self.take(outcome);
     }
 

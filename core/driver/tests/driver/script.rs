@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use ottla_driver::{
-    Call, CallDone, CallId, DriverCore, Errno, FileCall, Lane, Looked, NetCall, Opened, Outcome,
-    Path, SendfileErrno, SentFile,
+    CallDone, CallId, DriverCore, Errno, FileCall, Lane, NetCall, Opened, Outcome, Path,
+    SendfileErrno, SentFile, Stat, Syscall,
 };
 use ottla_machine::{
-    Conn, Dir, DirEntry, DiskOp, DiskOutput, Effect, Endpoint, File, How, Kind, Machine, Mode,
-    Name, NoJob, Op, Owner, Part, Parts, Switch, Want,
+    CloseMode, Conn, Dir, DirEntry, DiskOp, DiskOutput, Effect, Endpoint, File, Kind, Machine,
+    Mode, Name, NoJob, Op, Owner, Part, Parts, Switch, Want,
 };
 
 /// Only its effects matter.
@@ -68,7 +68,7 @@ pub fn play_with(core: DriverCore, script: &str) {
 
 struct Player {
     core: DriverCore,
-    calls: BTreeMap<u64, (CallId, Call)>,
+    calls: BTreeMap<u64, (CallId, Syscall)>,
     next: u64,
     out: Vec<String>,
 }
@@ -125,8 +125,8 @@ fn effect_of(text: &str) -> Effect<Nobody> {
             },
         ),
         ["send", to, ref parts @ ..] => Effect::Send(conn(to), parts_of(parts)),
-        ["end", of, "drained"] => Effect::Close(conn(of), How::Drained),
-        ["end", of, "now"] => Effect::Close(conn(of), How::Now),
+        ["end", of, "drained"] => Effect::Close(conn(of), CloseMode::Drained),
+        ["end", of, "now"] => Effect::Close(conn(of), CloseMode::Now),
         ["connect", name, host] => {
             let (host, port) = (host.into(), 9);
             Effect::Connect(conn(name), Endpoint { host, port })
@@ -259,44 +259,44 @@ fn errno_of(word: &str) -> Option<Errno> {
     })
 }
 
-fn done_of(call: Call, what: &str) -> CallDone {
+fn done_of(call: Syscall, what: &str) -> CallDone {
     let words: Vec<&str> = what.split(' ').collect();
     let number = |word: &str| word.parse::<usize>().expect("a number");
     let failed = errno_of(words[0]);
     let count = |word: &str| failed.map_or_else(|| Ok(number(word)), Err);
     match call {
-        Call::File(_, _, FileCall::Openat { .. }) => CallDone::Opened(match failed {
+        Syscall::File(_, _, FileCall::Openat { .. }) => CallDone::Opened(match failed {
             Some(errno) => Err(errno),
             None => Ok(Opened {
                 len: number(words[1]) as u64,
                 node: number(words[2]) as u64,
             }),
         }),
-        Call::File(_, _, FileCall::Pwritev { bufs, .. }) => CallDone::Written {
+        Syscall::File(_, _, FileCall::Pwritev { bufs, .. }) => CallDone::Written {
             bufs,
             result: count(words.last().expect("a count")),
         },
-        Call::File(_, _, FileCall::Pread { mut buf, .. }) => {
+        Syscall::File(_, _, FileCall::Pread { mut buf, .. }) => {
             let bytes = words.get(1).copied().unwrap_or_default();
             buf.extend_from_slice(bytes.as_bytes());
             let result = failed.map_or(Ok(bytes.len()), Err);
             CallDone::Read { buf, result }
         }
-        Call::File(_, _, FileCall::ListDir { .. }) => CallDone::Listed(match failed {
+        Syscall::File(_, _, FileCall::ListDir { .. }) => CallDone::Listed(match failed {
             Some(errno) => Err(errno),
             None => Ok(words[1..].iter().map(|word| entry_of(word)).collect()),
         }),
-        Call::File(_, _, FileCall::Lookup { .. }) => CallDone::Looked(match failed {
+        Syscall::File(_, _, FileCall::Lookup { .. }) => CallDone::Stat(match failed {
             Some(errno) => Err(errno),
-            None => Ok(Looked {
+            None => Ok(Stat {
                 kind: kind_of(words[0]),
                 len: number(words[1]) as u64,
                 node: number(words[2]) as u64,
                 links: 1,
             }),
         }),
-        Call::File(_, _, FileCall::StatFs { .. }) => CallDone::Space(Ok((10, 20))),
-        Call::Net(NetCall::Recv { mut buf, .. }) => {
+        Syscall::File(_, _, FileCall::StatFs { .. }) => CallDone::Space(Ok((10, 20))),
+        Syscall::Net(NetCall::Recv { mut buf, .. }) => {
             let bytes = words.get(1).copied().unwrap_or_default();
             // As a driver does that has a chunk of its own.
             let mut chunk = BytesMut::with_capacity(64);
@@ -306,17 +306,17 @@ fn done_of(call: Call, what: &str) -> CallDone {
             let result = failed.map_or(Ok(bytes.len()), Err);
             CallDone::Received { buf, result }
         }
-        Call::Net(NetCall::Sendmsg { bufs, .. }) => CallDone::Sent {
+        Syscall::Net(NetCall::Sendmsg { bufs, .. }) => CallDone::Sent {
             bufs,
             result: count(words.last().expect("a count")),
         },
-        Call::Net(NetCall::Sendfile { .. }) => CallDone::SentFile(match words[..] {
+        Syscall::Net(NetCall::Sendfile { .. }) => CallDone::SentFile(match words[..] {
             ["cold"] => Ok(SentFile::Cold),
             ["sent", bytes] => Ok(SentFile::Count(number(bytes))),
             ["file", errno] => Err(SendfileErrno::File(errno_of(errno).expect("an errno"))),
             _ => Err(SendfileErrno::Conn(failed.expect("an errno"))),
         }),
-        Call::Net(NetCall::Connect { .. }) => {
+        Syscall::Net(NetCall::Connect { .. }) => {
             CallDone::Connected(failed.map_or_else(|| Ok("there".into()), Err))
         }
         _ => CallDone::Plain(failed.map_or(Ok(()), Err)),
@@ -351,9 +351,9 @@ fn path_text(path: &Path) -> String {
     format!("/{}", path.rest)
 }
 
-fn call_text(call: &Call) -> String {
+fn call_text(call: &Syscall) -> String {
     match call {
-        Call::File(lane, _, call) => {
+        Syscall::File(lane, _, call) => {
             let lane = match lane {
                 Lane::Inline => "",
                 Lane::Flush => "flush ",
@@ -361,7 +361,7 @@ fn call_text(call: &Call) -> String {
             };
             format!("{lane}{}", file_call_text(call))
         }
-        Call::Net(NetCall::Recv { conn, buf, room }) => {
+        Syscall::Net(NetCall::Recv { conn, buf, room }) => {
             let have = text(&Bytes::copy_from_slice(buf)).to_owned();
             let own = if buf.capacity() > buf.len() {
                 "own "
@@ -370,11 +370,11 @@ fn call_text(call: &Call) -> String {
             };
             format!("recv c{} {own}[{have}] room {room}", conn.0)
         }
-        Call::Net(NetCall::Sendmsg { conn, bufs, more }) => {
+        Syscall::Net(NetCall::Sendmsg { conn, bufs, more }) => {
             let more = if *more { " more" } else { "" };
             format!("sendmsg c{} {}{more}", conn.0, texts(bufs))
         }
-        Call::Net(NetCall::Sendfile {
+        Syscall::Net(NetCall::Sendfile {
             conn,
             file,
             at,
@@ -384,8 +384,8 @@ fn call_text(call: &Call) -> String {
             let warm = if *warm { " warm" } else { "" };
             format!("sendfile c{} p{} @{at} {len}{warm}", conn.0, file.0)
         }
-        Call::Net(NetCall::Connect { conn, to }) => format!("connect c{} {}", conn.0, to.host),
-        Call::Net(NetCall::CloseConn { conn }) => format!("closeconn c{}", conn.0),
+        Syscall::Net(NetCall::Connect { conn, to }) => format!("connect c{} {}", conn.0, to.host),
+        Syscall::Net(NetCall::CloseConn { conn }) => format!("closeconn c{}", conn.0),
     }
 }
 

@@ -17,7 +17,8 @@ use crate::producer_state::{Producer, ValidationResult};
 use crate::read::tail_cache::Held;
 use crate::segments::Segment;
 use crate::{
-    Appended, Log, LogConfig, LogJob, Origin, Phase, Prepared, Ready, Refusal, RefusalKind,
+    AppendRejection, Appended, Log, LogConfig, LogJob, LogPhase, Origin, Prepared, Ready,
+    RejectionKind,
 };
 
 /// Where the next batch goes.
@@ -171,7 +172,7 @@ impl Log {
         records: Bytes,
         pins: usize,
         origin: Origin,
-    ) -> Result<Prepared, Refusal> {
+    ) -> Result<Prepared, AppendRejection> {
         if let Some(header) = self.again(&records, origin) {
             return Ok(Prepared::Ready(Ready {
                 header,
@@ -217,7 +218,7 @@ impl Log {
         records: Bytes,
         epoch: LeaderEpoch,
         origin: Origin,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendRejection> {
         let pins = records.len();
         let ready = validate(&self.config, now.wall, records, pins, origin)?;
         self.append_ready(now, ready, epoch)
@@ -229,7 +230,7 @@ impl Log {
         now: Now,
         ready: Ready,
         epoch: LeaderEpoch,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendRejection> {
         self.writable()?;
         let client = matches!(ready.origin, Origin::Client { .. });
         if client
@@ -262,14 +263,18 @@ impl Log {
     /// Takes a batch over from the partition's leader, as it lies there: it keeps its offsets, which may leave some out, and its epoch, and
     /// nobody judges its sequence again. Written, synced and rolled like any other. The first one may begin before the log does: some of its records
     /// were deleted.
-    pub fn follow(&mut self, now: Now, batch: Bytes) -> Result<Appended, Refusal> {
+    pub fn append_as_follower(
+        &mut self,
+        now: Now,
+        batch: Bytes,
+    ) -> Result<Appended, AppendRejection> {
         self.writable()?;
         let pins = batch.len();
         let ready = validate(&self.config, now.wall, batch, pins, Origin::Node)?;
         let header = ready.header;
         if crc32c(&ready.records[CRC_END..]) != header.crc {
             let why = "the leader's batch has a wrong checksum";
-            return Err(Refusal::new(RefusalKind::Corrupt, why));
+            return Err(AppendRejection::new(RejectionKind::Corrupt, why));
         }
         let epoch = LeaderEpoch(header.partition_leader_epoch);
         let tail = &self.queue.tail;
@@ -279,7 +284,7 @@ impl Log {
         let follows = header.base_offset >= tail.offset.0 || is_first;
         if !follows || epoch < self.latest_epoch() {
             let why = "the leader's batch does not follow what is here";
-            return Err(Refusal::new(RefusalKind::InvalidRecord, why));
+            return Err(AppendRejection::new(RejectionKind::InvalidRecord, why));
         }
         let header = match planted!(self.switch, "followers-know-no-producers") {
             true => Header {
@@ -291,12 +296,12 @@ impl Log {
         Ok(self.enqueue(now, header, ready))
     }
 
-    fn writable(&self) -> Result<(), Refusal> {
-        if self.phase == Phase::Open {
+    fn writable(&self) -> Result<(), AppendRejection> {
+        if self.phase == LogPhase::Open {
             return Ok(());
         }
         let why = "the partition's files cannot be written now";
-        Err(Refusal::new(RefusalKind::Storage, why))
+        Err(AppendRejection::new(RejectionKind::Storage, why))
     }
 
     /// The batch goes to the tail, with the offsets and the epoch that its header says.

@@ -26,7 +26,7 @@ use ottla_record::{
 };
 
 use crate::limits::{BATCH_BYTES, BELIEVED_MS, RECORD_ERRORS, unpack_limit};
-use crate::{LogConfig, Origin, Ready, Refusal, RefusalKind};
+use crate::{AppendRejection, LogConfig, Origin, Ready, RejectionKind};
 
 /// Whether validation needs decompression or compression, and must therefore run in a job.
 pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin: Origin) -> bool {
@@ -75,7 +75,7 @@ pub(crate) fn validate(
     records: Bytes,
     pins: usize,
     origin: Origin,
-) -> Result<Ready, Refusal> {
+) -> Result<Ready, AppendRejection> {
     if origin == Origin::Node {
         let header = *one_batch(&records)?.header();
         return Ok(Ready {
@@ -110,8 +110,8 @@ pub(crate) fn validate(
         return Err(too_large(header.size(), config));
     }
     if header.size() as u64 > config.segment_bytes {
-        return Err(Refusal::new(
-            RefusalKind::LargerThanSegment,
+        return Err(AppendRejection::new(
+            RejectionKind::LargerThanSegment,
             format!(
                 "a batch of {} bytes is larger than segment.bytes, {}",
                 header.size(),
@@ -132,23 +132,23 @@ pub(crate) fn validate(
     })
 }
 
-fn malformed(why: Malformed) -> Refusal {
+fn malformed(why: Malformed) -> AppendRejection {
     let kind = match why {
-        Malformed::Crc | Malformed::Magic(_) | Malformed::Length(_) => RefusalKind::Corrupt,
-        Malformed::Codec(_) => RefusalKind::UnknownCodec,
-        Malformed::TooLarge => RefusalKind::TooLarge,
-        _ => RefusalKind::InvalidRecord,
+        Malformed::Crc | Malformed::Magic(_) | Malformed::Length(_) => RejectionKind::Corrupt,
+        Malformed::Codec(_) => RejectionKind::UnknownCodec,
+        Malformed::TooLarge => RejectionKind::TooLarge,
+        _ => RejectionKind::InvalidRecord,
     };
-    Refusal::new(kind, format!("the batch was refused: {why}"))
+    AppendRejection::new(kind, format!("the batch was refused: {why}"))
 }
 
-fn invalid(why: impl Into<String>) -> Refusal {
-    Refusal::new(RefusalKind::InvalidRecord, why)
+fn invalid(why: impl Into<String>) -> AppendRejection {
+    AppendRejection::new(RejectionKind::InvalidRecord, why)
 }
 
-fn too_large(size: usize, config: &LogConfig) -> Refusal {
-    Refusal::new(
-        RefusalKind::TooLarge,
+fn too_large(size: usize, config: &LogConfig) -> AppendRejection {
+    AppendRejection::new(
+        RejectionKind::TooLarge,
         format!(
             "a batch of {size} bytes is larger than max.message.bytes, {}",
             most_bytes(config)
@@ -162,7 +162,7 @@ fn most_bytes(config: &LogConfig) -> usize {
     config.max_message_bytes.min(BATCH_BYTES)
 }
 
-fn one_batch(records: &Bytes) -> Result<Batch<'_>, Refusal> {
+fn one_batch(records: &Bytes) -> Result<Batch<'_>, AppendRejection> {
     let batch = Batch::parse(records).map_err(malformed)?;
     if batch.bytes().len() == records.len() {
         Ok(batch)
@@ -171,7 +171,11 @@ fn one_batch(records: &Bytes) -> Result<Batch<'_>, Refusal> {
     }
 }
 
-fn check_header(config: &LogConfig, batch: &Batch<'_>, origin: Origin) -> Result<(), Refusal> {
+fn check_header(
+    config: &LogConfig,
+    batch: &Batch<'_>,
+    origin: Origin,
+) -> Result<(), AppendRejection> {
     let header = batch.header();
     let size = header.size();
     if header.base_offset != 0 {
@@ -200,8 +204,8 @@ fn check_header(config: &LogConfig, batch: &Batch<'_>, origin: Origin) -> Result
                 transactional: false,
             })
         {
-            return Err(Refusal::new(
-                RefusalKind::NoTransactionalId,
+            return Err(AppendRejection::new(
+                RejectionKind::NoTransactionalId,
                 "a transactional batch came without a transactional id",
             ));
         }
@@ -216,7 +220,7 @@ fn survey(
     now: WallMs,
     batch: &Batch<'_>,
     codec: Compression,
-) -> Result<Option<Survey>, Refusal> {
+) -> Result<Option<Survey>, AppendRejection> {
     let limit = unpack_limit(batch.bytes().len());
     if codec == Compression::None || needs_records(config) || repacks(config, codec) {
         batch.survey(limit).map(Some).map_err(malformed)
@@ -236,7 +240,7 @@ fn check_times(
     now: WallMs,
     batch: &Batch<'_>,
     survey: Option<&Survey>,
-) -> Result<(), Refusal> {
+) -> Result<(), AppendRejection> {
     let Some(survey) = survey.filter(|_| !config.append_time) else {
         return Ok(());
     };
@@ -264,14 +268,14 @@ fn check_times(
     if errors.is_empty() {
         return Ok(());
     }
-    Err(Refusal {
-        kind: RefusalKind::InvalidTimestamp,
+    Err(AppendRejection {
+        kind: RejectionKind::InvalidTimestamp,
         message: "the batch holds records whose timestamps the topic does not allow".to_owned(),
         record_errors: errors,
     })
 }
 
-fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), Refusal> {
+fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), AppendRejection> {
     if survey.first_without_key.is_none() {
         return Ok(());
     }
@@ -279,8 +283,8 @@ fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), Refusal> {
         let sentence = || Some("a record of a compacted topic needs a key".to_owned());
         record.key.is_none().then(sentence)
     })?;
-    Err(Refusal {
-        kind: RefusalKind::InvalidRecord,
+    Err(AppendRejection {
+        kind: RejectionKind::InvalidRecord,
         message: format!(
             "{} of the batch's records have no key, and the topic is compacted",
             errors.len()
@@ -293,7 +297,7 @@ fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), Refusal> {
 fn offenders(
     batch: &Batch<'_>,
     fault_of: impl Fn(&ottla_record::Record<'_>) -> Option<Option<String>>,
-) -> Result<Vec<(i32, Option<String>)>, Refusal> {
+) -> Result<Vec<(i32, Option<String>)>, AppendRejection> {
     let limit = unpack_limit(batch.bytes().len());
     let records = batch.records(limit).map_err(malformed)?;
     let mut errors = Vec::new();
@@ -316,7 +320,7 @@ fn rewrite(
     batch: &Batch<'_>,
     codec: Compression,
     survey: Option<Survey>,
-) -> Result<Option<Vec<u8>>, Refusal> {
+) -> Result<Option<Vec<u8>>, AppendRejection> {
     let limit = unpack_limit(batch.bytes().len());
     let mut bytes = match config.compression {
         Some((wanted, level)) if wanted != codec => {

@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! - A2: at most one write is outstanding, and it starts after all earlier writes. Its space was
-//!   preallocated, unless [`LogConfig::insists`](crate::LogConfig::insists) is set.
+//!   preallocated, unless [`LogConfig::writes_without_preallocation`](crate::LogConfig::insists) is set.
 //! - B1: only written data is reported as dirty. A sync that starts after the report therefore
 //!   covers that data, regardless of which appends are undone later.
 
@@ -29,7 +29,7 @@ use crate::disk::DirectoryState;
 use crate::disk::ops::Waiting;
 use crate::limits::{FIRST_GRANT, GRANT_STEP, LARGE_BATCH, PIN_SHARE, WRITE_BYTES};
 use crate::read::tail_cache::{Cached, Held};
-use crate::{Dirty, Log, LogEvent, Phase};
+use crate::{Dirty, Log, LogEvent, LogPhase};
 
 /// The operation that the writer is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -297,7 +297,10 @@ impl Log {
             (waiting, Err(fault)) => self.offline(fault, &format!("{waiting:?}"), out),
             (waiting, Ok(_)) => {
                 // Every other kind was dispatched before.
-                assert!(self.phase != Phase::Open, "A2: {waiting:?} is not writing");
+                assert!(
+                    self.phase != LogPhase::Open,
+                    "A2: {waiting:?} is not writing"
+                );
             }
         }
     }
@@ -315,7 +318,7 @@ impl Log {
         if to > least {
             sometimes!(fx, "there was no room ahead, but for what was appended");
             self.grant(least, true, fx);
-        } else if self.config.insists {
+        } else if self.config.writes_without_preallocation {
             self.write_without_room(file, to, fx);
         } else {
             self.on_refused(fx, out);
@@ -441,7 +444,7 @@ impl Log {
     }
 
     fn first_dirty(&self) -> Option<usize> {
-        let believed = matches!(self.phase, Phase::Open | Phase::Closing);
+        let believed = matches!(self.phase, LogPhase::Open | LogPhase::Closing);
         let at = self
             .writer
             .unsynced

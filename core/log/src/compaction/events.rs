@@ -3,7 +3,7 @@
 use ottla_machine::{DiskOutput, Emit, Fault, File, Now, Time, sometimes};
 
 use super::{Compaction, Step};
-use crate::{Log, LogEvent, LogJob, LogProduct, Phase};
+use crate::{Log, LogEvent, LogJob, LogPhase, LogProduct};
 
 impl Log {
     /// Lets the compaction under way take a step, unless there is none.
@@ -16,7 +16,7 @@ impl Log {
             return;
         };
         step(&mut compaction, self, fx);
-        let goes_on = compaction.step != Step::Over && !matches!(self.phase, Phase::Offline(_));
+        let goes_on = compaction.step != Step::Over && !matches!(self.phase, LogPhase::Offline(_));
         self.compaction.running = goes_on.then_some(compaction);
     }
 

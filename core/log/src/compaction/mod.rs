@@ -42,7 +42,7 @@ use crate::disk::ops::Waiting;
 use crate::indexes::Aborted;
 use crate::rewrites::RETRY;
 use crate::segments::Segment;
-use crate::{Log, LogEvent, LogJob, Phase};
+use crate::{Log, LogEvent, LogJob, LogPhase};
 
 /// A compaction leaves the disk to others for this long at most.
 const MOST_REST: Duration = Duration::from_millis(100);
@@ -254,7 +254,7 @@ impl Compaction {
         log.compaction.unwanted = made.or(log.compaction.unwanted);
         // The room that it took is given back at once.
         if let Some(base) = log.compaction.unwanted
-            && log.phase == Phase::Open
+            && log.phase == LogPhase::Open
         {
             for suffix in ["log.cleaned", "log.swap"] {
                 let op = DiskOp::Remove {

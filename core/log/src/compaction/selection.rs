@@ -9,7 +9,7 @@ use super::filter::{Deletions, Met, Open, Rules};
 use super::offset_map::OffsetMap;
 use super::{Compaction, LEFT, Step};
 use crate::segments::Certainty;
-use crate::{Log, Phase};
+use crate::{Log, LogPhase};
 
 impl Log {
     /// Everything below was compacted; what the checkpoint said, until a compaction says more.
@@ -54,7 +54,7 @@ impl Log {
     fn dirty_range(&mut self, now: Now, fx: &mut impl Emit) -> Option<(i64, i64)> {
         let able = self.compaction.running.is_none()
             && !self.compaction.uncleanable
-            && self.phase == Phase::Open;
+            && self.phase == LogPhase::Open;
         let able = able && !self.ops.any(|waiting| *waiting == LEFT);
         if !self.config.compact || !able {
             return None;

@@ -8,7 +8,7 @@ use ottla_machine::{DiskOp, Emit, Name, Now, Offset, planted, sometimes};
 use super::{Compaction, Group, Step};
 use crate::disk::file_names::name;
 use crate::disk::ops::Waiting;
-use crate::{Log, Phase};
+use crate::{Log, LogPhase};
 
 impl Compaction {
     /// The swap goes on when it may, a compaction that rests when it has rested, and what there was no room for is tried again.
@@ -170,7 +170,7 @@ impl Compaction {
         log.sealed.ask_again.extend(asked);
         log.write_indexes(base);
         log.cool(fx);
-        if log.phase == Phase::Closing {
+        if log.phase == LogPhase::Closing {
             return self.end(log, None);
         }
         self.group_from(log, base + 1, fx);

@@ -16,7 +16,7 @@ use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Name
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loading {
     /// The load is still in progress.
-    Going,
+    Pending,
     /// The contents of the file.
     Done(Bytes),
     /// The file exceeds the limit; holds its length.
@@ -95,7 +95,7 @@ impl Load {
                         },
                     );
                     self.stage = Stage::Reading;
-                    Loading::Going
+                    Loading::Pending
                 }
                 _ => self.close(Loading::TooLong(len), fx),
             },
@@ -121,6 +121,6 @@ impl Load {
     fn close(&mut self, end: Loading, fx: &mut impl Emit) -> Loading {
         fx.disk(self.owner.op(self.first_seq + 2), DiskOp::Close(self.file));
         self.stage = Stage::Closing(end);
-        Loading::Going
+        Loading::Pending
     }
 }

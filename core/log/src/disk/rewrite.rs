@@ -20,7 +20,7 @@ use ottla_machine::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// The replacement is still in progress.
-    Going,
+    Pending,
     /// The new file is in place and durable.
     Done,
     /// The replacement failed. The old file is unchanged, unless the fault occurred in the last
@@ -143,7 +143,7 @@ impl Rewrite {
             return Progress::Done;
         }
         self.emit(fx);
-        Progress::Going
+        Progress::Pending
     }
 
     /// Whether to skip the sync. True only when the simulator enables a planted bug.

@@ -14,7 +14,7 @@ use crate::disk::ops::Waiting;
 use crate::open::segment_scan::SegmentScan;
 use crate::open::{Opening, Stage};
 use crate::producer_state::Producers;
-use crate::{Phase, Start};
+use crate::{LogPhase, Start};
 
 const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 
@@ -74,7 +74,7 @@ impl Opening {
     /// transaction that was open before the gap would never end.
     fn begins_anew(&self, end: Offset) -> bool {
         let gap = end.max(self.state_from) < self.log_start();
-        (gap || self.end == Offset(0)) && !self.log.config.end_is_judged
+        (gap || self.end == Offset(0)) && !self.log.config.owner_checks_end
     }
 
     /// Removes all segments and producer snapshots, so that no later recovery restores the
@@ -131,7 +131,7 @@ impl Opening {
     fn missing_end(&self, end: Offset, fx: &mut impl Emit) -> Option<String> {
         let (reached, log_start) = match self.start {
             // Of the metadata log its snapshots know as well: that is for the quorum to decide.
-            _ if self.log.config.end_is_judged => return None,
+            _ if self.log.config.owner_checks_end => return None,
             Start::Recover {
                 from, log_start, ..
             } => (from, log_start),
@@ -276,7 +276,7 @@ impl Opening {
         self.adopt_segments();
         let end = self.log.written.0;
         self.log.modified |= self.recovers() || end > 0 && !self.log.snapshots.contains(&end);
-        self.log.phase = Phase::Open;
+        self.log.phase = LogPhase::Open;
         self.log.cool(fx);
     }
 

@@ -19,10 +19,10 @@ impl Opening {
     }
 
     /// Whether a batch with a checksum mismatch stays in the log; see
-    /// [`crate::LogConfig::keeps_damage`]. The batch must have been durable and have valid offsets
+    /// [`crate::LogConfig::keeps_corrupt_batches`]. The batch must have been durable and have valid offsets
     /// for its position.
-    pub(crate) fn keeps_damage(&self, scanning: &SegmentScan, header: &Header) -> bool {
-        self.log.config.keeps_damage
+    pub(crate) fn keeps_corrupt_batches(&self, scanning: &SegmentScan, header: &Header) -> bool {
+        self.log.config.keeps_corrupt_batches
             && !scanning.resumed
             && header.next_offset() <= self.was_durable_to().0
             && scanning.fits(header, false)

@@ -1,5 +1,5 @@
 //! Distinguishes corruption from a torn write in a log where each run of the process starts one
-//! epoch ([`crate::LogConfig::one_epoch_a_life`]): the metadata log of a single-node quorum.
+//! epoch ([`crate::LogConfig::one_epoch_per_run`]): the metadata log of a single-node quorum.
 //!
 //! Each run makes the existing log durable before it starts its epoch. If valid batches of two
 //! epochs follow an invalid batch, the run that wrote the second epoch must have found that batch

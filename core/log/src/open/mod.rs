@@ -8,7 +8,7 @@
 //!
 //! After a clean shutdown, only the tail of the active segment is read. A torn transaction index
 //! forces a recovery even then, because it can be rebuilt only from the records. A log with
-//! [`crate::LogConfig::keeps_damage`] is always recovered.
+//! [`crate::LogConfig::keeps_corrupt_batches`] is always recovered.
 //!
 //! Invariants:
 //! - U3: all outstanding operations belong to the same stage.
@@ -93,7 +93,7 @@ pub(crate) struct Opening {
     pub(crate) state_from: Offset,
     pub(crate) tail_index: OffsetIndex,
     pub(crate) tail_times: TimeIndex,
-    /// The offset to truncate to; see [`Log::open_cut`].
+    /// The offset to truncate to; see [`Log::open_truncated`].
     pub(crate) end: Offset,
     /// Set if the system ran out of a resource. Opening can be retried once all outstanding
     /// operations have completed.
@@ -135,7 +135,7 @@ impl Opening {
     }
 
     /// Handles the completion of an operation. Opening is finished once the log leaves
-    /// [`Phase::Opening`].
+    /// [`LogPhase::Opening`].
     pub(crate) fn on_done(
         &mut self,
         seq: u64,

@@ -248,7 +248,7 @@ impl Opening {
                         }
                         Err(Wrong::Batch(why))
                             if scanning.looked_at == Some(position)
-                                && self.keeps_damage(scanning, &header) =>
+                                && self.keeps_corrupt_batches(scanning, &header) =>
                         {
                             let base = header.base_offset;
                             let text = format!("the batch at offset {base} is damaged: {why}");
@@ -328,7 +328,7 @@ impl Opening {
             Over::End => {}
             Over::Bad(position, why) => self.on_bad(scanning, (position, why), fx, out),
             Over::Damaged(why, next) => match scanning.unflipped(next) {
-                Some(right) if self.log.config.keeps_damage => {
+                Some(right) if self.log.config.keeps_corrupt_batches => {
                     scanning.jump = None;
                     self.put_back(scanning, right, fx);
                 }
@@ -346,7 +346,7 @@ impl Opening {
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
-        if self.log.config.one_epoch_a_life && scanning.later_epochs.is_none() {
+        if self.log.config.one_epoch_per_run && scanning.later_epochs.is_none() {
             let end = scanning.end();
             let before = scanning.expected.plus(-1);
             scanning.later_epochs = Some(LaterEpochs::new(position, end, before));
@@ -376,7 +376,7 @@ impl Opening {
             return self.log.refuse(&text, out);
         }
         if scanning.expected < self.was_durable_to() {
-            let cure = if self.log.config.one_epoch_a_life {
+            let cure = if self.log.config.one_epoch_per_run {
                 "; restore the directory from a backup"
             } else {
                 ". To cut the log off there, let it be recovered as after a crash: remove the clean-shutdown marker, and the partition \

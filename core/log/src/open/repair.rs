@@ -4,7 +4,7 @@
 //! - *Length and magic* are repaired in every log. A wrong length hides all later batches. The
 //!   correct length is the one at which the checksum matches.
 //! - *Other corruption* is handled only in the durable part of a log with
-//!   [`crate::LogConfig::keeps_damage`]. All bytes up to the next valid batch become one batch with
+//!   [`crate::LogConfig::keeps_corrupt_batches`]. All bytes up to the next valid batch become one batch with
 //!   an invalid checksum. A base offset that is too high is corrected if a single flipped bit
 //!   explains it.
 //!
@@ -154,7 +154,7 @@ impl Opening {
             self.log.note(Level::Warn, &text, fx);
             return Some(header);
         }
-        if !self.log.config.keeps_damage || scanning.expected >= self.was_durable_to() {
+        if !self.log.config.keeps_corrupt_batches || scanning.expected >= self.was_durable_to() {
             return None;
         }
         let durable = match self.start {
@@ -180,7 +180,7 @@ impl Opening {
 ///
 /// `whole` is true if `bytes` extends to the end of the file. `expected` is the smallest valid base
 /// offset.
-pub fn by_checksum(bytes: &[u8], whole: bool, expected: Offset) -> Option<Header> {
+pub fn repair_header(bytes: &[u8], whole: bool, expected: Offset) -> Option<Header> {
     let place = Place {
         bytes,
         whole,

@@ -65,7 +65,7 @@ impl Opening {
                 segment.end = Offset(pair[1]);
             }
         }
-        if self.log.config.keeps_damage
+        if self.log.config.keeps_corrupt_batches
             && let Some(first) = bases.first()
         {
             self.validate_from(*first);
@@ -322,7 +322,7 @@ impl Opening {
 /// is treated as empty.
 pub(super) fn loaded(loading: Loading) -> Result<Option<Bytes>, Fault> {
     match loading {
-        Loading::Going => Ok(None),
+        Loading::Pending => Ok(None),
         Loading::Done(bytes) => Ok(Some(bytes)),
         Loading::TooLong(_) | Loading::Failed(Fault::Gone) => Ok(Some(Bytes::new())),
         Loading::Failed(fault) => Err(fault),

@@ -42,7 +42,7 @@ pub enum Absent {
     /// The log is not open.
     Closed,
     /// The data on disk is corrupt; holds a human-readable description.
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// A cache of blocks with first-in, first-out eviction.

@@ -23,7 +23,7 @@ use ottla_record::{HEADER_LEN, Header};
 use crate::limits::BLOCK_BYTES;
 use crate::read::tail_cache::Cached;
 use crate::segments::{Opened, Segment};
-use crate::{Absent, BlockKey, Blocks, Log, Phase, Slice};
+use crate::{Absent, BlockKey, Blocks, Log, LogPhase, Slice};
 
 /// A batch found in a segment.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +100,7 @@ impl Log {
     }
 
     pub(crate) fn readable(&self) -> Result<(), Absent> {
-        if self.phase == Phase::Open {
+        if self.phase == LogPhase::Open {
             Ok(())
         } else {
             Err(Absent::Closed)
@@ -183,7 +183,7 @@ pub(crate) fn floor(
     let position = u64::from(position);
     match header_at(blocks, opened.file, segment, position) {
         Ok(header) if header.last_offset() == segment.base + i64::from(last) => Ok(position),
-        Ok(_) | Err(Absent::Damaged(_)) => Err(Absent::Cold(Offset(segment.base))),
+        Ok(_) | Err(Absent::Corrupt(_)) => Err(Absent::Cold(Offset(segment.base))),
         Err(absent) => Err(absent),
     }
 }
@@ -227,7 +227,7 @@ pub(crate) fn walk(
 
 fn damaged(segment: &Segment, position: u64, why: &str) -> Absent {
     let base = segment.base;
-    Absent::Damaged(format!("{base:020}.log is damaged at {position}: {why}"))
+    Absent::Corrupt(format!("{base:020}.log is damaged at {position}: {why}"))
 }
 
 /// The header of the batch at `position`.

@@ -159,7 +159,7 @@ impl Log {
         }
         let file = opened(segment)?.file;
         let damaged =
-            |why: Malformed| Absent::Damaged(format!("batch at {}: {why}", located.position));
+            |why: Malformed| Absent::Corrupt(format!("batch at {}: {why}", located.position));
         let mut kept = |offset: i64, timestamp: i64| match offset >= self.start.0 {
             true => see((Offset(offset), timestamp, epoch)),
             false => ControlFlow::Continue(()),

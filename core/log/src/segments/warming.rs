@@ -26,7 +26,7 @@ use crate::indexes::TimeIndex;
 use crate::limits::{SLICE_BYTES, WARM_SEGMENTS};
 use crate::segments::scan::{Scan, Scanned};
 use crate::segments::{Certainty, Newest, Opened, Segment, newest_timestamp};
-use crate::{Log, LogEvent, Phase};
+use crate::{Log, LogEvent, LogPhase};
 
 #[derive(Clone, Debug)]
 enum Stage {
@@ -101,7 +101,7 @@ impl Log {
             .loading
             .iter()
             .any(|warming| warming.base == base);
-        if self.phase != Phase::Open || under_way {
+        if self.phase != LogPhase::Open || under_way {
             return;
         }
         if self.defer_warming(base) {
@@ -224,7 +224,7 @@ impl Log {
             return;
         };
         let bytes = match load.on_done(result, fx) {
-            Loading::Going => return self.sealed.loading.push(warming),
+            Loading::Pending => return self.sealed.loading.push(warming),
             Loading::Done(bytes) => Some(bytes),
             Loading::Failed(fault @ Fault::Broken) => {
                 return self.offline(fault, "reading an index", out);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_log::{Deletions, LogConfig, LogEvent, Phase, Start};
+use ottla_log::{Deletions, LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{Fault, Offset, Rng};
 use ottla_record::{
     ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, RecordHeader, TimestampType,
@@ -305,7 +305,7 @@ fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
         }
         let disk = crashed(again.disk, &mut rng);
         model.world = recovered(disk, from, rng.next_u64() | 2);
-        assert_eq!(model.world.log.phase(), Phase::Open);
+        assert_eq!(model.world.log.phase(), LogPhase::Open);
         model.check_at_least(first);
         // The next compaction finds all in order.
         let end = model.world.log.written();

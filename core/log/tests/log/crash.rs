@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_log::{LogConfig, LogEvent, Phase, Start};
+use ottla_log::{LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
 use ottla_record::{Batch, Batches};
 use ottla_testdisk::Disk;
@@ -181,7 +181,7 @@ fn crashed(seed: u64, lives: u32) {
         let mut world = World::over(disk, config_of(seed), start, rng.next_u64() | 2);
         if start != Start::Absent {
             world.run();
-            assert_eq!(world.log.phase(), Phase::Open, "{:?}", world.events);
+            assert_eq!(world.log.phase(), LogPhase::Open, "{:?}", world.events);
         }
         world.flushing = rng.below(4) > 0;
         let there = world.contents().into_iter().collect();
@@ -389,7 +389,7 @@ fn a_bad_batch_ends_the_log_and_removes_later_segments() {
     // What lies below the recovery point was durable: it is not cut off in silence.
     let mut world = World::over(disk.clone(), config(), recover(base + 2), 1);
     world.run();
-    assert_eq!(world.log.phase(), Phase::Damaged);
+    assert_eq!(world.log.phase(), LogPhase::Corrupt);
     // A bad batch in a segment that is not read is not met.
     let after: i64 = base + contents.len() as i64 / 3;
     let world = World::opened(disk, config(), recover(after), 1);
@@ -422,11 +422,11 @@ fn a_batch_whose_offset_was_harmed_does_not_cost_those_behind_it() {
         };
         let mut world = World::over(disk.clone(), settings.clone(), recover, 1);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Damaged);
+        assert_eq!(world.log.phase(), LogPhase::Corrupt);
         let said =
             format!("at {fourth}: the batch there says offset 1048579, but it follows offset 2");
         assert!(
-            matches!(world.events.last(), Some(LogEvent::Damaged(why)) if why.contains(&said)),
+            matches!(world.events.last(), Some(LogEvent::Corrupt(why)) if why.contains(&said)),
             "{:?}",
             world.events
         );
@@ -465,14 +465,14 @@ fn a_log_does_not_open_before_what_it_wrote_again_is_written() {
             world.settle();
             world.perform();
             done = world.disk.syncs.max(done);
-            assert_ne!(world.log.phase(), Phase::Open, "seed {seed}");
-            if let Phase::Offline(fault) = world.log.phase() {
+            assert_ne!(world.log.phase(), LogPhase::Open, "seed {seed}");
+            if let LogPhase::Offline(fault) = world.log.phase() {
                 assert_eq!(fault, Fault::Busy);
                 break;
             }
         }
         opened_before += u64::from(done > 0);
-        assert_eq!(world.log.phase(), Phase::Offline(Fault::Busy));
+        assert_eq!(world.log.phase(), LogPhase::Offline(Fault::Busy));
     }
     assert!(
         opened_before > 0,
@@ -501,8 +501,8 @@ fn damage_after_a_clean_stop_is_refused_and_not_written_behind() {
     };
     let mut world = World::over(disk.clone(), LogConfig::default(), clean, 1);
     world.run();
-    assert_eq!(world.log.phase(), Phase::Damaged);
-    assert!(matches!(world.events.last(), Some(LogEvent::Damaged(_))));
+    assert_eq!(world.log.phase(), LogPhase::Corrupt);
+    assert!(matches!(world.events.last(), Some(LogEvent::Corrupt(_))));
     assert_eq!(
         world.disk.bytes(path).as_deref(),
         Some(&bytes[..]),
@@ -511,7 +511,7 @@ fn damage_after_a_clean_stop_is_refused_and_not_written_behind() {
     // But for its removal.
     world.log.remove(&mut world.fx);
     world.run();
-    assert_eq!(world.log.phase(), Phase::Closed);
+    assert_eq!(world.log.phase(), LogPhase::Closed);
     assert!(world.disk.names("t-0").is_empty());
     let recover = Start::Recover {
         from: Offset(0),
@@ -575,7 +575,10 @@ fn after_a_clean_stop_wrong_files_beside_the_segments_lose_nothing() {
         }
         let mut world = World::over(disk, config(), clean, seed + 2);
         world.run();
-        assert!(matches!(world.log.phase(), Phase::Open | Phase::Damaged));
+        assert!(matches!(
+            world.log.phase(),
+            LogPhase::Open | LogPhase::Corrupt
+        ));
     }
 }
 
@@ -605,7 +608,7 @@ fn recovery_from_arbitrary_bytes_ends_with_a_log() {
         let mut world = World::over(disk, config(), start, seed + 2);
         world.run();
         // One number that is damaged in whole batches is told, not cut off.
-        if let Some(LogEvent::Damaged(why)) = world.events.last() {
+        if let Some(LogEvent::Corrupt(why)) = world.events.last() {
             assert!(why.contains("write the right offset"), "{why}");
             damaged += 1;
             continue;
@@ -692,9 +695,9 @@ fn a_missing_end_that_had_been_durable_is_refused() {
         };
         let mut world = World::over(disk.clone(), config(), clean, 1);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Damaged);
+        assert_eq!(world.log.phase(), LogPhase::Corrupt);
         let told = world.events.last();
-        assert!(matches!(told, Some(LogEvent::Damaged(why)) if why.contains("30.snapshot")));
+        assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("30.snapshot")));
         assert_eq!(data(&world.disk), names, "left as it is");
         let recover = Start::Recover {
             from: Offset(30),
@@ -704,7 +707,7 @@ fn a_missing_end_that_had_been_durable_is_refused() {
         let mut world = World::over(disk.clone(), config(), recover, 1);
         world.run();
         let told = world.events.last();
-        assert!(matches!(told, Some(LogEvent::Damaged(why)) if why.contains("reached 30")));
+        assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("reached 30")));
         // Who says that it may be cut has what is left.
         let recover = Start::Recover {
             from: Offset(0),

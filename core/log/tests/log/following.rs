@@ -1,7 +1,7 @@
 //! Following a leader: its batches as they lie there, and a log that is cut where it was another leader's.
 
 use bytes::Bytes;
-use ottla_log::{LogConfig, Phase, RefusalKind, Start};
+use ottla_log::{LogConfig, LogPhase, RejectionKind, Start};
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::{Builder, BuilderSettings};
 use ottla_testdisk::Disk;
@@ -35,7 +35,7 @@ fn a_leaders_batches_keep_their_offsets_and_epochs_and_may_leave_some_out() {
     for batch in &all {
         world
             .log
-            .follow(world.now, batch.clone())
+            .append_as_follower(world.now, batch.clone())
             .expect("it follows");
     }
     world.run();
@@ -57,16 +57,19 @@ fn what_does_not_follow_is_refused() {
     let mut world = World::new(small());
     world
         .log
-        .follow(world.now, batch(4, 2))
+        .append_as_follower(world.now, batch(4, 2))
         .expect("it follows");
     let mut flipped = batch(7, 2).to_vec();
     flipped[100] ^= 1;
     for (wrong, kind) in [
-        (batch(6, 2), RefusalKind::InvalidRecord),
-        (batch(7, 1), RefusalKind::InvalidRecord),
-        (Bytes::from(flipped), RefusalKind::Corrupt),
+        (batch(6, 2), RejectionKind::InvalidRecord),
+        (batch(7, 1), RejectionKind::InvalidRecord),
+        (Bytes::from(flipped), RejectionKind::Corrupt),
     ] {
-        let refusal = world.log.follow(world.now, wrong).expect_err("refused");
+        let refusal = world
+            .log
+            .append_as_follower(world.now, wrong)
+            .expect_err("refused");
         assert_eq!(refusal.kind, kind, "{}", refusal.message);
     }
     assert_eq!(world.log.assigned(), Offset(7));
@@ -78,7 +81,10 @@ fn written() -> Disk {
     for nth in 0..12 {
         let epoch = if nth < 3 { 2 } else { 3 };
         let batch = batch(nth * 3, epoch);
-        world.log.follow(world.now, batch).expect("it follows");
+        world
+            .log
+            .append_as_follower(world.now, batch)
+            .expect("it follows");
     }
     world.stop();
     world.disk.killed()
@@ -90,7 +96,7 @@ fn a_log_that_is_cut_stays_cut_wherever_the_power_goes() {
         let whole = World::cut(written(), small(), 9, end, 1).performed;
         for moment in 0..=whole {
             let mut world = World::cutting(written(), small(), 9, end, 2 + moment as u64);
-            while world.performed < moment && world.log.phase() == Phase::Opening {
+            while world.performed < moment && world.log.phase() == LogPhase::Opening {
                 world.settle();
                 world.perform();
             }
@@ -103,7 +109,7 @@ fn a_log_that_is_cut_stays_cut_wherever_the_power_goes() {
             assert_eq!(world.log.latest_epoch(), LeaderEpoch(last));
             world
                 .log
-                .follow(world.now, batch(kept, 4))
+                .append_as_follower(world.now, batch(kept, 4))
                 .expect("it follows");
             world.run();
             let mut disk = world.disk.cut(&mut rng);

@@ -79,7 +79,7 @@ fn open(files: &Files, which: &str, dir: &str) -> World {
     world.run();
     assert_eq!(
         world.log.phase(),
-        ottla_log::Phase::Open,
+        ottla_log::LogPhase::Open,
         "{dir}: {:?}",
         world.events.last()
     );

@@ -1,6 +1,6 @@
 //! What a crash of Kafka, or of ours, leaves lying around in a partition's directory.
 
-use ottla_log::{LogConfig, Phase, Start};
+use ottla_log::{LogConfig, LogPhase, Start};
 use ottla_machine::{Offset, Rng};
 use ottla_record::{ABORT, COMMIT};
 use ottla_testdisk::Disk;
@@ -346,7 +346,7 @@ fn a_torn_index_of_aborted_transactions_is_made_anew_from_the_records() {
         put(&mut disk, segment, &records);
         let mut world = World::over(disk, LogConfig::default(), CLEAN, 2);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Damaged);
+        assert_eq!(world.log.phase(), LogPhase::Corrupt);
     }
 }
 

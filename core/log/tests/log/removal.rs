@@ -1,6 +1,6 @@
 //! What is given up while it is under way: no file stays open, and nothing comes late.
 
-use ottla_log::{Deletions, LogConfig, LogEvent, Phase, Start};
+use ottla_log::{Deletions, LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{DiskOp, Fault, Offset};
 use ottla_record::{ABORT, COMMIT};
 use ottla_testdisk::Disk;
@@ -55,7 +55,7 @@ fn removed(mut world: World, steps: u64) -> usize {
     }
     world.log.remove(&mut world.fx);
     world.run();
-    assert_eq!(world.log.phase(), Phase::Closed);
+    assert_eq!(world.log.phase(), LogPhase::Closed);
     assert_eq!(world.events.last(), Some(&LogEvent::Closed));
     close(&mut world);
     world.disk.open_files()
@@ -138,11 +138,11 @@ fn an_opening_that_finds_no_room_ends_whole_and_can_be_tried_again() {
         if world.disk.fails.is_some() {
             break;
         }
-        if world.log.phase() == Phase::Open {
+        if world.log.phase() == LogPhase::Open {
             continue;
         }
         full += 1;
-        assert_eq!(world.log.phase(), Phase::Offline(fault), "at {at}");
+        assert_eq!(world.log.phase(), LogPhase::Offline(fault), "at {at}");
         let told = world.events.last();
         assert!(matches!(told, Some(LogEvent::Offline(told, _)) if *told == fault));
         close(&mut world);
@@ -186,7 +186,7 @@ fn aborted_transactions_that_found_no_room_are_written_later() {
         if world.disk.fails.is_some() {
             break;
         }
-        if world.log.phase() != Phase::Open {
+        if world.log.phase() != LogPhase::Open {
             continue;
         }
         if world.disk.bytes(index).is_none() {
@@ -210,10 +210,10 @@ fn a_removal_that_finds_no_room_is_tried_again() {
         world.disk.fails = Some((at, Fault::Full));
         world.run();
         assert!(world.disk.fails.is_none());
-        assert_eq!(world.log.phase(), Phase::Closing);
+        assert_eq!(world.log.phase(), LogPhase::Closing);
         world.now = now_at(world.now.wall.0 + 1_000);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Closed);
+        assert_eq!(world.log.phase(), LogPhase::Closed);
         assert_eq!(world.disk.names(""), Vec::<String>::new());
     }
 }

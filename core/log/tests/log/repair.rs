@@ -1,6 +1,6 @@
 //! Batches that lead nowhere.
 
-use ottla_log::{LogConfig, Phase, Start};
+use ottla_log::{LogConfig, LogPhase, Start};
 use ottla_machine::{Level, Offset};
 use ottla_record::{Batch, Builder, BuilderSettings};
 use ottla_testdisk::Disk;
@@ -66,7 +66,7 @@ fn a_flipped_bit_in_a_length_or_magic_is_put_right() {
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
     for start in [CLEAN, KILLED, NEVER_CHECKPOINTED] {
-        for keeps_damage in [false, true] {
+        for keeps_corrupt_batches in [false, true] {
             for batch in [0, from, to] {
                 for bit in (8 * 8..12 * 8).chain(16 * 8..17 * 8) {
                     let mut disk = intact.clone();
@@ -74,7 +74,7 @@ fn a_flipped_bit_in_a_length_or_magic_is_put_right() {
                     bytes[batch + bit / 8] ^= 1 << (bit % 8);
                     put(&mut disk, FILE, &bytes);
                     let config = LogConfig {
-                        keeps_damage,
+                        keeps_corrupt_batches,
                         ..LogConfig::default()
                     };
                     let mut world = World::opened(disk, config, start, bit as u64);
@@ -93,7 +93,7 @@ fn a_flipped_bit_in_an_offset_costs_at_most_its_batch() {
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
     let config = || LogConfig {
-        keeps_damage: true,
+        keeps_corrupt_batches: true,
         ..LogConfig::default()
     };
     for start in [CLEAN, KILLED] {
@@ -135,7 +135,7 @@ fn an_old_batch_that_went_astray_is_not_believed() {
     bytes[to..to + first.len()].copy_from_slice(first);
     put(&mut disk, FILE, &bytes);
     let config = LogConfig {
-        keeps_damage: true,
+        keeps_corrupt_batches: true,
         ..LogConfig::default()
     };
     for start in [CLEAN, KILLED] {
@@ -170,12 +170,12 @@ fn what_is_too_short_for_a_batch_is_left_as_it_is() {
         let bytes = intact.bytes(FILE).expect("there").slice(..to + left);
         put(&mut disk, FILE, &bytes);
         let config = LogConfig {
-            keeps_damage: true,
+            keeps_corrupt_batches: true,
             ..LogConfig::default()
         };
         let mut world = World::over(disk, config, KILLED, 3);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Damaged);
+        assert_eq!(world.log.phase(), LogPhase::Corrupt);
         assert_eq!(world.disk.bytes(FILE), Some(bytes));
     }
 }
@@ -198,7 +198,7 @@ fn a_log_that_keeps_damage_loses_what_is_damaged_and_nothing_behind_it() {
             bytes[damaged.clone()].fill(0);
             put(&mut disk, FILE, &bytes);
             let config = LogConfig {
-                keeps_damage: true,
+                keeps_corrupt_batches: true,
                 ..LogConfig::default()
             };
             let mut world = World::opened(disk.clone(), config, start, 5);
@@ -213,7 +213,7 @@ fn a_log_that_keeps_damage_loses_what_is_damaged_and_nothing_behind_it() {
             // Any other log is left as it is.
             let mut world = World::over(disk, LogConfig::default(), start, 5);
             world.run();
-            assert_eq!(world.log.phase(), Phase::Damaged);
+            assert_eq!(world.log.phase(), LogPhase::Corrupt);
             assert_eq!(world.disk.bytes(FILE).as_deref(), Some(&bytes[..]));
         }
     }

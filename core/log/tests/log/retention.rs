@@ -1,6 +1,6 @@
 //! Retention, deletion of records, stopping, removing.
 
-use ottla_log::{LogConfig, LogEvent, Phase, Start};
+use ottla_log::{LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
 
 use crate::world::{World, empty, idempotent, now_at, plain, put};
@@ -494,7 +494,7 @@ fn a_stop_without_room_for_its_files_is_no_clean_stop() {
     world.disk.media.resize(0);
     world.log.stop(world.now, &mut world.fx);
     world.run();
-    assert!(matches!(world.log.phase(), Phase::Offline(_)));
+    assert!(matches!(world.log.phase(), LogPhase::Offline(_)));
     assert!(!world.events.contains(&LogEvent::Closed));
 }
 
@@ -506,7 +506,7 @@ fn a_stop_that_finds_no_descriptor_for_a_file_is_clean_a_second_later() {
         world.disk.write_fails = Some((nth, Fault::Busy));
         world.log.stop(world.now, &mut world.fx);
         world.run();
-        if world.log.phase() == Phase::Closing {
+        if world.log.phase() == LogPhase::Closing {
             waited += 1;
             world.now = now_at(world.now.wall.0 + 1_000);
             world.run();
@@ -539,7 +539,7 @@ fn a_removed_log_leaves_nothing_at_any_time_of_its_life() {
         }
         world.log.remove(&mut world.fx);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Closed);
+        assert_eq!(world.log.phase(), LogPhase::Closed);
         assert_eq!(world.events.last(), Some(&LogEvent::Closed));
         assert!(world.disk.names("t-0").is_empty(), "after {steps} steps");
         assert!(world.append(plain(1, 1, 0), 0).is_err());
@@ -565,7 +565,7 @@ fn a_log_that_is_being_opened_can_be_stopped_and_removed() {
                 world.log.stop(world.now, &mut world.fx);
             }
             world.run();
-            assert_eq!(world.log.phase(), Phase::Closed, "after {steps}");
+            assert_eq!(world.log.phase(), LogPhase::Closed, "after {steps}");
             assert_eq!(world.disk.names("t-0").is_empty(), removed);
         }
     }

@@ -1,7 +1,7 @@
 //! Transactions in one log: what readers of committed records may see, and what a full disk or a crash leaves of a marker.
 
 use bytes::Bytes;
-use ottla_log::{EndTransaction, LogConfig, Phase, RefusalKind, Start};
+use ottla_log::{EndTransaction, LogConfig, LogPhase, RejectionKind, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset, ProducerId};
 use ottla_record::{Builder, BuilderSettings};
 
@@ -41,7 +41,7 @@ impl World {
         appended.expect("it is next").base
     }
 
-    fn end(&mut self, end: EndTransaction) -> Result<Offset, RefusalKind> {
+    fn end(&mut self, end: EndTransaction) -> Result<Offset, RejectionKind> {
         let ended = self.log.end_transaction(self.now, end, EPOCH);
         ended.map(|it| it.base).map_err(|why| why.kind)
     }
@@ -84,7 +84,7 @@ fn a_transaction_holds_up_readers_until_its_marker_is_promised() {
 fn a_marker_that_comes_late_ends_no_other_transaction() {
     let mut world = World::new(LogConfig::default());
     world.transact(7, 0, 0);
-    let fenced = Err(RefusalKind::InvalidProducerEpoch);
+    let fenced = Err(RejectionKind::InvalidProducerEpoch);
     assert_eq!(world.end(end(7, 0, true)), fenced, "of the one before");
     world.end(end(7, 1, true)).expect("it is its own");
     assert_eq!(world.end(end(7, 1, true)), Ok(Offset(2)), "asked for again");
@@ -96,7 +96,7 @@ fn a_marker_that_comes_late_ends_no_other_transaction() {
     );
     let mut old = end(7, 2, false);
     old.coordinator_epoch = 2;
-    assert_eq!(world.end(old), Err(RefusalKind::FencedCoordinator));
+    assert_eq!(world.end(old), Err(RejectionKind::FencedCoordinator));
     let begin = world
         .log
         .begins_transaction(&batch(9, 0, 4))
@@ -120,7 +120,7 @@ fn an_end_that_was_undone_has_never_been() {
     world.run();
     assert_eq!(
         (world.log.assigned(), world.log.phase()),
-        (Offset(1), Phase::Open)
+        (Offset(1), LogPhase::Open)
     );
     assert_eq!(world.unstable(), Some(0));
     assert!(world.log.is_in_transaction(ProducerId(7), 0));

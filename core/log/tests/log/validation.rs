@@ -1,7 +1,7 @@
 //! What a client may append, and which refusal everything else gets.
 
 use bytes::Bytes;
-use ottla_log::{LogConfig, LogProduct, Origin, Prepared, Refusal, RefusalKind};
+use ottla_log::{AppendRejection, LogConfig, LogProduct, Origin, Prepared, RejectionKind};
 use ottla_machine::{Job, LeaderEpoch};
 use ottla_record::{Batch, Builder, BuilderSettings, Compression, TimestampType, crc32c};
 
@@ -27,7 +27,11 @@ fn sealed(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Through `prepare`, and the job when there is one.
-fn validated(config: LogConfig, records: Vec<u8>, transactional: bool) -> Result<Vec<u8>, Refusal> {
+fn validated(
+    config: LogConfig,
+    records: Vec<u8>,
+    transactional: bool,
+) -> Result<Vec<u8>, AppendRejection> {
     let mut world = World::new(config);
     let origin = Origin::Client { transactional };
     let records = Bytes::from(records);
@@ -52,7 +56,7 @@ fn validated(config: LogConfig, records: Vec<u8>, transactional: bool) -> Result
     Ok(bytes)
 }
 
-fn refused(config: LogConfig, records: Vec<u8>) -> RefusalKind {
+fn refused(config: LogConfig, records: Vec<u8>) -> RejectionKind {
     validated(config, records, false).expect_err("refused").kind
 }
 
@@ -74,7 +78,7 @@ fn what_comes_is_what_is_stored_but_for_sixteen_bytes() {
 
 #[test]
 fn each_fault_has_its_refusal() {
-    use RefusalKind::{Corrupt, InvalidRecord, TooLarge, UnknownCodec};
+    use RejectionKind::{Corrupt, InvalidRecord, TooLarge, UnknownCodec};
     let plain = || one(BuilderSettings::default());
     let two = || [plain(), plain()].concat();
     let flipped = |at: usize, by: u8| {
@@ -141,7 +145,7 @@ fn each_fault_has_its_refusal() {
         segment_bytes: 70,
         ..LogConfig::default()
     };
-    assert_eq!(refused(tiny, plain()), RefusalKind::LargerThanSegment);
+    assert_eq!(refused(tiny, plain()), RejectionKind::LargerThanSegment);
 }
 
 #[test]
@@ -161,7 +165,7 @@ fn what_is_stored_must_fit_into_a_segment_not_what_came() {
     let (plain, packed) = (Compression::None, Compression::Gzip);
     assert!(validated(config(packed), long(plain), false).is_ok());
     let refused = refused(config(plain), long(packed));
-    assert_eq!(refused, RefusalKind::LargerThanSegment);
+    assert_eq!(refused, RejectionKind::LargerThanSegment);
 }
 
 #[test]
@@ -177,7 +181,7 @@ fn a_transactional_batch_needs_a_transactional_id() {
     };
     let refusal = validated(LogConfig::default(), batch(), false);
     let refusal = refusal.expect_err("nobody answers for it");
-    assert_eq!(refusal.kind, RefusalKind::NoTransactionalId);
+    assert_eq!(refusal.kind, RejectionKind::NoTransactionalId);
     assert!(validated(LogConfig::default(), batch(), true).is_ok());
 }
 
@@ -200,7 +204,7 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
         ],
     );
     let refusal = validated(config.clone(), batch, false).expect_err("refused");
-    assert_eq!(refusal.kind, RefusalKind::InvalidTimestamp);
+    assert_eq!(refusal.kind, RejectionKind::InvalidTimestamp);
     let records: Vec<i32> = refusal.record_errors.iter().map(|(at, _)| *at).collect();
     assert_eq!(records, [0, 3]);
     assert!(refusal.record_errors.iter().all(|(_, why)| why.is_some()));
@@ -218,7 +222,7 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
     // The header says the first and the newest, and the oldest lies between.
     let hidden = built(zstd, &[(999_000, None), (989_999, None), (999_000, None)]);
     let refusal = validated(config.clone(), hidden, false).expect_err("refused");
-    assert_eq!(refusal.kind, RefusalKind::InvalidTimestamp);
+    assert_eq!(refusal.kind, RejectionKind::InvalidTimestamp);
     assert_eq!(refusal.record_errors[0].0, 1);
     // So does what a header claims of the newest: its records are read.
     let shallow = LogConfig {
@@ -229,7 +233,7 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
     for claimed in [1_005_001i64, -1, 900_000] {
         let late = sealed(late.clone(), 35, &claimed.to_be_bytes());
         let refusal = validated(shallow.clone(), late, false).expect_err("refused");
-        assert_eq!(refusal.kind, RefusalKind::InvalidTimestamp);
+        assert_eq!(refusal.kind, RejectionKind::InvalidTimestamp);
         assert_eq!(refusal.record_errors[0].0, 1, "claimed: {claimed}");
     }
     let fair = built(zstd, &[(999_000, None)]);
@@ -238,7 +242,7 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
     let packed = built(zstd, &[(1_005_001, None)]);
     assert_eq!(
         refused(config.clone(), packed.clone()),
-        RefusalKind::InvalidTimestamp
+        RejectionKind::InvalidTimestamp
     );
     // A topic that keeps append times takes any.
     let config = LogConfig {
@@ -264,7 +268,7 @@ fn a_compacted_topic_wants_keys_also_of_packed_records() {
         };
         let batch = built(settings, &[(999_000, Some(b"a")), (999_000, None)]);
         let refusal = validated(config.clone(), batch, false).expect_err("refused");
-        assert_eq!(refusal.kind, RefusalKind::InvalidRecord);
+        assert_eq!(refusal.kind, RejectionKind::InvalidRecord);
         assert_eq!(refusal.record_errors[0].0, 1);
         let batch = built(settings, &[(999_000, Some(b"a"))]);
         assert!(validated(config.clone(), batch, false).is_ok());
@@ -286,7 +290,7 @@ fn a_packed_batch_that_lies_is_believed_by_its_header_unless_told_otherwise() {
         strict_validation: true,
         ..LogConfig::default()
     };
-    assert_eq!(refused(strict, lying), RefusalKind::InvalidRecord);
+    assert_eq!(refused(strict, lying), RejectionKind::InvalidRecord);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_log::{
-    Absent, Appended, BlockKey, Blocks, Dirty, Log, LogConfig, LogEvent, LogJob, LogProduct,
-    Origin, Phase, Place, Refusal, Slice, Start,
+    Absent, AppendRejection, Appended, BlockKey, Blocks, Dirty, Log, LogConfig, LogEvent, LogJob,
+    LogPhase, LogProduct, Origin, Place, Slice, Start,
 };
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, File, Job, LeaderEpoch, Level, Name, Names, Now, Offset, Op,
@@ -156,7 +156,12 @@ impl World {
     pub fn opened(disk: Disk, config: LogConfig, start: Start, seed: u64) -> World {
         let mut world = World::over(disk, config, start, seed);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Open, "{:?}", world.events.last());
+        assert_eq!(
+            world.log.phase(),
+            LogPhase::Open,
+            "{:?}",
+            world.events.last()
+        );
         assert!(world.events.contains(&LogEvent::Opened));
         world
     }
@@ -171,7 +176,7 @@ impl World {
         };
         let (place, config) = (place(&mut Names::new(2)), world.config.clone());
         let end = Offset(end);
-        world.log = Log::open_cut(place, config, start, end, world.now, &mut world.fx);
+        world.log = Log::open_truncated(place, config, start, end, world.now, &mut world.fx);
         world
     }
 
@@ -179,7 +184,12 @@ impl World {
     pub fn cut(disk: Disk, config: LogConfig, from: i64, end: i64, seed: u64) -> World {
         let mut world = World::cutting(disk, config, from, end, seed);
         world.run();
-        assert_eq!(world.log.phase(), Phase::Open, "{:?}", world.events.last());
+        assert_eq!(
+            world.log.phase(),
+            LogPhase::Open,
+            "{:?}",
+            world.events.last()
+        );
         world
     }
 
@@ -238,7 +248,7 @@ impl World {
             self.log
                 .on_done(self.now, op.seq, result, &mut self.fx, &mut self.events);
         }
-        if matches!(self.log.phase(), Phase::Offline(_)) {
+        if matches!(self.log.phase(), LogPhase::Offline(_)) {
             self.broken.get_or_insert(flushed);
         }
         self.log.check();
@@ -261,7 +271,7 @@ impl World {
         panic!("the log never comes to rest");
     }
 
-    pub fn append(&mut self, records: Bytes, epoch: i32) -> Result<Appended, Refusal> {
+    pub fn append(&mut self, records: Bytes, epoch: i32) -> Result<Appended, AppendRejection> {
         let origin = Origin::Client {
             transactional: false,
         };
@@ -286,14 +296,14 @@ impl World {
         );
         world.shuffled = self.shuffled;
         world.run();
-        assert_eq!(world.log.phase(), Phase::Open, "{:?}", world.events);
+        assert_eq!(world.log.phase(), LogPhase::Open, "{:?}", world.events);
         world
     }
 
     pub fn stop(&mut self) {
         self.log.stop(self.now, &mut self.fx);
         self.run();
-        assert_eq!(self.log.phase(), Phase::Closed, "{:?}", self.events);
+        assert_eq!(self.log.phase(), LogPhase::Closed, "{:?}", self.events);
         assert_eq!(self.events.last(), Some(&LogEvent::Closed));
     }
 

@@ -1,6 +1,6 @@
 //! Appending, writing, flushing; rolls; full disks.
 
-use ottla_log::{LogConfig, LogEvent, Phase, RefusalKind};
+use ottla_log::{LogConfig, LogEvent, LogPhase, RejectionKind};
 use ottla_machine::{DiskOp, Fault, LeaderEpoch, Offset};
 
 use crate::world::{World, idempotent, plain};
@@ -198,7 +198,7 @@ fn a_full_disk_undoes_exactly_what_was_not_written_and_heals() {
                 }
             }
             assert_eq!(world.log.assigned(), world.log.flushed());
-            assert_eq!(world.log.phase(), Phase::Open);
+            assert_eq!(world.log.phase(), LogPhase::Open);
         }
         assert!(undone > 0, "seed {seed} never met the full disk");
         world.disk.media.resize(1 << 40);
@@ -248,13 +248,13 @@ fn a_broken_disk_takes_the_log_offline() {
     world.disk.write_fails = Some((0, Fault::Broken));
     world.append(plain(1, 10, 999_000), 0).expect("appended");
     world.run();
-    assert_eq!(world.log.phase(), Phase::Offline(Fault::Broken));
+    assert_eq!(world.log.phase(), LogPhase::Offline(Fault::Broken));
     assert!(matches!(
         world.events.last(),
         Some(LogEvent::Offline(Fault::Broken, _))
     ));
     let refused = world.append(plain(1, 10, 999_000), 0).expect_err("offline");
-    assert_eq!(refused.kind, RefusalKind::Storage);
+    assert_eq!(refused.kind, RejectionKind::Storage);
     assert_eq!(world.log.deadline(), None);
 }
 
@@ -294,5 +294,5 @@ fn a_duplicate_is_answered_with_the_offsets_it_had() {
     let twin = world.append(idempotent(1, 0, 0, 3), 0).expect("known");
     assert!(twin.duplicate);
     let gap = world.append(idempotent(1, 0, 4, 3), 0).expect_err("a gap");
-    assert_eq!(gap.kind, RefusalKind::OutOfOrderSequence);
+    assert_eq!(gap.kind, RejectionKind::OutOfOrderSequence);
 }

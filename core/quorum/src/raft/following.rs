@@ -281,7 +281,7 @@ impl Quorum {
                 break;
             }
             let log = self.log.as_mut().expect("a member's log is open");
-            if let Err(refusal) = log.follow(now, batch.bytes.clone()) {
+            if let Err(refusal) = log.append_as_follower(now, batch.bytes.clone()) {
                 let text = format!("{DIR}: {}; it is fetched again", refusal.message);
                 fx.note(Level::Warn, text);
                 self.pause_fetching(now, limits::TROUBLE_MS);

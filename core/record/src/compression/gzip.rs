@@ -10,12 +10,12 @@ use crate::Malformed;
 
 const DEFAULT_LEVEL: i32 = 6;
 
-pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
+pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
     let mut decoder = MultiGzDecoder::new(packed);
     read_bounded(&mut decoder.by_ref(), packed.len(), limit)
 }
 
-pub(super) fn pack(level: Option<i32>, bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
+pub(super) fn compress(level: Option<i32>, bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
     let mut encoder = GzEncoder::new(out, self::level(level));
     encoder.write_all(bytes)?;
     encoder.finish().map(drop)

@@ -40,7 +40,7 @@ struct Frame {
     content_checksum: bool,
 }
 
-pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
+pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
     let mut cursor = Cursor(packed);
     let frame = frame(&mut cursor)?;
     let mut out = Vec::new();
@@ -51,7 +51,7 @@ pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
         }
         let block = take(&mut cursor, (length & !STORED) as usize)?;
         if frame.block_checksum && word(&mut cursor)? != XxHash32::oneshot(0, block) {
-            return Err(Malformed::Packed);
+            return Err(Malformed::Decompression);
         }
         let fits = if length & STORED == 0 {
             unpack_block(block, frame.block_max, limit, &mut out)?
@@ -70,17 +70,17 @@ pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
     if size_is_right && content_is_right && cursor.is_empty() {
         Ok(Front::Whole(out))
     } else {
-        Err(Malformed::Packed)
+        Err(Malformed::Decompression)
     }
 }
 
 fn frame(cursor: &mut Cursor<'_>) -> Result<Frame, Malformed> {
     if take(cursor, MAGIC.len())? != MAGIC {
-        return Err(Malformed::Packed);
+        return Err(Malformed::Decompression);
     }
     let descriptor = cursor.0;
     let &[flags, block_size] = take(cursor, 2)? else {
-        return Err(Malformed::Packed);
+        return Err(Malformed::Decompression);
     };
     let content_size = match flags & CONTENT_SIZE {
         0 => None,
@@ -96,10 +96,10 @@ fn frame(cursor: &mut Cursor<'_>) -> Result<Frame, Malformed> {
         0x50 => 256 << 10,
         0x60 => 1 << 20,
         0x70 => 4 << 20,
-        _ => return Err(Malformed::Packed),
+        _ => return Err(Malformed::Decompression),
     };
     if !known || !checksum_is_right {
-        return Err(Malformed::Packed);
+        return Err(Malformed::Decompression);
     }
     Ok(Frame {
         block_max,
@@ -129,7 +129,7 @@ fn unpack_block(
             out.truncate(begin);
             Ok(false)
         }
-        Err(_) => Err(Malformed::Packed),
+        Err(_) => Err(Malformed::Decompression),
     }
 }
 
@@ -141,7 +141,7 @@ fn store_block(
     out: &mut Vec<u8>,
 ) -> Result<bool, Malformed> {
     if block.len() > block_max {
-        return Err(Malformed::Packed);
+        return Err(Malformed::Decompression);
     }
     let begin = out.len();
     if block.len() > limit - begin {
@@ -153,14 +153,14 @@ fn store_block(
 }
 
 fn take<'a>(cursor: &mut Cursor<'a>, len: usize) -> Result<&'a [u8], Malformed> {
-    cursor.take(len).map_err(|_| Malformed::Packed)
+    cursor.take(len).map_err(|_| Malformed::Decompression)
 }
 
 fn word(cursor: &mut Cursor<'_>) -> Result<u32, Malformed> {
     take(cursor, 4)?
         .first_chunk()
         .map(|word| u32::from_le_bytes(*word))
-        .ok_or(Malformed::Packed)
+        .ok_or(Malformed::Decompression)
 }
 
 /// The frame settings that Kafka writes: 64 KiB blocks, no content size and no checksums.
@@ -170,7 +170,7 @@ pub(super) fn frame_info() -> FrameInfo {
         .block_mode(BlockMode::Independent)
 }
 
-pub(super) fn pack(bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
+pub(super) fn compress(bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
     let mut encoder = FrameEncoder::with_frame_info(frame_info(), out);
     encoder.write_all(bytes)?;
     encoder.finish().map(drop).map_err(Error::from)

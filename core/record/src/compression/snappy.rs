@@ -22,7 +22,7 @@ const BLOCK_LEN: usize = 32 * 1024;
 /// higher ratio is invalid.
 const DENSEST: usize = 22;
 
-pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
+pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
     let mut out = Vec::new();
     if !packed.starts_with(&MAGIC) {
         return Ok(match unpack_block(packed, limit, &mut out)? {
@@ -31,9 +31,11 @@ pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
         });
     }
     let mut cursor = Cursor(packed);
-    cursor.take(FRAMING_LEN).map_err(|_| Malformed::Packed)?;
+    cursor
+        .take(FRAMING_LEN)
+        .map_err(|_| Malformed::Decompression)?;
     while !cursor.is_empty() {
-        let block = next_block(&mut cursor).map_err(|_| Malformed::Packed)?;
+        let block = next_block(&mut cursor).map_err(|_| Malformed::Decompression)?;
         if !unpack_block(block, limit, &mut out)? {
             return Ok(Front::Cut(out));
         }
@@ -52,9 +54,9 @@ fn next_block<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
 /// Decompresses a block and appends it to `out`. Returns `false` if it would exceed `limit`. The
 /// declared length is checked before anything is allocated.
 fn unpack_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<bool, Malformed> {
-    let len = decompress_len(block).map_err(|_| Malformed::Packed)?;
+    let len = decompress_len(block).map_err(|_| Malformed::Decompression)?;
     if len > block.len().saturating_mul(DENSEST) {
-        return Err(Malformed::Packed);
+        return Err(Malformed::Decompression);
     }
     let begin = out.len();
     if len > limit - begin {
@@ -63,11 +65,11 @@ fn unpack_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<bool, M
     grow(out, len, limit);
     match Decoder::new().decompress(block, &mut out[begin..]) {
         Ok(n) if n == len => Ok(true),
-        _ => Err(Malformed::Packed),
+        _ => Err(Malformed::Decompression),
     }
 }
 
-pub(super) fn pack(bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
+pub(super) fn compress(bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
     out.write_all(&framing())?;
     pack_blocks(bytes, out)
 }

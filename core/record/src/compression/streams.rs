@@ -28,7 +28,7 @@ pub(crate) fn unpacked<'a>(
         Compression::None => Box::new(packed),
         Compression::Gzip => Box::new(MultiGzDecoder::new(packed)),
         // At most 22 times as much.
-        Compression::Snappy => match snappy::unpack(packed, usize::MAX)? {
+        Compression::Snappy => match snappy::decompress(packed, usize::MAX)? {
             Front::Whole(bytes) | Front::Cut(bytes) => Box::new(Cursor::new(bytes)),
         },
         Compression::Lz4 => Box::new(FrameDecoder::new(packed)),
@@ -40,7 +40,7 @@ pub(crate) fn unpacked<'a>(
                 decoder.window_log_max(WINDOW_LOG)?;
                 Ok(decoder)
             });
-            Box::new(decoder.map_err(|_| Malformed::Packed)?)
+            Box::new(decoder.map_err(|_| Malformed::Decompression)?)
         }
     })
 }

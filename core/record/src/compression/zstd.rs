@@ -27,7 +27,7 @@ const FRAME_FRONT: usize = 5;
 /// The library's error code for an output buffer that is too small.
 const TOO_SMALL: ErrorCode = (ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
-pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
+pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
     let room = room(packed)?.min(limit);
     let mut out = Vec::with_capacity(room);
     let mut context = DCtx::create();
@@ -46,12 +46,12 @@ pub(super) fn unpack(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
         wanted = match context.decompress_stream(&mut output, &mut input) {
             Ok(wanted) => wanted,
             Err(TOO_SMALL) if room == limit => return Ok(Front::Cut(out)),
-            Err(_) => return Err(Malformed::Packed),
+            Err(_) => return Err(Malformed::Decompression),
         };
         at += input.pos;
     }
     if wanted != 0 {
-        return Err(Malformed::Packed); // the last frame is torn
+        return Err(Malformed::Decompression); // the last frame is torn
     }
     assert!(out.len() <= limit, "P1: {} bytes within {limit}", out.len());
     Ok(Front::Whole(out))
@@ -62,11 +62,11 @@ fn room(packed: &[u8]) -> Result<usize, Malformed> {
     let most = packed.len().saturating_mul(DENSEST);
     match decompress_bound(packed) {
         Ok(bound) => Ok(usize::try_from(bound).map_or(most, |bound| bound.min(most))),
-        Err(_) => Err(Malformed::Packed),
+        Err(_) => Err(Malformed::Decompression),
     }
 }
 
-pub(super) fn pack(level: Option<i32>, bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
+pub(super) fn compress(level: Option<i32>, bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
     // A block is packed where it will stand, and the library is sure of its place only with one to spare.
     let room = compress_bound(bytes.len()).min(out.limit.saturating_add(BLOCK));
     let mut packed = Vec::with_capacity(room);

@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use ottla_record::{
-    Batch, Builder, BuilderSettings, Compression, HEADER_LEN, Header, Malformed, pack, unpack,
+    Batch, Builder, BuilderSettings, Compression, HEADER_LEN, Header, Malformed, compress,
+    decompress,
 };
 
 use crate::samples::{batch, runs};
@@ -17,9 +18,9 @@ fn what_was_packed_comes_back() {
     for codec in Compression::ALL {
         for (i, run) in runs().iter().enumerate() {
             for level in [None, Some(1), Some(9), Some(-1)] {
-                let packed = pack(codec, level, run);
+                let packed = compress(codec, level, run);
                 assert_eq!(
-                    unpack(codec, &packed, run.len()).as_ref(),
+                    decompress(codec, &packed, run.len()).as_ref(),
                     Ok(run),
                     "{} run {i} level {level:?}",
                     codec.name()
@@ -47,10 +48,10 @@ fn the_numbers_of_the_codecs_are_kafkas() {
 fn one_byte_over_the_limit_is_too_large() {
     for codec in Compression::ALL {
         for run in runs().iter().filter(|run| !run.is_empty()) {
-            let packed = pack(codec, None, run);
+            let packed = compress(codec, None, run);
             for limit in [0, 1, run.len() / 2, run.len() - 1] {
                 assert_eq!(
-                    unpack(codec, &packed, limit.min(run.len() - 1)),
+                    decompress(codec, &packed, limit.min(run.len() - 1)),
                     Err(Malformed::TooLarge),
                     "{}",
                     codec.name()
@@ -67,7 +68,7 @@ fn a_bomb_stops_at_the_limit() {
         .into_iter()
         .filter(|codec| *codec != Compression::None)
     {
-        let packed = pack(codec, None, &zeros);
+        let packed = compress(codec, None, &zeros);
         assert!(
             packed.len() < BOMB / 10,
             "{} is no bomb at {} bytes",
@@ -75,13 +76,13 @@ fn a_bomb_stops_at_the_limit() {
             packed.len()
         );
         assert_eq!(
-            unpack(codec, &packed, 64 << 10),
+            decompress(codec, &packed, 64 << 10),
             Err(Malformed::TooLarge),
             "{}",
             codec.name()
         );
         assert_eq!(
-            unpack(codec, &packed, BOMB).map(|out| out.len()),
+            decompress(codec, &packed, BOMB).map(|out| out.len()),
             Ok(BOMB),
             "{}",
             codec.name()
@@ -91,7 +92,7 @@ fn a_bomb_stops_at_the_limit() {
 
 /// The batch with another header and other packed records.
 fn repacked(header: Header, codec: Compression, records: &[u8]) -> Vec<u8> {
-    let packed = pack(codec, None, records);
+    let packed = compress(codec, None, records);
     let header = Header {
         batch_length: (HEADER_LEN + packed.len() - 12) as i32,
         attributes: codec.bits(),
@@ -104,7 +105,7 @@ fn repacked(header: Header, codec: Compression, records: &[u8]) -> Vec<u8> {
 fn a_survey_of_too_much_tells_what_is_wrong_with_what_it_saw() {
     let plain = batch(Compression::None);
     let plain = Batch::parse(&plain).expect("a batch");
-    let (header, records) = (*plain.header(), plain.packed());
+    let (header, records) = (*plain.header(), plain.payload());
     let count = header.records_count;
     let fewer = Header {
         records_count: count - 1,
@@ -161,7 +162,7 @@ fn records_are_shown_within_any_limit_that_holds_the_largest_twice() {
     }
     let plain = builder.finish();
     let plain = Batch::parse(&plain).expect("a batch");
-    let (header, records) = (*plain.header(), plain.packed());
+    let (header, records) = (*plain.header(), plain.payload());
     let all = shown(&plain, 0).expect("borrowed");
     assert_eq!(all.len(), header.records_count as usize);
     let fewer = Header {
@@ -224,31 +225,34 @@ fn an_announced_length_is_not_believed() {
     // Raw snappy that announces 4 GiB, framed and unframed.
     let announced = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00, b'x'];
     assert_eq!(
-        unpack(Compression::Snappy, &announced, usize::MAX),
-        Err(Malformed::Packed)
+        decompress(Compression::Snappy, &announced, usize::MAX),
+        Err(Malformed::Decompression)
     );
-    let mut framed = pack(Compression::Snappy, None, b"");
+    let mut framed = compress(Compression::Snappy, None, b"");
     framed.extend_from_slice(&7u32.to_be_bytes());
     framed.extend_from_slice(&announced);
     assert_eq!(
-        unpack(Compression::Snappy, &framed, usize::MAX),
-        Err(Malformed::Packed)
+        decompress(Compression::Snappy, &framed, usize::MAX),
+        Err(Malformed::Decompression)
     );
     // A snappy frame whose block would be 4 GiB.
-    let mut framed = pack(Compression::Snappy, None, b"");
+    let mut framed = compress(Compression::Snappy, None, b"");
     framed.extend_from_slice(&[0xff; 8]);
     assert_eq!(
-        unpack(Compression::Snappy, &framed, usize::MAX),
-        Err(Malformed::Packed)
+        decompress(Compression::Snappy, &framed, usize::MAX),
+        Err(Malformed::Decompression)
     );
 }
 
 #[test]
 fn gzip_and_zstd_may_come_in_pieces() {
     for codec in [Compression::Gzip, Compression::Zstd] {
-        let mut packed = pack(codec, None, b"one ");
-        packed.extend_from_slice(&pack(codec, None, b"two"));
-        assert_eq!(unpack(codec, &packed, 100).as_deref(), Ok(&b"one two"[..]));
+        let mut packed = compress(codec, None, b"one ");
+        packed.extend_from_slice(&compress(codec, None, b"two"));
+        assert_eq!(
+            decompress(codec, &packed, 100).as_deref(),
+            Ok(&b"one two"[..])
+        );
     }
 }
 
@@ -259,7 +263,7 @@ fn snappy_needs_no_frame() {
             .compress_vec(&run)
             .expect("snappy packs anything");
         assert_eq!(
-            unpack(Compression::Snappy, &raw, run.len()).as_ref(),
+            decompress(Compression::Snappy, &raw, run.len()).as_ref(),
             Ok(&run)
         );
     }
@@ -288,12 +292,12 @@ fn lz4_frames_of_other_writers_are_read() {
             for info in [plain, sized, checked] {
                 let packed = lz4_frame(info, &run);
                 assert_eq!(
-                    unpack(Compression::Lz4, &packed, run.len()).as_ref(),
+                    decompress(Compression::Lz4, &packed, run.len()).as_ref(),
                     Ok(&run)
                 );
                 assert_eq!(
-                    unpack(Compression::Lz4, &packed[..packed.len() - 1], run.len()),
-                    Err(Malformed::Packed)
+                    decompress(Compression::Lz4, &packed[..packed.len() - 1], run.len()),
+                    Err(Malformed::Decompression)
                 );
             }
         }
@@ -305,25 +309,25 @@ fn lz4_frames_that_no_consumer_could_read_are_refused() {
     let run = &runs()[4];
     let packed = lz4_frame(FrameInfo::new().block_mode(BlockMode::Linked), run);
     assert_eq!(
-        unpack(Compression::Lz4, &packed, run.len()),
-        Err(Malformed::Packed)
+        decompress(Compression::Lz4, &packed, run.len()),
+        Err(Malformed::Decompression)
     );
-    let right = pack(Compression::Lz4, None, run);
+    let right = compress(Compression::Lz4, None, run);
     let mut wrong = right.clone();
     wrong[6] ^= 1; // the header's checksum
     assert_eq!(
-        unpack(Compression::Lz4, &wrong, run.len()),
-        Err(Malformed::Packed)
+        decompress(Compression::Lz4, &wrong, run.len()),
+        Err(Malformed::Decompression)
     );
     let mut longer = right.clone();
     longer.push(0);
     assert_eq!(
-        unpack(Compression::Lz4, &longer, run.len()),
-        Err(Malformed::Packed)
+        decompress(Compression::Lz4, &longer, run.len()),
+        Err(Malformed::Decompression)
     );
     // Without the four bytes that end it, a frame is torn.
     assert_eq!(
-        unpack(Compression::Lz4, &right[..right.len() - 4], run.len()),
-        Err(Malformed::Packed)
+        decompress(Compression::Lz4, &right[..right.len() - 4], run.len()),
+        Err(Malformed::Decompression)
     );
 }

@@ -1,6 +1,8 @@
 //! Torn, flipped and invented bytes: an answer every time, and never one that is larger than allowed.
 
-use ottla_record::{Batch, Batches, Compression, HEADER_LEN, Header, Malformed, pack, unpack};
+use ottla_record::{
+    Batch, Batches, Compression, HEADER_LEN, Header, Malformed, compress, decompress,
+};
 
 use crate::samples::{Dice, batch, runs};
 
@@ -23,7 +25,7 @@ fn question(bytes: &[u8]) {
     let survey = batch.survey(LIMIT);
     if let Ok(survey) = survey {
         assert_eq!(shallow, Ok(()));
-        assert!(survey.unpacked <= LIMIT.max(batch.packed().len()));
+        assert!(survey.unpacked <= LIMIT.max(batch.payload().len()));
     }
     if header.compression() == Ok(Compression::None) {
         assert_eq!(shallow, survey.map(drop));
@@ -85,16 +87,18 @@ fn packed_runs_torn() {
             .iter()
             .filter(|run| (1..=40_000).contains(&run.len()))
         {
-            let packed = pack(codec, None, run);
+            let packed = compress(codec, None, run);
             let step = (packed.len() / 500).max(1);
             for len in (0..packed.len()).step_by(step) {
-                match unpack(codec, &packed[..len], run.len()) {
+                match decompress(codec, &packed[..len], run.len()) {
                     Ok(part) => assert!(
                         part.len() < run.len() && run.starts_with(&part),
                         "{} at {len}",
                         codec.name()
                     ),
-                    Err(error) => assert_eq!(error, Malformed::Packed, "{} at {len}", codec.name()),
+                    Err(error) => {
+                        assert_eq!(error, Malformed::Decompression, "{} at {len}", codec.name())
+                    }
                 }
             }
         }
@@ -144,7 +148,7 @@ fn invented_bytes() {
         question(&noise);
         question(&fitted(&noise));
         for codec in Compression::ALL {
-            if let Ok(out) = unpack(codec, &noise, LIMIT) {
+            if let Ok(out) = decompress(codec, &noise, LIMIT) {
                 assert!(out.len() <= LIMIT);
             }
         }
@@ -159,17 +163,17 @@ fn packed_runs_changed() {
     let mut dice = Dice::new(17);
     for codec in Compression::ALL {
         for run in runs().iter().filter(|run| !run.is_empty()) {
-            let packed = pack(codec, None, run);
+            let packed = compress(codec, None, run);
             for _ in 0..40 {
                 let mut changed = packed.clone();
                 let at = dice.below(changed.len().min(64));
                 changed[at] = dice.next() as u8;
                 let at = dice.below(changed.len());
                 changed[at] = dice.next() as u8;
-                match unpack(codec, &changed, LIMIT) {
+                match decompress(codec, &changed, LIMIT) {
                     Ok(out) => assert!(out.len() <= LIMIT),
                     Err(error) => assert!(
-                        matches!(error, Malformed::Packed | Malformed::TooLarge),
+                        matches!(error, Malformed::Decompression | Malformed::TooLarge),
                         "{error}"
                     ),
                 }

@@ -280,7 +280,7 @@ fn batches_of_foreign_clients_unpack() {
         let codec = batch.header().compression().expect("a codec");
         batch.check_shallow().expect("well formed");
         batch.survey(LIMIT).expect("well formed within");
-        raw_snappy |= codec == Compression::Snappy && !batch.packed().starts_with(b"\x82SNAPPY");
+        raw_snappy |= codec == Compression::Snappy && !batch.payload().starts_with(b"\x82SNAPPY");
         codecs.insert(codec);
         assert_eq!(
             batch.records(0).map(drop).err(),

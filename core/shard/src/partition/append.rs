@@ -12,7 +12,9 @@
 //!   `Replica::advance`.
 //! - A2: a validated append at the front of the queue has a replica to append to.
 
-use ottla_log::{BeginTransaction, LogJob, Origin, Prepared, Ready, Refusal, RefusalKind};
+use ottla_log::{
+    AppendRejection, BeginTransaction, LogJob, Origin, Prepared, Ready, RejectionKind,
+};
 use ottla_machine::{DiskOutput, Effects, Fault, Now, Offset, Owner, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Acks, Promise, Released};
@@ -28,7 +30,7 @@ use crate::{Answer, Append, Appended, Refused, Shard, ShardReply, Timer};
 enum Next {
     Refuse(Ticket, ErrorCode),
     /// It is validated, and right or wrong.
-    Append(Result<Ready, Refusal>),
+    Append(Result<Ready, AppendRejection>),
     /// It would begin a transaction, of which the coordinator does not know yet.
     Verify(BeginTransaction),
     /// Validating it is more than a step's work.
@@ -141,7 +143,7 @@ impl Shard {
         &mut self,
         now: Now,
         job: u64,
-        validated: Result<Ready, Refusal>,
+        validated: Result<Ready, AppendRejection>,
         fx: &mut Effects<Shard>,
     ) {
         let begun = self.ended(job);
@@ -170,7 +172,7 @@ impl Shard {
         &mut self,
         now: Now,
         slot: u32,
-        validated: Result<Ready, Refusal>,
+        validated: Result<Ready, AppendRejection>,
         fx: &mut Effects<Shard>,
     ) {
         let partition = &mut self.partitions[slot];
@@ -365,21 +367,21 @@ fn acks(number: i16) -> Acks {
 }
 
 /// Kafka tells the log's start with refusals that came from the records themselves.
-pub(crate) fn refusal_of(refusal: Refusal, log_start_offset: Offset) -> Refused {
+pub(crate) fn refusal_of(refusal: AppendRejection, log_start_offset: Offset) -> Refused {
     let (error, from_log) = match refusal.kind {
-        RefusalKind::Corrupt => (ErrorCode::CorruptMessage, false),
-        RefusalKind::InvalidRecord => (ErrorCode::InvalidRecord, true),
-        RefusalKind::OldFormat => (ErrorCode::UnsupportedForMessageFormat, true),
-        RefusalKind::UnknownCodec => (ErrorCode::UnsupportedCompressionType, true),
-        RefusalKind::TooLarge => (ErrorCode::MessageTooLarge, false),
-        RefusalKind::LargerThanSegment => (ErrorCode::RecordListTooLarge, false),
-        RefusalKind::InvalidTimestamp => (ErrorCode::InvalidTimestamp, true),
-        RefusalKind::OutOfOrderSequence => (ErrorCode::OutOfOrderSequenceNumber, true),
-        RefusalKind::InvalidProducerEpoch => (ErrorCode::InvalidProducerEpoch, true),
-        RefusalKind::NoTransactionalId => (ErrorCode::TransactionalIdAuthorizationFailed, false),
-        RefusalKind::InvalidTransaction => (ErrorCode::InvalidTxnState, true),
-        RefusalKind::FencedCoordinator => (ErrorCode::TransactionCoordinatorFenced, true),
-        RefusalKind::Storage => (ErrorCode::KafkaStorageError, false),
+        RejectionKind::Corrupt => (ErrorCode::CorruptMessage, false),
+        RejectionKind::InvalidRecord => (ErrorCode::InvalidRecord, true),
+        RejectionKind::OldFormat => (ErrorCode::UnsupportedForMessageFormat, true),
+        RejectionKind::UnknownCodec => (ErrorCode::UnsupportedCompressionType, true),
+        RejectionKind::TooLarge => (ErrorCode::MessageTooLarge, false),
+        RejectionKind::LargerThanSegment => (ErrorCode::RecordListTooLarge, false),
+        RejectionKind::InvalidTimestamp => (ErrorCode::InvalidTimestamp, true),
+        RejectionKind::OutOfOrderSequence => (ErrorCode::OutOfOrderSequenceNumber, true),
+        RejectionKind::InvalidProducerEpoch => (ErrorCode::InvalidProducerEpoch, true),
+        RejectionKind::NoTransactionalId => (ErrorCode::TransactionalIdAuthorizationFailed, false),
+        RejectionKind::InvalidTransaction => (ErrorCode::InvalidTxnState, true),
+        RejectionKind::FencedCoordinator => (ErrorCode::TransactionCoordinatorFenced, true),
+        RejectionKind::Storage => (ErrorCode::KafkaStorageError, false),
     };
     Refused {
         error,

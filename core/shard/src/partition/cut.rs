@@ -16,7 +16,7 @@
 //! Shutdown waits for a log that is opening and leaves the others unchanged. The next run detects
 //! again that they need truncation.
 
-use ottla_log::Phase;
+use ottla_log::LogPhase;
 use ottla_machine::{Effects, Emit, Level, Now, Offset, Time, sometimes};
 
 use crate::Shard;
@@ -112,12 +112,12 @@ impl Shard {
         reopening.closed_at = now.mono;
         self.schedule.checkpointing |= reopening.save.is_some();
         self.schedule.cuts.push(slot);
-        self.open_cut();
+        self.open_truncated();
     }
 
     /// Checkpoints of a log directory are durable.
     pub(crate) fn cuts_saved(&mut self) {
-        self.open_cut();
+        self.open_truncated();
         let mut waiting = self.schedule.cuts.iter();
         // That save had begun before theirs was wanted.
         self.schedule.checkpointing |= waiting.any(|slot| !self.is_cut_saved(*slot));
@@ -130,11 +130,11 @@ impl Shard {
     }
 
     /// Opens the logs again that wait for nothing more.
-    pub(crate) fn open_cut(&mut self) {
+    pub(crate) fn open_truncated(&mut self) {
         for slot in std::mem::take(&mut self.schedule.cuts) {
             let partition = self.partitions.get(slot);
             let waits =
-                |it: &&Partition| it.reopening.is_some() && it.phase() == Some(Phase::Closed);
+                |it: &&Partition| it.reopening.is_some() && it.phase() == Some(LogPhase::Closed);
             let Some(reopening) = partition.filter(waits).and_then(|it| it.reopening) else {
                 continue; // its topic was deleted
             };

@@ -153,7 +153,7 @@ impl DirectoryCheck {
 
     fn on_loaded(&mut self, loading: Loading, fx: &mut impl Emit) -> Checked {
         match loading {
-            Loading::Going => Checked::Going,
+            Loading::Pending => Checked::Going,
             Loading::Done(bytes) => match parse_partition_metadata(&bytes) {
                 Ok(id) if id == self.topic_id => Checked::Ours,
                 Ok(id) if is_nearly(&id, &self.topic_id) => {

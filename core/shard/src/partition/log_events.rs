@@ -1,6 +1,6 @@
 //! Handles log events and their consequences for the partition and its waiters.
 
-use ottla_log::{LogEvent, Phase};
+use ottla_log::{LogEvent, LogPhase};
 use ottla_machine::{Effects, Fault, Now, sometimes};
 
 use crate::partition::Wait;
@@ -48,7 +48,7 @@ impl Shard {
                 LogEvent::Cleaned => self.on_cleaned(now, slot),
                 LogEvent::Renamed(name) => self.on_renamed(slot, name),
                 LogEvent::FileToClose(file) => self.files_to_close.add(now.mono, file),
-                LogEvent::Damaged(why) => self.on_log_damaged(now, slot, &why, fx),
+                LogEvent::Corrupt(why) => self.on_log_damaged(now, slot, &why, fx),
                 LogEvent::Offline(_, why) => self.on_log_offline(now, slot, why, fx),
                 LogEvent::Closed => self.on_closed(now, slot, fx),
             }
@@ -81,7 +81,9 @@ impl Shard {
         };
         let (dir, leaving) = (partition.dir, partition.leaving);
         let passing = match partition.phase() {
-            Some(Phase::Offline(fault @ (Fault::Full | Fault::Busy))) if partition.opening => fault,
+            Some(LogPhase::Offline(fault @ (Fault::Full | Fault::Busy))) if partition.opening => {
+                fault
+            }
             _ => return self.offline(dir, why, fx),
         };
         if let (true, Some(replica)) = (leaving, partition.replica_mut()) {

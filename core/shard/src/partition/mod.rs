@@ -36,7 +36,7 @@ pub(crate) mod watches;
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
-use ottla_log::Phase;
+use ottla_log::LogPhase;
 use ottla_machine::{Name, Names, Offset};
 
 use ottla_replica::Replica;
@@ -164,7 +164,7 @@ impl Partition {
     }
 
     /// The log's phase; `None` if there is no log yet.
-    pub fn phase(&self) -> Option<Phase> {
+    pub fn phase(&self) -> Option<LogPhase> {
         self.replica().map(|replica| replica.log().phase())
     }
 
@@ -179,7 +179,7 @@ impl Partition {
 
     /// Whether the log accepts appends and queries.
     pub fn is_open(&self) -> bool {
-        let open = |replica: &Replica| replica.log().phase() == Phase::Open;
+        let open = |replica: &Replica| replica.log().phase() == LogPhase::Open;
         !self.opening && !self.leaving && self.replica().is_some_and(open)
     }
 

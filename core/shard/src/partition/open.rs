@@ -436,7 +436,7 @@ impl Shard {
         let mut log = match &mut partition.reopening {
             Some(reopening) => {
                 reopening.begun = true;
-                Log::open_cut(place, config, start, reopening.end, now, fx)
+                Log::open_truncated(place, config, start, reopening.end, now, fx)
             }
             None => Log::open(place, config, start, now, fx),
         };

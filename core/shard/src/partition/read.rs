@@ -10,7 +10,7 @@
 //! - N2: a query waits for missing data at most [`limits::FAULTS`] times. Opening a segment counts
 //!   only if it is the same segment as before, because a log may have many.
 
-use ottla_log::{Absent, Found, Phase};
+use ottla_log::{Absent, Found, LogPhase};
 use ottla_machine::{
     Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Parts, plant, sometimes,
 };
@@ -94,15 +94,19 @@ impl Shard {
             Stage::Named | Stage::Queued | Stage::Looking(_) => return Err(Lack::Open),
         };
         match replica.log().phase() {
-            Phase::Open if !partition.opening => {}
-            Phase::Open | Phase::Opening => return Err(Lack::Open),
-            Phase::Offline(_) | Phase::Damaged => return Err(ErrorCode::KafkaStorageError.into()),
-            Phase::Closing | Phase::Closed
+            LogPhase::Open if !partition.opening => {}
+            LogPhase::Open | LogPhase::Opening => return Err(Lack::Open),
+            LogPhase::Offline(_) | LogPhase::Corrupt => {
+                return Err(ErrorCode::KafkaStorageError.into());
+            }
+            LogPhase::Closing | LogPhase::Closed
                 if partition.relocating && partition.reopening.is_none() =>
             {
                 return Err(Lack::Open);
             }
-            Phase::Closing | Phase::Closed => return Err(ErrorCode::NotLeaderOrFollower.into()),
+            LogPhase::Closing | LogPhase::Closed => {
+                return Err(ErrorCode::NotLeaderOrFollower.into());
+            }
         }
         match &asked.what {
             What::Read(read) => self.answer_read(partition, replica, read, asked.end),
@@ -309,7 +313,7 @@ impl Shard {
                 return self.park(slot, Wait::Warm(base), asked, fx);
             }
             // Seen before: these are refusals.
-            Absent::OutOfRange | Absent::Closed | Absent::Damaged(_) => return,
+            Absent::OutOfRange | Absent::Closed | Absent::Corrupt(_) => return,
         };
         if let Asker::Now(ticket) = asked.asker {
             asked.asker = Asker::Waits(self.tickets.park(ticket));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{Effect, Peer, Want, Why};
+use ottla_machine::{CloseReason, Effect, Peer, Want};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -123,11 +123,13 @@ impl World {
                 assert!(!client.closed, "closed once");
                 client.closed = true;
                 if !client.deaf {
-                    self.events.push_back(Event::Closed(conn, Why::Asked));
+                    self.events
+                        .push_back(Event::Closed(conn, CloseReason::Requested));
                 }
             }
             Effect::Connect(conn, _) if self.refuses => {
-                self.events.push_back(Event::Closed(conn, Why::Refused));
+                self.events
+                    .push_back(Event::Closed(conn, CloseReason::Refused));
             }
             // Nobody answers there.
             Effect::Connect(..) => {}
