@@ -1,17 +1,18 @@
 //! The file descriptor cache. A machine may have more open files than the process has descriptors,
 //! so the least recently used files release theirs and are reopened on demand.
 //!
-//! - V1: a file releases its descriptor only if it has no outstanding calls or queued ranges and
-//!   all of its writes are synced. Otherwise, a later writeback error would go unreported.
-//! - V2: a file without a descriptor can be reopened by name. Before that name is renamed, replaced
-//!   or removed, the file gets a descriptor and keeps it.
+//! - Sync before release: a file releases its descriptor only if it has no outstanding calls or
+//!   queued ranges and all of its writes are synced. Otherwise, a later writeback error would go
+//!   unreported.
+//! - Reopen by name: a file without a descriptor can be reopened by name. Before that name is
+//!   renamed, replaced or removed, the file gets a descriptor and keeps it.
 //!
 //! | State | Event | Next state |
 //! |---|---|---|
-//! | held | too many descriptors are held, and V1 is satisfied | closing |
+//! | held | too many descriptors are held, and the file is idle and synced | closing |
 //! | held | too many are held, and the file only needs a sync | held, with a sync issued |
-//! | closing | `CloseFile` completes | given back |
-//! | given back | a call or V2 needs the descriptor | opening; calls are queued |
+//! | closing | `CloseFile` completes | released |
+//! | released | a call, rename or removal needs the descriptor | opening; calls are queued |
 //! | opening | `Openat` completes | held; queued calls are issued in order |
 
 use std::collections::{BTreeMap, VecDeque};
@@ -31,7 +32,7 @@ pub(crate) type Outgoing = (Waiting, Lane, Dir, FileCall);
 pub(crate) enum Descriptor {
     Held,
     Closing,
-    GivenBack,
+    Released,
     Opening,
 }
 
@@ -53,7 +54,7 @@ pub(crate) struct Descriptors {
     late: Vec<u32>,
     /// Calls that complete without a system call because they need no descriptor or cannot get one,
     /// and their results.
-    answered: VecDeque<(Waiting, CallDone)>,
+    completed: VecDeque<(Waiting, CallDone)>,
 }
 
 impl Descriptors {
@@ -66,7 +67,7 @@ impl Descriptors {
             time: 0,
             waiting: BTreeMap::new(),
             late: Vec::new(),
-            answered: VecDeque::new(),
+            completed: VecDeque::new(),
         }
     }
 
@@ -87,33 +88,33 @@ impl Descriptors {
 
 impl Disk {
     /// Takes the next result that was produced without a system call.
-    pub(crate) fn answered(&mut self) -> Option<(Waiting, CallDone)> {
-        self.descriptors.answered.pop_front()
+    pub(crate) fn completed(&mut self) -> Option<(Waiting, CallDone)> {
+        self.descriptors.completed.pop_front()
     }
 
     /// Records that a file acquired a descriptor, and evicts others if there are too many.
-    pub(crate) fn got_descriptor(&mut self, place: u32) {
+    pub(crate) fn got_descriptor(&mut self, slot: u32) {
         let descriptors = &mut self.descriptors;
         descriptors.held += 1;
         descriptors.time += 1;
-        let (key, time) = (self.table.places.key(place), descriptors.time);
-        self.table.open(place).used = time;
+        let (key, time) = (self.table.slots.key(slot), descriptors.time);
+        self.table.open(slot).used = time;
         descriptors.queue.push_back((key, time));
         if descriptors.queue.len() > 2 * descriptors.held + 64 {
-            let places = &self.table.places;
-            descriptors.queue.retain(|(key, _)| places.has(*key));
+            let slots = &self.table.slots;
+            descriptors.queue.retain(|(key, _)| slots.has(*key));
         }
-        self.give_back(self.descriptors.surplus());
+        self.evict(self.descriptors.surplus());
     }
 
     /// Releases an eighth of the held descriptors, because the process is running out.
     pub(crate) fn spare_descriptors(&mut self) {
-        self.give_back(self.descriptors.held.div_ceil(8));
+        self.evict(self.descriptors.held.div_ceil(8));
     }
 
     /// Releases up to `count` descriptors, least recently used first.
-    fn give_back(&mut self, mut count: usize) {
-        // In the second round the times are known.
+    fn evict(&mut self, mut count: usize) {
+        // The first pass refreshes the entries' last-use times, and the second can rely on them.
         for _ in 0..2 * self.descriptors.queue.len() {
             if count == 0 {
                 return;
@@ -121,49 +122,49 @@ impl Disk {
             let Some((key, used)) = self.descriptors.queue.pop_front() else {
                 return;
             };
-            if !self.table.places.has(key) {
+            if !self.table.slots.has(key) {
                 continue;
             }
-            let place = key as u32;
-            let file = self.table.open(place);
+            let slot = key as u32;
+            let file = self.table.open(slot);
             if file.used != used || !file.is_idle() {
                 self.descriptors.queue.push_back((key, file.used));
                 continue;
             }
             count -= 1;
             if file.is_synced() {
-                self.close_for_now(place);
+                self.close_for_now(slot);
             } else {
                 file.sync_to_close();
                 self.descriptors.leaving += 1;
-                self.stirred.push_back(place);
+                self.runnable.push_back(slot);
             }
         }
     }
 
-    fn close_for_now(&mut self, place: u32) {
+    fn close_for_now(&mut self, slot: u32) {
         self.descriptors.held -= 1;
-        let file = self.table.open(place);
+        let file = self.table.open(slot);
         file.descriptor = Descriptor::Closing;
         let call = FileCall::CloseFile { file: file.fd() };
-        let waiting = Waiting::GiveBack { place };
+        let waiting = Waiting::Release { slot };
         let root = file.root();
         self.ready.push_back((waiting, Lane::Inline, root, call));
     }
 
     /// Called after every sync. Continues the eviction if the sync was issued for one.
-    pub(crate) fn synced_to_close(&mut self, place: u32) {
-        let file = self.table.open(place);
+    pub(crate) fn synced_to_close(&mut self, slot: u32) {
+        let file = self.table.open(slot);
         if !std::mem::take(&mut file.leaving) {
             return;
         }
         self.descriptors.leaving -= 1;
         let idle = file.is_idle() && file.is_synced();
         if idle && self.descriptors.surplus() > 0 {
-            self.close_for_now(place);
+            self.close_for_now(slot);
         } else {
-            let key = self.table.places.key(place);
-            let used = self.table.open(place).used;
+            let key = self.table.slots.key(slot);
+            let used = self.table.open(slot).used;
             self.descriptors.queue.push_back((key, used));
         }
     }
@@ -174,58 +175,59 @@ impl Disk {
         let Some(file) = call.file() else {
             return Some(outgoing);
         };
-        let place = file.0;
-        let file = self.table.open(place);
+        let slot = file.0;
+        let file = self.table.open(slot);
         if file.descriptor == Descriptor::Held {
             self.descriptors.time += 1;
             file.used = self.descriptors.time;
             return Some(outgoing);
         }
-        if matches!(waiting, Waiting::GiveBack { .. }) {
+        if matches!(waiting, Waiting::Release { .. }) {
             return Some(outgoing);
         }
-        let given_back = file.descriptor == Descriptor::GivenBack;
+        let released = file.descriptor == Descriptor::Released;
         let is_done = match call {
-            FileCall::Fdatasync { .. } => true, // V1
-            FileCall::CloseFile { .. } => given_back,
+            // A file releases its descriptor only after all of its writes are synced.
+            FileCall::Fdatasync { .. } => true,
+            FileCall::CloseFile { .. } => released,
             _ => false,
         };
         if is_done {
             let done = CallDone::Plain(Ok(()));
-            self.descriptors.answered.push_back((outgoing.0, done));
+            self.descriptors.completed.push_back((outgoing.0, done));
             return None;
         }
-        let waiting = self.descriptors.waiting.entry(place).or_default();
+        let waiting = self.descriptors.waiting.entry(slot).or_default();
         waiting.push(outgoing);
-        if given_back {
-            self.open_again(place);
+        if released {
+            self.reopen(slot);
         }
         None
     }
 
     /// Handles the completion of the `CloseFile` that released a descriptor.
-    pub(crate) fn gave_back(&mut self, place: u32) {
-        let file = self.table.open(place);
-        file.descriptor = Descriptor::GivenBack;
+    pub(crate) fn on_released(&mut self, slot: u32) {
+        let file = self.table.open(slot);
+        file.descriptor = Descriptor::Released;
         if file.keeps {
-            self.open_again(place);
+            self.reopen(slot);
         }
-        self.go_out(place);
+        self.requeue_waiting(slot);
     }
 
     /// Moves the calls that waited for a descriptor to the front of the ready queue.
-    fn go_out(&mut self, place: u32) {
-        let waiting = self.descriptors.waiting.remove(&place);
+    fn requeue_waiting(&mut self, slot: u32) {
+        let waiting = self.descriptors.waiting.remove(&slot);
         for outgoing in waiting.into_iter().flatten().rev() {
             self.ready.push_front(outgoing);
         }
     }
 
-    fn open_again(&mut self, place: u32) {
-        let file = self.table.open(place);
+    fn reopen(&mut self, slot: u32) {
+        let file = self.table.open(slot);
         file.descriptor = Descriptor::Opening;
         let Some((dir, name)) = file.name.clone() else {
-            return self.cannot_open(place, Errno::NotFound);
+            return self.cannot_open(slot, Errno::NotFound);
         };
         let (file, mode) = (file.fd(), file.mode());
         match self.dirs.path(dir) {
@@ -238,92 +240,92 @@ impl Disk {
                     mode,
                     again: true,
                 };
-                let waiting = Waiting::OpenAgain { place, dir };
+                let waiting = Waiting::Reopen { slot, dir };
                 self.ready.push_back((waiting, Lane::Inline, root, call));
             }
-            Err(NoPath::Held) => self.descriptors.late.push(place),
-            Err(NoPath::Gone) => self.cannot_open(place, Errno::NotFound),
+            Err(NoPath::Held) => self.descriptors.late.push(slot),
+            Err(NoPath::Gone) => self.cannot_open(slot, Errno::NotFound),
         }
     }
 
     /// Retries deferred reopens, after a rename has finished or been postponed.
     pub(crate) fn open_late(&mut self) {
-        for place in std::mem::take(&mut self.descriptors.late) {
-            self.open_again(place);
+        for slot in std::mem::take(&mut self.descriptors.late) {
+            self.reopen(slot);
         }
     }
 
     /// Handles the completion of the `Openat` that reopened a file.
-    pub(crate) fn opened_again(
+    pub(crate) fn on_reopened(
         &mut self,
-        (place, dir): (u32, Dir),
+        (slot, dir): (u32, Dir),
         done: CallDone,
         out: &mut VecDeque<Outcome>,
     ) {
         let CallDone::Opened(result) = done else {
-            panic!("D2: {done:?} is no answer to Openat");
+            panic!("Openat returned {done:?}");
         };
         self.dirs.pass(dir, false);
         match result {
             Ok(opened) => {
-                let file = self.table.open(place);
+                let file = self.table.open(slot);
                 file.descriptor = Descriptor::Held;
                 let (root, before) = (file.root(), file.node);
                 file.node = opened.node;
-                self.table.nodes.remove(&(root, before, place));
-                self.table.nodes.insert((root, opened.node, place));
-                self.go_out(place);
-                self.got_descriptor(place);
+                self.table.nodes.remove(&(root, before, slot));
+                self.table.nodes.insert((root, opened.node, slot));
+                self.requeue_waiting(slot);
+                self.got_descriptor(slot);
             }
             Err(Errno::Interrupted | Errno::NoDescriptors | Errno::NoMemory) => {
-                self.open_again(place);
+                self.reopen(slot);
             }
-            Err(errno) => self.cannot_open(place, errno),
+            Err(errno) => self.cannot_open(slot, errno),
         }
-        // A rename may have waited for the call, a removal for the descriptor.
+        // A rename may be waiting for this call, or a removal for the descriptor.
         self.retry(out);
     }
 
     /// Fails the queued calls of a file that cannot be reopened, because it was removed externally
     /// or the disk failed. Later calls fail in the same way.
-    fn cannot_open(&mut self, place: u32, errno: Errno) {
-        let file = self.table.open(place);
-        file.descriptor = Descriptor::GivenBack;
-        let waiting = self.descriptors.waiting.remove(&place);
+    fn cannot_open(&mut self, slot: u32, errno: Errno) {
+        let file = self.table.open(slot);
+        file.descriptor = Descriptor::Released;
+        let waiting = self.descriptors.waiting.remove(&slot);
         for (waiting, .., call) in waiting.into_iter().flatten() {
             let done = match call {
                 FileCall::CloseFile { .. } => CallDone::Plain(Ok(())),
                 call => call.failed(errno),
             };
-            self.descriptors.answered.push_back((waiting, done));
+            self.descriptors.completed.push_back((waiting, done));
         }
-        if std::mem::take(&mut self.table.open(place).keeps) {
-            // Nothing is there to be kept.
-            self.table.unname(place);
+        if std::mem::take(&mut self.table.open(slot).keeps) {
+            // There is no file left to keep open.
+            self.table.unname(slot);
         }
     }
 
-    /// Pins the descriptors of the files named `name` in `dir` and of all files in `below` (V2).
-    /// Returns whether all of them already have descriptors.
+    /// Pins the descriptors of the files named `name` in `dir` and of all files in `below`, which
+    /// could not be reopened later. Returns whether all of them already have descriptors.
     pub(crate) fn keep_descriptors(&mut self, dir: Dir, name: &Name, below: &[Dir]) -> bool {
         let mut all = true;
-        for place in self.table.named(&self.dirs.aliases(dir), name) {
-            all &= self.keep_descriptor(place);
+        for slot in self.table.named(&self.dirs.aliases(dir), name) {
+            all &= self.keep_descriptor(slot);
         }
-        for place in self.table.below(below) {
-            all &= self.keep_descriptor(place);
+        for slot in self.table.below(below) {
+            all &= self.keep_descriptor(slot);
         }
         all
     }
 
-    fn keep_descriptor(&mut self, place: u32) -> bool {
-        let file = self.table.open(place);
+    fn keep_descriptor(&mut self, slot: u32) -> bool {
+        let file = self.table.open(slot);
         file.keeps = true;
-        if file.descriptor == Descriptor::GivenBack {
-            self.open_again(place);
+        if file.descriptor == Descriptor::Released {
+            self.reopen(slot);
         }
-        // One that cannot be opened has no name any more.
-        let file = self.table.open(place);
+        // A file that cannot be reopened has lost its name.
+        let file = self.table.open(slot);
         file.descriptor == Descriptor::Held || file.name.is_none()
     }
 }

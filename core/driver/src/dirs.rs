@@ -1,7 +1,7 @@
 //! The directory table. A handle maps to a parent and a name rather than a path, so it stays valid
 //! across renames.
 //!
-//! D1: while a directory is being renamed, no outstanding call has a path through it.
+//! Exclusive rename: while a directory is being renamed, no outstanding call has a path through it.
 //!
 //! | State | Entered when |
 //! |---|---|
@@ -16,7 +16,7 @@ use ottla_machine::{Dir, Name};
 use crate::call::Path;
 
 #[derive(Clone, Debug)]
-struct Place {
+struct DirNode {
     /// `None` for a root.
     parent: Option<(Dir, Name)>,
     /// The number of outstanding calls with a path through this directory.
@@ -37,7 +37,7 @@ pub(crate) enum NoPath {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dirs {
-    places: BTreeMap<Dir, Place>,
+    nodes: BTreeMap<Dir, DirNode>,
     /// The handles of each name. A directory has more than one if `MakeDir` was repeated. `None`
     /// sorts before all names and serves as a range bound.
     by_name: BTreeSet<(Dir, Option<Name>, Dir)>,
@@ -45,7 +45,7 @@ pub(crate) struct Dirs {
 
 impl Dirs {
     pub(crate) fn new(roots: impl IntoIterator<Item = Dir>) -> Dirs {
-        let place = || Place {
+        let node = || DirNode {
             parent: None,
             passing: 0,
             held: false,
@@ -53,22 +53,25 @@ impl Dirs {
             gone: false,
         };
         Dirs {
-            places: roots.into_iter().map(|root| (root, place())).collect(),
+            nodes: roots.into_iter().map(|root| (root, node())).collect(),
             by_name: BTreeSet::new(),
         }
     }
 
     /// Binds the handle `made` to the subdirectory `name` of `dir`.
     pub(crate) fn add(&mut self, dir: Dir, name: &Name, made: Dir) {
-        let place = Place {
+        let node = DirNode {
             parent: Some((dir, name.clone())),
             passing: 0,
             held: false,
             renaming: false,
             gone: false,
         };
-        let before = self.places.insert(made, place);
-        assert!(before.is_none(), "I1: {made:?} names a second directory");
+        let before = self.nodes.insert(made, node);
+        assert!(
+            before.is_none(),
+            "directory handle {made:?} is already in use"
+        );
         self.by_name.insert((dir, Some(name.clone()), made));
     }
 
@@ -77,14 +80,14 @@ impl Dirs {
         let mut names: Vec<&str> = Vec::new();
         let mut at = dir;
         loop {
-            let place = self.places.get(&at).ok_or(NoPath::Gone)?;
-            if place.gone {
+            let node = self.nodes.get(&at).ok_or(NoPath::Gone)?;
+            if node.gone {
                 return Err(NoPath::Gone);
             }
-            if place.held {
+            if node.held {
                 return Err(NoPath::Held);
             }
-            match &place.parent {
+            match &node.parent {
                 Some((parent, name)) => {
                     names.push(name.as_str());
                     at = *parent;
@@ -110,8 +113,8 @@ impl Dirs {
 
     /// All handles that refer to the same directory as `dir`.
     pub(crate) fn aliases(&self, dir: Dir) -> Vec<Dir> {
-        let place = self.places.get(&dir);
-        let Some((parent, name)) = place.and_then(|place| place.parent.as_ref()) else {
+        let node = self.nodes.get(&dir);
+        let Some((parent, name)) = node.and_then(|node| node.parent.as_ref()) else {
             return vec![dir];
         };
         let parents = self.aliases(*parent);
@@ -136,18 +139,18 @@ impl Dirs {
         let mut free = false;
         let mut at = Some(dir);
         while let Some(here) = at {
-            let Some(place) = self.places.get_mut(&here) else {
+            let Some(node) = self.nodes.get_mut(&here) else {
                 break;
             };
-            at = place.parent.as_ref().map(|(parent, _)| *parent);
+            at = node.parent.as_ref().map(|(parent, _)| *parent);
             if begins {
-                place.passing += 1;
+                node.passing += 1;
                 continue;
             }
-            place.passing -= 1;
-            free |= place.held && place.passing == 0;
-            if place.gone && place.passing == 0 {
-                self.places.remove(&here);
+            node.passing -= 1;
+            free |= node.held && node.passing == 0;
+            if node.gone && node.passing == 0 {
+                self.nodes.remove(&here);
             }
         }
         free
@@ -157,15 +160,15 @@ impl Dirs {
     pub(crate) fn hold(&mut self, dirs: &[Dir]) -> bool {
         let mut quiet = true;
         for dir in dirs {
-            if let Some(place) = self.places.get_mut(dir) {
-                place.held = true;
-                quiet &= place.passing == 0 && !place.renaming;
+            if let Some(node) = self.nodes.get_mut(dir) {
+                node.held = true;
+                quiet &= node.passing == 0 && !node.renaming;
             }
         }
         if quiet {
             for dir in dirs {
-                if let Some(place) = self.places.get_mut(dir) {
-                    place.renaming = true;
+                if let Some(node) = self.nodes.get_mut(dir) {
+                    node.renaming = true;
                 }
             }
         }
@@ -173,18 +176,18 @@ impl Dirs {
     }
 
     /// Releases the hold of a waiting rename, which will try again.
-    pub(crate) fn let_go(&mut self, dir: Dir) {
-        if let Some(place) = self.places.get_mut(&dir) {
-            place.held = place.renaming;
+    pub(crate) fn cancel_hold(&mut self, dir: Dir) {
+        if let Some(node) = self.nodes.get_mut(&dir) {
+            node.held = node.renaming;
         }
     }
 
     /// Releases these directories after their rename has finished.
     pub(crate) fn release(&mut self, dirs: &[Dir]) {
         for dir in dirs {
-            if let Some(place) = self.places.get_mut(dir) {
-                place.held = false;
-                place.renaming = false;
+            if let Some(node) = self.nodes.get_mut(dir) {
+                node.held = false;
+                node.renaming = false;
             }
         }
     }
@@ -192,10 +195,16 @@ impl Dirs {
     /// Updates the parent and name of renamed directories.
     pub(crate) fn rename(&mut self, dirs: &[Dir], to: (Dir, &Name)) {
         for dir in dirs {
-            let place = self.places.get_mut(dir).expect("a held directory is known");
-            assert!(place.passing == 0, "D1: renamed under a call");
+            let node = self
+                .nodes
+                .get_mut(dir)
+                .expect("a held directory is in the table");
+            assert!(
+                node.passing == 0,
+                "exclusive rename: a call is using the directory"
+            );
             let new = Some((to.0, to.1.clone()));
-            if let Some((parent, name)) = std::mem::replace(&mut place.parent, new) {
+            if let Some((parent, name)) = std::mem::replace(&mut node.parent, new) {
                 self.by_name.remove(&(parent, Some(name), *dir));
             }
             self.by_name.insert((to.0, Some(to.1.clone()), *dir));
@@ -205,15 +214,15 @@ impl Dirs {
     /// Marks these directories as removed.
     pub(crate) fn forget(&mut self, dirs: &[Dir]) {
         for dir in dirs {
-            let Some(place) = self.places.get_mut(dir) else {
+            let Some(node) = self.nodes.get_mut(dir) else {
                 continue;
             };
-            place.gone = true;
-            if let Some((parent, name)) = place.parent.clone() {
+            node.gone = true;
+            if let Some((parent, name)) = node.parent.clone() {
                 self.by_name.remove(&(parent, Some(name), *dir));
             }
-            if place.passing == 0 {
-                self.places.remove(dir);
+            if node.passing == 0 {
+                self.nodes.remove(dir);
             }
         }
     }

@@ -5,10 +5,10 @@
 //! A file handle is valid from the completion of its `Open` until its `Close`. At any other time,
 //! operations on it fail with `Gone`.
 //!
-//! D2: every operation completes exactly once, either here or in the file or removal that handles
-//! it.
+//! Single completion: every operation completes exactly once, either here or in the file or removal
+//! that handles it.
 //!
-//! The `dirs`, `file` and `removal` modules enforce D1, F1 to F5, R1 and R2.
+//! The `dirs`, `file` and `removal` modules list their own invariants.
 
 use std::collections::VecDeque;
 
@@ -18,8 +18,8 @@ use crate::call::{CallDone, Errno, Fd, FileCall, Lane};
 use crate::descriptors::{Descriptor, Descriptors, Outgoing};
 use crate::dirs::{Dirs, NoPath};
 use crate::file::OpenFile;
-use crate::limits::STRIPPED;
-use crate::removal::{Removal, Step};
+use crate::limits::CONCURRENT_TRUNCATIONS;
+use crate::removal::{Removal, RemovalStep};
 use crate::slots::Slots;
 use crate::table::{NodesOf, Table};
 use crate::{Outcome, Waiting};
@@ -43,12 +43,12 @@ pub(crate) struct Disk {
     pub(crate) descriptors: Descriptors,
     removals: Slots<Removing>,
     /// Removals that are waiting for a free descriptor slot.
-    crowd: VecDeque<(Op, DiskOp)>,
+    queued_removals: VecDeque<(Op, DiskOp)>,
     /// Calls that are ready to be issued.
     pub(crate) ready: VecDeque<Outgoing>,
     /// Files that may have a call to issue.
-    pub(crate) stirred: VecDeque<u32>,
-    /// Operations that wait for a held directory or for descriptors (V2), in order.
+    pub(crate) runnable: VecDeque<u32>,
+    /// Operations that wait for a held directory or for descriptors, in order.
     held: VecDeque<(Op, DiskOp)>,
     /// The directories held by the renames in `held`.
     holding: Vec<Dir>,
@@ -62,9 +62,9 @@ impl Disk {
             dirs: Dirs::new(roots),
             descriptors: Descriptors::new(switch),
             removals: Slots::default(),
-            crowd: VecDeque::new(),
+            queued_removals: VecDeque::new(),
             ready: VecDeque::new(),
-            stirred: VecDeque::new(),
+            runnable: VecDeque::new(),
             held: VecDeque::new(),
             holding: Vec::new(),
         }
@@ -82,11 +82,11 @@ impl Disk {
             | DiskOp::Close(file) => *file,
             _ => return self.start(op, what, out),
         };
-        let Some(&place) = self.table.by_file.get(&file) else {
+        let Some(&slot) = self.table.by_file.get(&file) else {
             out.push_back(Outcome::Done(op, Err(Fault::Gone)));
             return;
         };
-        let open = self.table.open(place);
+        let open = self.table.open(slot);
         match what {
             DiskOp::Allocate { to, .. } => open.allocate(op, to),
             DiskOp::Write { at, bytes, .. } => open.write(op, at, bytes),
@@ -104,7 +104,7 @@ impl Disk {
                 self.table.by_file.remove(&file);
             }
         }
-        self.stirred.push_back(place);
+        self.runnable.push_back(slot);
     }
 
     /// Starts an operation on a directory or a directory entry.
@@ -126,15 +126,15 @@ impl Disk {
             } => {
                 let path = self.dirs.path(*dir)?.join(name.as_str());
                 let known = self.table.by_file.contains_key(file);
-                assert!(!known, "I1: {file:?} names a second file");
+                assert!(!known, "file handle {file:?} is already in use");
                 let root = path.root;
-                let place = self.table.places.insert(None);
-                let (file, mode) = (Fd(place), *mode);
+                let slot = self.table.slots.insert(None);
+                let (file, mode) = (Fd(slot), *mode);
                 self.dirs.pass(*dir, true);
                 let waiting = Waiting::Open {
                     op,
                     what: what.clone(),
-                    place,
+                    slot,
                     root,
                 };
                 let again = false;
@@ -174,7 +174,7 @@ impl Disk {
                 let call = FileCall::ListDir { path, after, most };
                 (*dir, Lane::Bulk, root, call)
             }
-            _ => unreachable!("D2: the others have a file"),
+            _ => unreachable!("file operations are dispatched by `take`"),
         };
         self.dirs.pass(dir, true);
         let what = what.clone();
@@ -193,7 +193,7 @@ impl Disk {
         let path = self.dirs.path(dir)?.join(name.as_str());
         let root = path.root;
         let gone = self.dirs.named(dir, name);
-        // Whoever renames the directory meanwhile waits.
+        // Wait if the directory is being renamed.
         for dir in &gone {
             self.dirs.path(*dir)?;
         }
@@ -261,14 +261,16 @@ impl Disk {
         if let Some(ready) = self.ready.pop_front() {
             return Some(ready);
         }
-        while let Some(&place) = self.stirred.front() {
-            let slice = self.table.slice(!self.crowd.is_empty(), self.switch);
-            if let Some(Some(file)) = self.table.places.get_mut(place)
+        while let Some(&slot) = self.runnable.front() {
+            let slice = self
+                .table
+                .slice(!self.queued_removals.is_empty(), self.switch);
+            if let Some(Some(file)) = self.table.slots.get_mut(slot)
                 && let Some((waiting, lane, call)) = file.next(slice, out)
             {
                 return Some((waiting, lane, file.root(), call));
             }
-            self.stirred.pop_front();
+            self.runnable.pop_front();
         }
         None
     }
@@ -286,78 +288,73 @@ impl Disk {
     /// Handles the completion of a call.
     pub(crate) fn back(&mut self, waiting: Waiting, done: CallDone, out: &mut VecDeque<Outcome>) {
         if done.errno() == Some(Errno::NoSpace) {
-            self.table.hurry();
+            self.table.skip_slicing();
         }
         match waiting {
             Waiting::Open {
                 op,
                 what,
-                place,
+                slot,
                 root,
-            } => self.opened(op, what, (place, root), done, out),
+            } => self.opened(op, what, (slot, root), done, out),
             Waiting::Name { op, dir, what } => self.named(op, dir, what, done, out),
             Waiting::Rename { op, what, moved } => self.renamed(op, what, moved, done, out),
             Waiting::Removal { task } => self.removal(task, done, out),
-            Waiting::Read {
-                place,
-                op,
-                at,
-                left,
-            } => self.read(place, op, (at, left), done, out),
-            Waiting::Warm { place, .. } => {
-                self.table.open(place).reading(false);
-                self.stirred.push_back(place);
+            Waiting::Read { slot, op, at, left } => self.read(slot, op, (at, left), done, out),
+            Waiting::Warm { slot, .. } => {
+                self.table.open(slot).reading(false);
+                self.runnable.push_back(slot);
             }
-            Waiting::OpenAgain { place, dir } => self.opened_again((place, dir), done, out),
-            Waiting::GiveBack { place } => self.gave_back(place),
-            Waiting::CloseFile { place } => {
-                self.table.unname(place);
-                if let Some(Some(file)) = self.table.places.remove(place) {
-                    self.table.nodes.remove(&(file.root(), file.node, place));
-                    // Those that removals opened are not counted.
-                    if file.descriptor == Descriptor::Held && !self.table.stripped.contains(&place)
+            Waiting::Reopen { slot, dir } => self.on_reopened((slot, dir), done, out),
+            Waiting::Release { slot } => self.on_released(slot),
+            Waiting::CloseFile { slot } => {
+                self.table.unname(slot);
+                if let Some(Some(file)) = self.table.slots.remove(slot) {
+                    self.table.nodes.remove(&(file.root(), file.node, slot));
+                    // Descriptors that a removal opened do not count towards the cache.
+                    if file.descriptor == Descriptor::Held && !self.table.truncating.contains(&slot)
                     {
                         self.descriptors.closed();
                     }
                 }
-                self.table.stripped.remove(&place);
-                self.let_in(out);
+                self.table.truncating.remove(&slot);
+                self.start_queued_removals(out);
             }
-            Waiting::Shrink { place } => {
-                self.table.open(place).shrunk(plain(done));
-                self.stirred.push_back(place);
+            Waiting::Shrink { slot } => {
+                self.table.open(slot).shrunk(plain(done));
+                self.runnable.push_back(slot);
             }
-            Waiting::Change { place } => {
-                let file = self.table.open(place);
+            Waiting::Change { slot } => {
+                let file = self.table.open(slot);
                 let again = match done {
                     CallDone::Written { bufs, result } => file.wrote(bufs, result, out),
                     done => file.truncated(plain(done), out),
                 };
-                self.go_on(place, Lane::Inline, waiting, again);
+                self.resume(slot, Lane::Inline, waiting, again);
             }
-            Waiting::Sync { place, lane } => {
-                let again = self.table.open(place).synced(plain(done), out);
+            Waiting::Sync { slot, lane } => {
+                let again = self.table.open(slot).synced(plain(done), out);
                 let ended = again.is_none();
-                self.go_on(place, lane, waiting, again);
+                self.resume(slot, lane, waiting, again);
                 if ended {
-                    self.synced_to_close(place);
+                    self.synced_to_close(slot);
                 }
             }
-            Waiting::Allocate { place } => {
-                let again = self.table.open(place).allocated(plain(done), out);
-                self.go_on(place, Lane::Flush, waiting, again);
+            Waiting::Allocate { slot } => {
+                let again = self.table.open(slot).allocated(plain(done), out);
+                self.resume(slot, Lane::Flush, waiting, again);
             }
-            Waiting::Net(_) => unreachable!("D2: answered by the other half"),
+            Waiting::Net(_) => unreachable!("network calls are completed by `Net`"),
         }
     }
 
-    fn go_on(&mut self, place: u32, lane: Lane, waiting: Waiting, call: Option<FileCall>) {
+    fn resume(&mut self, slot: u32, lane: Lane, waiting: Waiting, call: Option<FileCall>) {
         match call {
             Some(call) => {
-                let root = self.table.open(place).root();
+                let root = self.table.open(slot).root();
                 self.again(waiting, lane, root, call);
             }
-            None => self.stirred.push_back(place),
+            None => self.runnable.push_back(slot),
         }
     }
 
@@ -365,7 +362,7 @@ impl Disk {
         &mut self,
         op: Op,
         what: DiskOp,
-        (place, root): (u32, Dir),
+        (slot, root): (u32, Dir),
         done: CallDone,
         out: &mut VecDeque<Outcome>,
     ) {
@@ -376,32 +373,32 @@ impl Disk {
             mode,
         } = what
         else {
-            unreachable!("D2: an open is waited for as such");
+            unreachable!("`Waiting::Open` holds a `DiskOp::Open`");
         };
         let CallDone::Opened(result) = done else {
-            panic!("D2: {done:?} is no answer to Openat");
+            panic!("Openat returned {done:?}");
         };
         self.passed(dir, out);
         match result {
             Err(Errno::Interrupted) => {
-                self.table.places.remove(place);
+                self.table.slots.remove(slot);
                 self.start(op, what, out);
             }
             Err(errno) => {
-                self.table.places.remove(place);
+                self.table.slots.remove(slot);
                 out.push_back(Outcome::Done(op, Err(errno.fault())));
             }
             Ok(opened) => {
-                let entry = self.table.places.get_mut(place);
-                *entry.expect("D2: an open keeps its place") =
-                    Some(OpenFile::new(place, root, (opened, mode), self.switch));
-                self.table.name(place, dir, name.clone());
-                let before = self.table.by_file.insert(file, place);
-                assert!(before.is_none(), "I1: {file:?} names a second file");
-                self.table.nodes.insert((root, opened.node, place));
+                let entry = self.table.slots.get_mut(slot);
+                *entry.expect("a pending open keeps its slot") =
+                    Some(OpenFile::new(slot, root, (opened, mode), self.switch));
+                self.table.name(slot, dir, name.clone());
+                let before = self.table.by_file.insert(file, slot);
+                assert!(before.is_none(), "file handle {file:?} is already in use");
+                self.table.nodes.insert((root, opened.node, slot));
                 let len = opened.len;
                 out.push_back(Outcome::Done(op, Ok(DiskOutput::Opened { len })));
-                self.got_descriptor(place);
+                self.got_descriptor(slot);
             }
         }
     }
@@ -423,7 +420,7 @@ impl Disk {
                 self.dirs.add(*dir, name, *made);
                 Ok(DiskOutput::Done)
             }
-            // No room for this name, as long as something else has it.
+            // The directory cannot be created while another kind of entry has its name.
             (DiskOp::MakeDir { .. }, CallDone::Plain(Err(Errno::Exists))) => Err(Fault::Full),
             (DiskOp::SyncDir(_), CallDone::Plain(Err(errno))) if errno != Errno::NotFound => {
                 Err(Fault::Broken)
@@ -433,7 +430,7 @@ impl Disk {
             (_, CallDone::Space(result)) => result
                 .map(|(free, total)| DiskOutput::Space { free, total })
                 .map_err(Errno::fault),
-            (what, done) => panic!("D2: {done:?} is no answer to {what:?}"),
+            (what, done) => panic!("{what:?} returned {done:?}"),
         };
         out.push_back(Outcome::Done(op, result));
     }
@@ -447,7 +444,7 @@ impl Disk {
         out: &mut VecDeque<Outcome>,
     ) {
         let DiskOp::Rename { from, to } = &what else {
-            unreachable!("D2: a rename is waited for as such");
+            unreachable!("`Waiting::Rename` holds a `DiskOp::Rename`");
         };
         let result = plain(done);
         let from_dirs = self.dirs.aliases(from.0);
@@ -456,15 +453,15 @@ impl Disk {
             for replaced in self.table.named(&self.dirs.aliases(to.0), &to.1) {
                 self.table.unname(replaced);
             }
-            for place in &files {
-                self.table.name(*place, to.0, to.1.clone());
+            for slot in &files {
+                self.table.name(*slot, to.0, to.1.clone());
             }
             let replaced = self.dirs.named(to.0, &to.1);
             self.dirs.forget(&replaced);
             self.dirs.rename(&moved, (to.0, &to.1));
         }
-        for place in files {
-            self.table.open(place).keeps = false;
+        for slot in files {
+            self.table.open(slot).keeps = false;
         }
         self.dirs.release(&moved);
         self.dirs.pass(from.0, false);
@@ -479,20 +476,20 @@ impl Disk {
 
     fn removal(&mut self, task: u32, done: CallDone, out: &mut VecDeque<Outcome>) {
         let removing = self.removals.get_mut(task);
-        let removing = removing.expect("D2: a removal is there until it is done");
+        let removing = removing.expect("a removal is tracked until it completes");
         let root = removing.root;
         let mut nodes = NodesOf {
             root,
             table: &mut self.table,
-            stirred: &mut self.stirred,
+            runnable: &mut self.runnable,
             switch: self.switch,
         };
         let result = match removing.removal.back(done, &mut nodes) {
-            Step::Syscall(call) => {
+            RemovalStep::Call(call) => {
                 return self.again(Waiting::Removal { task }, Lane::Bulk, root, call);
             }
-            Step::Done(result) => Some(result),
-            Step::Later => None,
+            RemovalStep::Done(result) => Some(result),
+            RemovalStep::Later => None,
         };
         let removing = self.removals.remove(task);
         let Removing {
@@ -501,7 +498,7 @@ impl Disk {
             dir,
             gone,
             ..
-        } = removing.expect("D2: it was there");
+        } = removing.expect("a removal is tracked until it completes");
         if result == Some(Ok(())) {
             self.dirs.forget(&gone);
         }
@@ -510,37 +507,37 @@ impl Disk {
         }
         match result {
             Some(result) => out.push_back(Outcome::Done(op, result.map(|()| DiskOutput::Done))),
-            None => self.crowd.push_back((op, what)),
+            None => self.queued_removals.push_back((op, what)),
         }
-        self.let_in(out);
+        self.start_queued_removals(out);
     }
 
     /// Starts one waiting removal per free slot. A removal that needs no slot starts the next one
     /// when it finishes.
-    fn let_in(&mut self, out: &mut VecDeque<Outcome>) {
-        let taken = self.table.stripped.len();
-        let mut free = STRIPPED.of(self.switch).saturating_sub(taken);
+    fn start_queued_removals(&mut self, out: &mut VecDeque<Outcome>) {
+        let taken = self.table.truncating.len();
+        let mut free = CONCURRENT_TRUNCATIONS.of(self.switch).saturating_sub(taken);
         while free > 0
-            && let Some((op, what)) = self.crowd.pop_front()
+            && let Some((op, what)) = self.queued_removals.pop_front()
         {
-            let under_way = self.removals.len();
+            let in_flight = self.removals.len();
             self.start(op, what, out);
-            free -= self.removals.len() - under_way;
+            free -= self.removals.len() - in_flight;
         }
     }
 
     fn read(
         &mut self,
-        place: u32,
+        slot: u32,
         op: Op,
         (at, left): (u64, usize),
         done: CallDone,
         out: &mut VecDeque<Outcome>,
     ) {
         let CallDone::Read { buf, result } = done else {
-            panic!("D2: {done:?} is no answer to Pread");
+            panic!("Pread returned {done:?}");
         };
-        let file = self.table.open(place);
+        let file = self.table.open(slot);
         let got = match result {
             Err(Errno::Interrupted) => Some(0),
             Ok(0) => None,
@@ -548,26 +545,21 @@ impl Disk {
             Ok(got) => Some(got),
             Err(errno) => {
                 file.reading(false);
-                self.stirred.push_back(place);
+                self.runnable.push_back(slot);
                 out.push_back(Outcome::Done(op, Err(errno.fault())));
                 return;
             }
         };
         let Some(got) = got else {
             file.reading(false);
-            self.stirred.push_back(place);
+            self.runnable.push_back(slot);
             let bytes = bytes::Bytes::from(buf);
             out.push_back(Outcome::Done(op, Ok(DiskOutput::Read(bytes))));
             return;
         };
         let (at, left) = (at + got as u64, left - got);
         let (file, root) = (file.fd(), file.root());
-        let waiting = Waiting::Read {
-            place,
-            op,
-            at,
-            left,
-        };
+        let waiting = Waiting::Read { slot, op, at, left };
         let len = left;
         self.again(
             waiting,
@@ -586,7 +578,7 @@ impl Disk {
 
     pub(crate) fn retry(&mut self, out: &mut VecDeque<Outcome>) {
         for dir in std::mem::take(&mut self.holding) {
-            self.dirs.let_go(dir);
+            self.dirs.cancel_hold(dir);
         }
         self.open_late();
         for (op, what) in std::mem::take(&mut self.held) {
@@ -604,19 +596,19 @@ impl Disk {
     /// Unpins a range that was sent or dropped.
     pub(crate) fn unpin(&mut self, file: Fd, end: u64) {
         self.table.open(file.0).unpin(end);
-        self.stirred.push_back(file.0);
+        self.runnable.push_back(file.0);
     }
 
     /// Loads a queued range into the page cache.
     pub(crate) fn warm(&mut self, file: Fd, at: u64, len: u32, conn: ottla_machine::Conn) {
-        let place = file.0;
-        let open = self.table.open(place);
+        let slot = file.0;
+        let open = self.table.open(slot);
         open.reading(true);
         let root = open.root();
         let len = u64::from(len);
         let call = FileCall::Warm { file, at, len };
         self.ready
-            .push_back((Waiting::Warm { place, conn }, Lane::Bulk, root, call));
+            .push_back((Waiting::Warm { slot, conn }, Lane::Bulk, root, call));
     }
 }
 
@@ -624,6 +616,6 @@ impl Disk {
 fn plain(done: CallDone) -> Result<(), Errno> {
     match done {
         CallDone::Plain(result) => result,
-        other => panic!("D2: {other:?} is no plain answer"),
+        other => panic!("expected a result without a value, got {other:?}"),
     }
 }

@@ -1,14 +1,14 @@
 //! The state of one open file: its queued operations, their ordering, and their completions.
 //!
-//! - F1: writes and truncations run one at a time, in the order issued. Adjacent queued writes are
-//!   merged.
-//! - F2: a sync starts once all earlier writes, truncations and allocations have completed. It does
-//!   not delay later ones.
-//! - F3: a file has at most one outstanding `fdatasync`. It completes exactly the syncs that were
-//!   ready when it started.
-//! - F4: no truncation or overwrite affects a range that is queued for sending.
-//! - F5: the descriptor is closed once the handle is released, no call is outstanding, and no range
-//!   is queued.
+//! - Ordered writes: writes and truncations run one at a time, in the order issued. Adjacent queued
+//!   writes are merged.
+//! - Sync barrier: a sync starts once all earlier writes, truncations and allocations have
+//!   completed. It does not delay later ones.
+//! - One sync at a time: a file has at most one outstanding `fdatasync`. It completes exactly the
+//!   syncs that were ready when it started.
+//! - Pinned ranges: no truncation or overwrite affects a range that is queued for sending.
+//! - Deferred close: the descriptor is closed once the handle is released, no call is outstanding,
+//!   and no range is queued.
 //!
 //! | State | Entered when | Behavior |
 //! |---|---|---|
@@ -65,14 +65,14 @@ enum Flight {
 }
 
 #[derive(Clone, Debug)]
-struct Room {
+struct Allocation {
     op: Op,
     seq: u64,
     to: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Life {
+enum FileState {
     Open,
     Shut(Op),
     /// The file is shut and its `Close` has completed.
@@ -83,7 +83,7 @@ enum Life {
 #[derive(Clone, Debug)]
 pub(crate) struct OpenFile {
     switch: Switch,
-    place: u32,
+    slot: u32,
     root: Dir,
     pub(crate) node: u64,
     len: u64,
@@ -107,15 +107,15 @@ pub(crate) struct OpenFile {
     changed: u64,
     covered: u64,
     synced: u64,
-    rooms: VecDeque<Room>,
-    room: Option<Room>,
+    allocations: VecDeque<Allocation>,
+    allocation: Option<Allocation>,
     reads: u32,
     /// The ranges queued for sending, by end position: their count and their lowest start position.
     pins: BTreeMap<u64, (u32, u64)>,
     pinned: u32,
     pub(crate) unlinked: bool,
     shrinking: bool,
-    life: Life,
+    state: FileState,
     mode: Mode,
     /// The file's directory and name, if known.
     pub(crate) name: Option<(Dir, Name)>,
@@ -130,14 +130,14 @@ pub(crate) struct OpenFile {
 
 impl OpenFile {
     pub(crate) fn new(
-        place: u32,
+        slot: u32,
         root: Dir,
         (opened, mode): (Opened, Mode),
         switch: Switch,
     ) -> OpenFile {
         OpenFile {
             switch,
-            place,
+            slot,
             root,
             node: opened.node,
             len: opened.len,
@@ -153,14 +153,14 @@ impl OpenFile {
             changed: 0,
             covered: 0,
             synced: 0,
-            rooms: VecDeque::new(),
-            room: None,
+            allocations: VecDeque::new(),
+            allocation: None,
             reads: 0,
             pins: BTreeMap::new(),
             pinned: 0,
             unlinked: false,
             shrinking: false,
-            life: Life::Open,
+            state: FileState::Open,
             mode,
             name: None,
             descriptor: Descriptor::Held,
@@ -171,11 +171,11 @@ impl OpenFile {
     }
 
     /// Creates the state of an unlinked file that only a finished removal has open.
-    pub(crate) fn stripped(place: u32, root: Dir, opened: Opened, switch: Switch) -> OpenFile {
+    pub(crate) fn truncating(slot: u32, root: Dir, opened: Opened, switch: Switch) -> OpenFile {
         OpenFile {
             unlinked: true,
-            life: Life::Idle,
-            ..OpenFile::new(place, root, (opened, Mode::Write), switch)
+            state: FileState::Idle,
+            ..OpenFile::new(slot, root, (opened, Mode::Write), switch)
         }
     }
 
@@ -185,12 +185,12 @@ impl OpenFile {
     }
 
     /// Skips the remaining slices, so that the file's space is freed all at once.
-    pub(crate) fn hurry(&mut self) {
+    pub(crate) fn skip_slicing(&mut self) {
         self.len = 0;
     }
 
     pub(crate) fn fd(&self) -> Fd {
-        Fd(self.place)
+        Fd(self.slot)
     }
 
     pub(crate) fn root(&self) -> Dir {
@@ -208,7 +208,7 @@ impl OpenFile {
     /// Whether nothing needs the descriptor and the file can be reopened.
     pub(crate) fn is_idle(&self) -> bool {
         self.descriptor == Descriptor::Held
-            && self.life == Life::Open
+            && self.state == FileState::Open
             && self.name.is_some()
             && !self.unlinked
             && !self.keeps
@@ -239,7 +239,8 @@ impl OpenFile {
 
     fn ended(&mut self, seq: u64) {
         let at = self.unfinished.iter().position(|&other| other == seq);
-        self.unfinished.swap_remove(at.expect("a change ends once"));
+        self.unfinished
+            .swap_remove(at.expect("a change completes exactly once"));
         self.changed += 1;
     }
 
@@ -250,7 +251,10 @@ impl OpenFile {
             && last > at
         {
             let touched = self.pins.range(at + 1..).any(|(_, (_, from))| *from < end);
-            assert!(!touched, "F4: bytes {at}..{end} are queued for sending");
+            assert!(
+                !touched,
+                "pinned ranges: bytes {at}..{end} are queued for sending"
+            );
         }
         let seq = self.number();
         self.changes.push_back(Change::Write {
@@ -263,18 +267,21 @@ impl OpenFile {
     }
 
     pub(crate) fn truncate(&mut self, op: Op, len: u64) {
-        let cut = self
+        let overlaps_pin = self
             .pins
             .last_key_value()
             .is_some_and(|(end, _)| *end > len);
-        assert!(!cut, "F4: bytes past {len} are queued for sending");
+        assert!(
+            !overlaps_pin,
+            "pinned ranges: bytes past {len} are queued for sending"
+        );
         let seq = self.number();
         self.changes.push_back(Change::Truncate { op, seq, len });
     }
 
     pub(crate) fn allocate(&mut self, op: Op, to: u64) {
         let seq = self.number();
-        self.rooms.push_back(Room { op, seq, to });
+        self.allocations.push_back(Allocation { op, seq, to });
     }
 
     pub(crate) fn sync(&mut self, op: Op, lane: Lane) {
@@ -282,12 +289,12 @@ impl OpenFile {
     }
 
     pub(crate) fn read(&mut self, op: Op, at: u64, len: u32) -> (Waiting, FileCall) {
-        // What the file is known to have; more is made room for when it turns out to be there.
+        // Allocate only for the file's known length. The buffer grows if there is more data.
         let known = self.len.saturating_sub(at).min(u64::from(len)) as usize;
         self.reads += 1;
         let left = len as usize;
         let waiting = Waiting::Read {
-            place: self.place,
+            slot: self.slot,
             op,
             at,
             left,
@@ -330,7 +337,7 @@ impl OpenFile {
     }
 
     pub(crate) fn shut(&mut self, op: Op) {
-        self.life = Life::Shut(op);
+        self.state = FileState::Shut(op);
     }
 
     /// The next call that can start now, if any. An unlinked file shrinks by `slice` bytes per
@@ -340,35 +347,36 @@ impl OpenFile {
         slice: u64,
         out: &mut VecDeque<Outcome>,
     ) -> Option<(Waiting, Lane, FileCall)> {
-        let place = self.place;
+        let slot = self.slot;
         if matches!(self.flight, Flight::None)
             && let Some(change) = self.changes.pop_front()
         {
             return Some(self.begin(change));
         }
-        // Before the syncs: room that is there already ends here, and a sync may have waited for it.
-        while self.room.is_none()
-            && let Some(room) = self.rooms.pop_front()
+        // Handle allocations before syncs. One that is already satisfied completes here, and a sync
+        // may be waiting for it.
+        while self.allocation.is_none()
+            && let Some(allocation) = self.allocations.pop_front()
         {
             let from = self.granted.max(self.len);
-            if room.to <= from {
-                self.ended(room.seq);
-                out.push_back(Outcome::Done(room.op, Ok(DiskOutput::Done)));
+            if allocation.to <= from {
+                self.ended(allocation.seq);
+                out.push_back(Outcome::Done(allocation.op, Ok(DiskOutput::Done)));
                 continue;
             }
             let call = FileCall::Fallocate {
                 file: self.fd(),
                 at: from,
-                len: room.to - from,
+                len: allocation.to - from,
             };
-            self.room = Some(room);
-            return Some((Waiting::Allocate { place }, Lane::Flush, call));
+            self.allocation = Some(allocation);
+            return Some((Waiting::Allocate { slot }, Lane::Flush, call));
         }
         if self.syncing.is_empty() {
             let lane = self.take_ready_syncs();
             if !self.syncing.is_empty() {
                 let call = FileCall::Fdatasync { file: self.fd() };
-                return Some((Waiting::Sync { place, lane }, lane, call));
+                return Some((Waiting::Sync { slot, lane }, lane, call));
             }
         }
         self.next_of_shut(slice, out)
@@ -393,13 +401,13 @@ impl OpenFile {
     }
 
     fn begin(&mut self, change: Change) -> (Waiting, Lane, FileCall) {
-        let place = self.place;
+        let slot = self.slot;
         match change {
             Change::Truncate { op, seq, len } => {
                 self.flight = Flight::Truncate { op, seq, len };
                 let file = self.fd();
                 let call = FileCall::Ftruncate { file, len };
-                (Waiting::Change { place }, Lane::Inline, call)
+                (Waiting::Change { slot }, Lane::Inline, call)
             }
             Change::Write {
                 op,
@@ -437,7 +445,7 @@ impl OpenFile {
                 self.flight = Flight::Write { ops, at };
                 let file = self.fd();
                 let call = FileCall::Pwritev { file, at, bufs };
-                (Waiting::Change { place }, Lane::Inline, call)
+                (Waiting::Change { slot }, Lane::Inline, call)
             }
         }
     }
@@ -450,20 +458,20 @@ impl OpenFile {
         let quiet = matches!(self.flight, Flight::None)
             && self.syncing.is_empty()
             && self.syncs.is_empty()
-            && self.room.is_none()
+            && self.allocation.is_none()
             && self.reads == 0
             && !self.shrinking;
         if !quiet {
             return None;
         }
-        if let Life::Shut(op) = self.life {
+        if let FileState::Shut(op) = self.state {
             out.push_back(Outcome::Done(op, Ok(DiskOutput::Done)));
-            self.life = Life::Idle;
+            self.state = FileState::Idle;
         }
-        if self.life != Life::Idle || self.pinned > 0 {
+        if self.state != FileState::Idle || self.pinned > 0 {
             return None;
         }
-        let (file, place) = (self.fd(), self.place);
+        let (file, slot) = (self.fd(), self.slot);
         let lane = if self.unlinked {
             Lane::Bulk
         } else {
@@ -474,14 +482,14 @@ impl OpenFile {
             self.len = shorter(self.len, slice);
             let len = self.len;
             return Some((
-                Waiting::Shrink { place },
+                Waiting::Shrink { slot },
                 lane,
                 FileCall::Ftruncate { file, len },
             ));
         }
-        self.life = Life::Closing;
+        self.state = FileState::Closing;
         Some((
-            Waiting::CloseFile { place },
+            Waiting::CloseFile { slot },
             lane,
             FileCall::CloseFile { file },
         ))
@@ -496,7 +504,7 @@ impl OpenFile {
     ) -> Option<FileCall> {
         let Flight::Write { mut ops, mut at } = std::mem::replace(&mut self.flight, Flight::None)
         else {
-            panic!("F1: a write was answered that is not under way");
+            panic!("ordered writes: no write is in flight");
         };
         match result {
             Err(Errno::Interrupted) => {}
@@ -517,9 +525,11 @@ impl OpenFile {
                     ops.pop_front();
                 }
             }
-            // Whoever was at the front has failed; those behind were never tried.
+            // The first merged write failed. The later ones have not been attempted.
             failed => {
-                let (op, seq, left) = ops.pop_front().expect("F1: a write has somebody");
+                let (op, seq, left) = ops
+                    .pop_front()
+                    .expect("a merged write has at least one operation");
                 self.ended(seq);
                 let result = match failed {
                     Err(errno) => Err(errno.fault()),
@@ -547,7 +557,7 @@ impl OpenFile {
         out: &mut VecDeque<Outcome>,
     ) -> Option<FileCall> {
         let Flight::Truncate { op, seq, len } = self.flight else {
-            panic!("F1: a truncation was answered that is not under way");
+            panic!("ordered writes: no truncation is in flight");
         };
         let file = self.fd();
         let result = match result {
@@ -574,7 +584,7 @@ impl OpenFile {
         if result == Err(Errno::Interrupted) {
             return Some(FileCall::Fdatasync { file: self.fd() });
         }
-        // Whatever went wrong, it is not known what reached the media.
+        // After any sync error, it is unknown which data reached the disk.
         let failed = result.is_err() || self.sync_failed;
         self.sync_failed = failed;
         if !failed {
@@ -598,27 +608,27 @@ impl OpenFile {
         result: Result<(), Errno>,
         out: &mut VecDeque<Outcome>,
     ) -> Option<FileCall> {
-        let room = self.room.take().expect("an allocation is under way");
+        let allocation = self.allocation.take().expect("an allocation is in flight");
         let from = self.granted.max(self.len);
         let result = match result {
-            Err(Errno::Interrupted) if room.to > from => {
+            Err(Errno::Interrupted) if allocation.to > from => {
                 let call = FileCall::Fallocate {
                     file: self.fd(),
                     at: from,
-                    len: room.to - from,
+                    len: allocation.to - from,
                 };
-                self.room = Some(room);
+                self.allocation = Some(allocation);
                 return Some(call);
             }
-            // Where room cannot be set aside, a write may meet a full disk: no worse than not asking.
+            // Without preallocation, the write itself reports a full disk.
             Ok(()) | Err(Errno::Unsupported | Errno::Interrupted) => {
-                self.granted = self.granted.max(room.to);
+                self.granted = self.granted.max(allocation.to);
                 Ok(DiskOutput::Done)
             }
             Err(errno) => Err(errno.fault()),
         };
-        self.ended(room.seq);
-        out.push_back(Outcome::Done(room.op, result));
+        self.ended(allocation.seq);
+        out.push_back(Outcome::Done(allocation.op, result));
         None
     }
 
@@ -626,8 +636,8 @@ impl OpenFile {
     pub(crate) fn shrunk(&mut self, result: Result<(), Errno>) {
         self.shrinking = false;
         if result.is_err_and(|errno| errno != Errno::Interrupted) {
-            // Then the kernel frees it in one go.
-            self.hurry();
+            // Give up on slicing and let the kernel free the rest at close.
+            self.skip_slicing();
         }
     }
 }

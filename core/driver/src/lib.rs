@@ -13,8 +13,9 @@
 //! directory run in order, except for non-blocking reads; see [`Lane`].
 //!
 //! Invariants, in addition to those in each module:
-//! - K1: each `Op` gets exactly one `Done`, and each `Conn` gets exactly one `Closed`.
-//! - K2: the result of a call that was canceled with its connection is ignored.
+//! - Single completion: each `Op` gets exactly one `Done`, and each `Conn` gets exactly one
+//!   `Closed`.
+//! - Canceled calls: the result of a call that was canceled with its connection is ignored.
 #![forbid(unsafe_code)]
 
 mod call;
@@ -89,7 +90,7 @@ enum Waiting {
     Open {
         op: Op,
         what: DiskOp,
-        place: u32,
+        slot: u32,
         root: Dir,
     },
     Name {
@@ -106,37 +107,37 @@ enum Waiting {
         task: u32,
     },
     Read {
-        place: u32,
+        slot: u32,
         op: Op,
         at: u64,
         left: usize,
     },
     Change {
-        place: u32,
+        slot: u32,
     },
     Sync {
-        place: u32,
+        slot: u32,
         lane: Lane,
     },
     Allocate {
-        place: u32,
+        slot: u32,
     },
     Shrink {
-        place: u32,
+        slot: u32,
     },
     CloseFile {
-        place: u32,
+        slot: u32,
     },
     /// Closing the descriptor of a file that stays logically open.
-    GiveBack {
-        place: u32,
+    Release {
+        slot: u32,
     },
-    OpenAgain {
-        place: u32,
+    Reopen {
+        slot: u32,
         dir: Dir,
     },
     Warm {
-        place: u32,
+        slot: u32,
         conn: Conn,
     },
     Net(NetWaiting),
@@ -204,14 +205,14 @@ impl DriverCore {
     pub fn next_call(&mut self) -> Option<(CallId, Syscall)> {
         let (waiting, call) = loop {
             let next = self.next_of_all();
-            let mut answered = false;
-            while let Some((waiting, done)) = self.disk.answered() {
-                self.on_answer(waiting, done);
-                answered = true;
+            let mut completed = false;
+            while let Some((waiting, done)) = self.disk.completed() {
+                self.on_result(waiting, done);
+                completed = true;
             }
             match next {
                 Some(next) => break next,
-                None if answered => {}
+                None if completed => {}
                 None => return None,
             }
         };
@@ -219,8 +220,8 @@ impl DriverCore {
             Waiting::Net(net) => Some(net),
             _ => None,
         };
-        let place = self.calls.insert(waiting);
-        let key = self.calls.key(place);
+        let slot = self.calls.insert(waiting);
+        let key = self.calls.key(slot);
         if let Some(net) = net {
             self.net.issued(net, key);
         }
@@ -238,23 +239,23 @@ impl DriverCore {
         if let Some((waiting, call)) = self.net.next(&mut self.disk) {
             return Some((Waiting::Net(waiting), Syscall::Net(call)));
         }
-        // A connection may have asked for a range of a file that has no descriptor.
+        // A connection may have requested a range of a file that has no descriptor.
         self.disk.next(&mut self.events).map(file)
     }
 
     /// Handles the result of a call.
     pub fn back(&mut self, id: CallId, done: CallDone) {
-        // K2.
+        // Ignore the result of a call that was canceled with its connection.
         if let Some(waiting) = self.calls.take(id.0) {
-            self.on_answer(waiting, done);
+            self.on_result(waiting, done);
         }
     }
 
-    fn on_answer(&mut self, waiting: Waiting, done: CallDone) {
+    fn on_result(&mut self, waiting: Waiting, done: CallDone) {
         match waiting {
             Waiting::Net(waiting) => {
                 if let NetWaiting::Close(conn) = waiting {
-                    for key in self.net.under_way(conn).into_iter().flatten() {
+                    for key in self.net.in_flight(conn).into_iter().flatten() {
                         self.calls.take(key);
                     }
                 }

@@ -19,7 +19,7 @@ pub const SEND_BYTES: Limit = Limit::new("bytes sent in a turn", 1 << 20, 512);
 
 /// A frame's buffer is allocated up front up to this size, and then doubles as data arrives. A peer
 /// therefore cannot cause a large allocation just by declaring a large length.
-pub const FRAME_AT_ONCE: Limit = Limit::new("buffer of a frame", 1 << 20, 1);
+pub const FRAME_PREALLOCATION: Limit = Limit::new("buffer of a frame", 1 << 20, 1);
 
 /// The number of bytes by which a removed file is truncated at a time. A multiple of this is used
 /// when there is a large backlog. Read it through [`remove_slice`].
@@ -34,7 +34,7 @@ const SMALL_PAGE: usize = 4 << 10;
 
 /// The maximum number of removed files that are truncated concurrently. Each one holds a descriptor
 /// for as long as that takes.
-pub const STRIPPED: Limit = Limit::new("removed files that lose their bytes", 16, 1);
+pub const CONCURRENT_TRUNCATIONS: Limit = Limit::new("removed files that lose their bytes", 16, 1);
 
 /// The slice size is scaled so that the backlog of removed files takes about this many slices.
 pub const SLICES_LEFT: u64 = 1000;

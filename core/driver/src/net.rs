@@ -1,12 +1,12 @@
 //! The network half of the driver core. It accumulates input until a `Receive` is satisfied, and
 //! sends and counts output in order.
 //!
-//! - N1: each connection gets exactly one `Closed` event, which is its last event.
-//! - N2: a connection has at most one outstanding receive call and one outstanding send call. No
-//!   receive call is made without a `Receive` effect.
-//! - N3: `Sent` reports the total number of bytes that the kernel has accepted, at most once per
-//!   connection per turn.
-//! - N4: no queued data is sent after `Close(Now)`.
+//! - Single close: each connection gets exactly one `Closed` event, which is its last event.
+//! - One call per direction: a connection has at most one outstanding receive call and one
+//!   outstanding send call. No receive call is made without a `Receive` effect.
+//! - Send progress: `Sent` reports the total number of bytes that the kernel has accepted, at most
+//!   once per connection per turn.
+//! - Immediate close: no queued data is sent after `Close(Now)`.
 //!
 //! | State | Entered on | Behavior |
 //! |---|---|---|
@@ -25,7 +25,7 @@ use ottla_machine::{
 use crate::Outcome;
 use crate::call::{CallDone, Errno, Fd, NetCall, SendfileErrno, SentFile};
 use crate::disk::Disk;
-use crate::limits::{CHUNK_BYTES, FRAME_AT_ONCE, KEEP_BYTES, SEND_BYTES, SLICES};
+use crate::limits::{CHUNK_BYTES, FRAME_PREALLOCATION, KEEP_BYTES, SEND_BYTES, SLICES};
 
 /// The listener index reported for an outbound connection.
 pub const NO_LISTENER: u16 = u16::MAX;
@@ -43,7 +43,7 @@ enum Out {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum SocketPhase {
     Connecting { drains: bool },
     Open,
     Draining,
@@ -51,8 +51,8 @@ enum Phase {
 }
 
 #[derive(Clone, Debug)]
-struct State {
-    phase: Phase,
+struct Socket {
+    phase: SocketPhase,
     want: Option<Want>,
     input: BytesMut,
     receiving: Option<u64>,
@@ -64,12 +64,12 @@ struct State {
     /// The remaining send budget in bytes, and the turn that it applies to.
     budget: (usize, u64),
     sent: u64,
-    told: u64,
+    reported: u64,
 }
 
-impl State {
-    fn new(phase: Phase) -> State {
-        State {
+impl Socket {
+    fn new(phase: SocketPhase) -> Socket {
+        Socket {
             phase,
             want: None,
             input: BytesMut::new(),
@@ -79,7 +79,7 @@ impl State {
             call: None,
             budget: (SEND_BYTES.most(), 0),
             sent: 0,
-            told: 0,
+            reported: 0,
         }
     }
 
@@ -87,12 +87,12 @@ impl State {
     fn takes_more(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Connecting { drains: false } | Phase::Open
+            SocketPhase::Connecting { drains: false } | SocketPhase::Open
         )
     }
 
     fn may_send(&self) -> bool {
-        matches!(self.phase, Phase::Open | Phase::Draining) && !self.sending
+        matches!(self.phase, SocketPhase::Open | SocketPhase::Draining) && !self.sending
     }
 }
 
@@ -108,7 +108,7 @@ pub(crate) enum NetWaiting {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Net {
     switch: Switch,
-    conns: BTreeMap<Conn, State>,
+    conns: BTreeMap<Conn, Socket>,
     accepted: u64,
     turn: u64,
     /// Connections with a call to issue, by kind. Closes are issued first.
@@ -135,16 +135,16 @@ impl Net {
     pub(crate) fn accept(&mut self, peer: Peer, out: &mut VecDeque<Outcome>) -> Conn {
         self.accepted += 2;
         let conn = Conn(self.accepted);
-        self.conns.insert(conn, State::new(Phase::Open));
+        self.conns.insert(conn, Socket::new(SocketPhase::Open));
         out.push_back(Outcome::Opened(conn, peer));
         conn
     }
 
     pub(crate) fn connect(&mut self, conn: Conn, to: Endpoint) {
-        assert!(conn.0 % 2 == 1, "I1: a machine names connections oddly");
-        let connecting = Phase::Connecting { drains: false };
-        let before = self.conns.insert(conn, State::new(connecting));
-        assert!(before.is_none(), "I1: {conn:?} names a second connection");
+        assert!(conn.0 % 2 == 1, "outbound connection IDs must be odd");
+        let connecting = SocketPhase::Connecting { drains: false };
+        let before = self.conns.insert(conn, Socket::new(connecting));
+        assert!(before.is_none(), "connection ID {conn:?} is already in use");
         self.connects.push_back((conn, to));
     }
 
@@ -152,10 +152,13 @@ impl Net {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
         };
-        assert!(state.want.is_none(), "N2: a second Receive of {conn:?}");
+        assert!(
+            state.want.is_none(),
+            "one call per direction: {conn:?} already has a Receive"
+        );
         assert!(
             want.carry.len() <= want.most && want.least <= want.most && want.most > 0,
-            "N2: {want:?} cannot be met"
+            "{want:?} cannot be satisfied"
         );
         if !state.takes_more() {
             return;
@@ -165,7 +168,7 @@ impl Net {
             return;
         }
         state.want = Some(want);
-        if state.phase == Phase::Open {
+        if state.phase == SocketPhase::Open {
             self.receivers.push_back(conn);
         }
     }
@@ -210,15 +213,15 @@ impl Net {
             return;
         };
         match (how, state.phase) {
-            (CloseMode::Drained, Phase::Open) if !state.queue.is_empty() => {
-                state.phase = Phase::Draining;
+            (CloseMode::Drained, SocketPhase::Open) if !state.queue.is_empty() => {
+                state.phase = SocketPhase::Draining;
                 state.want = None;
             }
-            (CloseMode::Drained, Phase::Connecting { .. }) if !state.queue.is_empty() => {
-                state.phase = Phase::Connecting { drains: true };
+            (CloseMode::Drained, SocketPhase::Connecting { .. }) if !state.queue.is_empty() => {
+                state.phase = SocketPhase::Connecting { drains: true };
                 state.want = None;
             }
-            (CloseMode::Drained, Phase::Draining) => {}
+            (CloseMode::Drained, SocketPhase::Draining) => {}
             _ => self.end(conn, CloseReason::Requested, disk),
         }
     }
@@ -234,8 +237,8 @@ impl Net {
                 disk.unpin(fd, end);
             }
         }
-        if !matches!(state.phase, Phase::Closing(_)) {
-            state.phase = Phase::Closing(why);
+        if !matches!(state.phase, SocketPhase::Closing(_)) {
+            state.phase = SocketPhase::Closing(why);
             self.closes.push_back(conn);
         }
         state.want = None;
@@ -248,9 +251,9 @@ impl Net {
         self.senders.extend(self.later.drain(..));
         for conn in self.counted.drain(..) {
             if let Some(state) = self.conns.get_mut(&conn)
-                && state.told < state.sent
+                && state.reported < state.sent
             {
-                state.told = state.sent;
+                state.reported = state.sent;
                 out.push_back(Outcome::Sent(conn, state.sent));
             }
         }
@@ -271,7 +274,7 @@ impl Net {
     pub(crate) fn next(&mut self, disk: &mut Disk) -> Option<(NetWaiting, NetCall)> {
         if let Some((conn, to)) = self.connects.pop_front() {
             let phase = self.conns.get(&conn).map(|state| state.phase);
-            if matches!(phase, Some(Phase::Connecting { .. })) {
+            if matches!(phase, Some(SocketPhase::Connecting { .. })) {
                 return Some((NetWaiting::Connect(conn), NetCall::Connect { conn, to }));
             }
         }
@@ -306,7 +309,7 @@ impl Net {
     }
 
     /// The IDs of a connection's outstanding calls.
-    pub(crate) fn under_way(&self, conn: Conn) -> [Option<u64>; 2] {
+    pub(crate) fn in_flight(&self, conn: Conn) -> [Option<u64>; 2] {
         match self.conns.get(&conn) {
             Some(state) => [state.receiving, state.call],
             None => [None, None],
@@ -370,7 +373,7 @@ impl Net {
 
     fn next_receive(&mut self, conn: Conn) -> Option<NetCall> {
         let state = self.conns.get_mut(&conn)?;
-        if state.phase != Phase::Open || state.receiving.is_some() {
+        if state.phase != SocketPhase::Open || state.receiving.is_some() {
             return None;
         }
         let want = state.want.as_mut()?;
@@ -378,12 +381,14 @@ impl Net {
         let mut buf = std::mem::take(&mut state.input);
         let have = buf.len() + carry.len();
         if have > 0 && want.least > CHUNK_BYTES.of(self.switch) {
-            // The frame's own buffer; what comes goes straight into it.
-            let size = want.least.min(FRAME_AT_ONCE.of(self.switch).max(have * 2));
+            // Give a large frame its own buffer, and receive directly into it.
+            let size = want
+                .least
+                .min(FRAME_PREALLOCATION.of(self.switch).max(have * 2));
             buf.reserve(size.saturating_sub(buf.len()).max(carry.len() + 1));
             buf.extend_from_slice(&carry);
         } else if !carry.is_empty() {
-            // Without room to spare: the driver moves it into a chunk.
+            // Leave no spare capacity, so that the driver moves the bytes into a shared chunk.
             buf = BytesMut::from(&carry[..]);
         }
         let room = want.most - have;
@@ -415,11 +420,11 @@ impl Net {
             }
             (NetWaiting::Close(conn), CallDone::Plain(_)) => {
                 let state = self.conns.remove(&conn);
-                if let Some(Phase::Closing(why)) = state.map(|state| state.phase) {
+                if let Some(SocketPhase::Closing(why)) = state.map(|state| state.phase) {
                     out.push_back(Outcome::Closed(conn, why));
                 }
             }
-            (waiting, done) => panic!("N2: {done:?} is no answer to {waiting:?}"),
+            (waiting, done) => panic!("{waiting:?} returned {done:?}"),
         }
     }
 
@@ -441,12 +446,15 @@ impl Net {
         match result {
             Ok(0) => self.end(conn, CloseReason::Eof, disk),
             Ok(_) if buf.len() >= want.least => {
-                assert!(buf.len() <= want.most, "N2: more was received than fits");
+                assert!(
+                    buf.len() <= want.most,
+                    "Recv returned more bytes than requested"
+                );
                 state.want = None;
                 out.push_back(Outcome::Received(conn, buf.freeze()));
             }
             Ok(_) | Err(Errno::Interrupted) => {
-                // A few bytes must not hold a whole chunk of the driver's.
+                // Copy a small remainder, so that it does not pin one of the driver's chunks.
                 state.input = if buf.len() < KEEP_BYTES.of(self.switch) {
                     BytesMut::from(&buf[..])
                 } else {
@@ -477,7 +485,7 @@ impl Net {
                     rest -= bytes.len();
                     state.queue.pop_front();
                 }
-                self.go_on(conn, disk);
+                self.resume(conn, disk);
             }
             Err(Errno::Interrupted) => self.senders.push_back(conn),
             Err(errno) => self.end(conn, why(errno), disk),
@@ -501,7 +509,7 @@ impl Net {
             return;
         };
         match result {
-            // The range ends where there is nothing: what was promised is gone.
+            // The file ends before the range does, so data promised to the peer is missing.
             Ok(SentFile::Count(0)) => {
                 let file = *file;
                 self.end(conn, CloseReason::Disk(file, Fault::Broken), disk);
@@ -516,7 +524,7 @@ impl Net {
                 }
                 state.budget.0 = state.budget.0.saturating_sub(count);
                 count_sent(state, conn, count, &mut self.counted);
-                self.go_on(conn, disk);
+                self.resume(conn, disk);
             }
             Ok(SentFile::Cold) => {
                 *warm = true;
@@ -560,8 +568,8 @@ impl Net {
             Ok(address) => {
                 state.call = None;
                 state.phase = match state.phase {
-                    Phase::Connecting { drains: true } => Phase::Draining,
-                    _ => Phase::Open,
+                    SocketPhase::Connecting { drains: true } => SocketPhase::Draining,
+                    _ => SocketPhase::Open,
                 };
                 if state.want.is_some() {
                     self.receivers.push_back(conn);
@@ -576,13 +584,13 @@ impl Net {
     }
 
     /// Continues sending, or closes a draining connection whose queue is empty.
-    fn go_on(&mut self, conn: Conn, disk: &mut Disk) {
+    fn resume(&mut self, conn: Conn, disk: &mut Disk) {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
         };
         if !state.queue.is_empty() {
             self.senders.push_back(conn);
-        } else if state.phase == Phase::Draining {
+        } else if state.phase == SocketPhase::Draining {
             self.end(conn, CloseReason::Requested, disk);
         }
     }
@@ -593,8 +601,8 @@ fn warmed_at_once(at: u64, end: u64, switch: Switch) -> u32 {
     (end - at).min(SEND_BYTES.of(switch) as u64) as u32
 }
 
-fn count_sent(state: &mut State, conn: Conn, count: usize, counted: &mut Vec<Conn>) {
-    if state.sent == state.told {
+fn count_sent(state: &mut Socket, conn: Conn, count: usize, counted: &mut Vec<Conn>) {
+    if state.sent == state.reported {
         counted.push(conn);
     }
     state.sent += count as u64;

@@ -1,21 +1,23 @@
 //! Removes a file, or a directory recursively, without delaying concurrent syncs.
 //!
-//! - R1: a large file is durably unlinked first, and then truncated in slices through an open
-//!   descriptor. A file that still has its name after a crash or power failure therefore still has
-//!   its data. The removal does not wait for the truncation, which the `file` module performs.
-//! - R2: a file that is open elsewhere keeps its data until its last user closes it.
-//! - R3: a file is truncated only at multiples of the slice size, which are page boundaries for any
-//!   page size. Truncating within a page makes the kernel zero the rest of that page, which a
-//!   connection may still be sending.
+//! - Unlink before truncation: a large file is durably unlinked first, and then truncated in slices
+//!   through an open descriptor. A file that still has its name after a crash or power failure
+//!   therefore still has its data. The removal does not wait for the truncation, which the `file`
+//!   module performs.
+//! - Open files keep their data: a file that is open elsewhere keeps its data until its last user
+//!   closes it.
+//! - Aligned truncation: a file is truncated only at multiples of the slice size, which are page
+//!   boundaries for any page size. Truncating within a page makes the kernel zero the rest of that
+//!   page, which a connection may still be sending.
 //!
 //! | Stage | Call | Next stage |
 //! |---|---|---|
-//! | look | `Lookup` | name (small file), open (large file), list (directory), done (not found) |
-//! | open | `Openat` | name |
-//! | name | `Unlinkat` | settle if the file was opened, otherwise the next entry |
-//! | settle | `FsyncDir` | the next entry |
-//! | list | `ListDir` | the next entry, or leave if the directory is empty |
-//! | leave | `Rmdir` | the next entry |
+//! | `Lookup` | `Lookup` | `Unlink` (small file), `Open` (large file), `List` (directory), done |
+//! | `Open` | `Openat` | `Unlink` |
+//! | `Unlink` | `Unlinkat` | `SyncDir` if the file was opened, otherwise the next entry |
+//! | `SyncDir` | `FsyncDir` | the next entry |
+//! | `List` | `ListDir` | the next entry, or `RemoveDir` if the directory is empty |
+//! | `RemoveDir` | `Rmdir` | the next entry |
 
 use std::collections::VecDeque;
 
@@ -31,16 +33,16 @@ struct Level {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Look,
+enum RemovalStage {
+    Lookup,
     Open,
-    Name,
-    Settle,
+    Unlink,
+    SyncDir,
     List,
-    Leave,
+    RemoveDir,
 }
 
-/// The length of a file longer than one slice after its last slice is truncated (R3).
+/// The length of a file longer than one slice after its last slice is truncated.
 pub(crate) fn shorter(len: u64, slice: u64) -> u64 {
     (len - 1) / slice * slice
 }
@@ -50,17 +52,17 @@ pub(crate) trait OpenNodes {
     /// Returns whether the inode is open. If so, the file is truncated when it is closed.
     fn adopt(&mut self, node: u64) -> bool;
     /// Allocates a descriptor slot, unless too many files are already being truncated.
-    fn place(&mut self) -> Option<Fd>;
+    fn slot(&mut self) -> Option<Fd>;
     /// Frees a descriptor slot.
     fn release(&mut self, file: Fd);
     /// Takes over an unlinked file: truncates its `opened.len` bytes in slices, then frees its
     /// slot.
-    fn strip(&mut self, file: Fd, opened: Opened);
+    fn truncate_in_slices(&mut self, file: Fd, opened: Opened);
 }
 
 /// The next step of a removal.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum RemovalStep {
     Call(FileCall),
     /// Too many files are being truncated. Restart the removal when a slot becomes free.
     Later,
@@ -73,7 +75,7 @@ pub(crate) struct Removal {
     /// The current entry.
     path: Path,
     levels: Vec<Level>,
-    stage: Stage,
+    stage: RemovalStage,
     /// A large file that was opened for truncation.
     file: Option<(Fd, Opened)>,
     fault: Option<Fault>,
@@ -86,7 +88,7 @@ impl Removal {
             switch,
             path,
             levels: Vec::new(),
-            stage: Stage::Look,
+            stage: RemovalStage::Lookup,
             file: None,
             fault: None,
         };
@@ -94,75 +96,86 @@ impl Removal {
     }
 
     /// Handles the completion of the outstanding call.
-    pub(crate) fn back(&mut self, done: CallDone, nodes: &mut impl OpenNodes) -> Step {
+    pub(crate) fn back(&mut self, done: CallDone, nodes: &mut impl OpenNodes) -> RemovalStep {
         match (self.stage, done) {
-            (Stage::Look, CallDone::Stat(Ok(looked))) => match looked.kind {
+            (RemovalStage::Lookup, CallDone::Stat(Ok(stat))) => match stat.kind {
                 Kind::Dir => self.list(self.path.clone()),
-                _ if looked.len <= self.slice() || looked.links > 1 => self.unlink(),
+                _ if stat.len <= self.slice() || stat.links > 1 => self.unlink(),
                 _ => {
-                    let Some(file) = nodes.place() else {
-                        return Step::Later;
+                    let Some(file) = nodes.slot() else {
+                        return RemovalStep::Later;
                     };
-                    let (len, node) = (looked.len, looked.node);
+                    let (len, node) = (stat.len, stat.node);
                     self.file = Some((file, Opened { len, node }));
                     self.open(file)
                 }
             },
-            (Stage::Open, CallDone::Opened(Ok(_))) => self.unlink(),
-            (Stage::Open, CallDone::Opened(Err(Errno::Interrupted))) => {
-                let (file, ..) = self.file.expect("R1: a place was taken");
+            (RemovalStage::Open, CallDone::Opened(Ok(_))) => self.unlink(),
+            (RemovalStage::Open, CallDone::Opened(Err(Errno::Interrupted))) => {
+                let (file, ..) = self.file.expect("the removal has reserved a slot");
                 self.open(file)
             }
-            // Then it is not shortened, that is all.
-            (Stage::Open, CallDone::Opened(Err(_))) => {
+            // If the file cannot be opened, unlink it without truncating it in slices.
+            (RemovalStage::Open, CallDone::Opened(Err(_))) => {
                 if let Some((file, ..)) = self.file.take() {
                     nodes.release(file);
                 }
                 self.unlink()
             }
-            (Stage::Name, CallDone::Plain(Ok(()))) => self.settle(),
-            (Stage::Settle, CallDone::Plain(Err(Errno::Interrupted))) => self.settle(),
-            (Stage::Settle, CallDone::Plain(settled)) => {
+            (RemovalStage::Unlink, CallDone::Plain(Ok(()))) => self.sync_parent(),
+            (RemovalStage::SyncDir, CallDone::Plain(Err(Errno::Interrupted))) => self.sync_parent(),
+            (RemovalStage::SyncDir, CallDone::Plain(settled)) => {
                 if let Some((file, mut opened)) = self.file.take() {
                     if settled.is_err() || nodes.adopt(opened.node) {
                         opened.len = 0;
                     }
-                    nodes.strip(file, opened);
+                    nodes.truncate_in_slices(file, opened);
                 }
                 self.entry()
             }
-            (Stage::List, CallDone::Listed(Ok(entries))) => {
+            (RemovalStage::List, CallDone::Listed(Ok(entries))) => {
                 let path = self.path.clone();
                 if entries.is_empty() {
-                    self.stage = Stage::Leave;
-                    return Step::Call(FileCall::Rmdir { path });
+                    self.stage = RemovalStage::RemoveDir;
+                    return RemovalStep::Call(FileCall::Rmdir { path });
                 }
                 let entries = entries.into();
                 self.levels.push(Level { path, entries });
                 self.entry()
             }
-            (Stage::Leave, CallDone::Plain(Ok(()))) => self.entry(),
+            (RemovalStage::RemoveDir, CallDone::Plain(Ok(()))) => self.entry(),
             (stage, done) => self.failed(stage, &done, nodes),
         }
     }
 
-    fn failed(&mut self, stage: Stage, done: &CallDone, nodes: &mut impl OpenNodes) -> Step {
+    fn failed(
+        &mut self,
+        stage: RemovalStage,
+        done: &CallDone,
+        nodes: &mut impl OpenNodes,
+    ) -> RemovalStep {
         let errno = match done {
             CallDone::Stat(Err(errno))
             | CallDone::Plain(Err(errno))
             | CallDone::Listed(Err(errno)) => *errno,
-            other => panic!("R1: {other:?} is no answer at {stage:?}"),
+            other => panic!("removal stage {stage:?} returned {other:?}"),
         };
         let path = self.path.clone();
         match (stage, errno) {
-            (Stage::Look, Errno::Interrupted) => Step::Call(FileCall::Lookup { path }),
-            (Stage::Name, Errno::Interrupted) => Step::Call(FileCall::Unlinkat { path }),
-            (Stage::List, Errno::Interrupted) => self.list(path),
-            (Stage::Leave, Errno::Interrupted) => Step::Call(FileCall::Rmdir { path }),
+            (RemovalStage::Lookup, Errno::Interrupted) => {
+                RemovalStep::Call(FileCall::Lookup { path })
+            }
+            (RemovalStage::Unlink, Errno::Interrupted) => {
+                RemovalStep::Call(FileCall::Unlinkat { path })
+            }
+            (RemovalStage::List, Errno::Interrupted) => self.list(path),
+            (RemovalStage::RemoveDir, Errno::Interrupted) => {
+                RemovalStep::Call(FileCall::Rmdir { path })
+            }
             (_, errno) => {
-                // What was opened may have another name by now, or still has its own.
+                // Do not truncate the opened file: it may still be linked under some name.
                 if let Some((file, opened)) = self.file.take() {
-                    nodes.strip(file, Opened { len: 0, ..opened });
+                    nodes.truncate_in_slices(file, Opened { len: 0, ..opened });
                 }
                 if errno != Errno::NotFound {
                     self.fault = Some(errno.fault());
@@ -176,19 +189,19 @@ impl Removal {
         remove_slice(self.switch)
     }
 
-    fn list(&mut self, path: Path) -> Step {
-        self.stage = Stage::List;
+    fn list(&mut self, path: Path) -> RemovalStep {
+        self.stage = RemovalStage::List;
         self.path = path.clone();
-        Step::Call(FileCall::ListDir {
+        RemovalStep::Call(FileCall::ListDir {
             path,
             after: None,
             most: REMOVE_ENTRIES.of(self.switch) as u32,
         })
     }
 
-    fn open(&mut self, file: Fd) -> Step {
-        self.stage = Stage::Open;
-        Step::Call(FileCall::Openat {
+    fn open(&mut self, file: Fd) -> RemovalStep {
+        self.stage = RemovalStage::Open;
+        RemovalStep::Call(FileCall::Openat {
             file,
             path: self.path.clone(),
             mode: Mode::Write,
@@ -196,33 +209,33 @@ impl Removal {
         })
     }
 
-    fn unlink(&mut self) -> Step {
-        self.stage = Stage::Name;
-        Step::Call(FileCall::Unlinkat {
+    fn unlink(&mut self) -> RemovalStep {
+        self.stage = RemovalStage::Unlink;
+        RemovalStep::Call(FileCall::Unlinkat {
             path: self.path.clone(),
         })
     }
 
-    /// Syncs the parent directory before a file is truncated (R1).
-    fn settle(&mut self) -> Step {
+    /// Syncs the parent directory, so that the unlink is durable before the file is truncated.
+    fn sync_parent(&mut self) -> RemovalStep {
         if self.file.is_none() {
             return self.entry();
         }
-        self.stage = Stage::Settle;
+        self.stage = RemovalStage::SyncDir;
         let path = self.path.parent();
-        Step::Call(FileCall::FsyncDir { path })
+        RemovalStep::Call(FileCall::FsyncDir { path })
     }
 
     /// Moves on to the next entry, now that the current one is removed.
-    fn entry(&mut self) -> Step {
+    fn entry(&mut self) -> RemovalStep {
         if let Some(fault) = self.fault {
-            return Step::Done(Err(fault));
+            return RemovalStep::Done(Err(fault));
         }
         let Some(level) = self.levels.last_mut() else {
-            return Step::Done(Ok(()));
+            return RemovalStep::Done(Ok(()));
         };
         let Some(entry) = level.entries.pop_front() else {
-            // More may be there than was listed.
+            // List again, because the directory may have more entries than one listing returns.
             let path = level.path.clone();
             self.levels.pop();
             return self.list(path);
@@ -232,8 +245,8 @@ impl Removal {
             Kind::Dir => self.list(self.path.clone()),
             _ if entry.len <= self.slice() => self.unlink(),
             _ => {
-                self.stage = Stage::Look;
-                Step::Call(FileCall::Lookup {
+                self.stage = RemovalStage::Lookup;
+                RemovalStep::Call(FileCall::Lookup {
                     path: self.path.clone(),
                 })
             }

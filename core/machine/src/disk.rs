@@ -66,7 +66,10 @@ pub enum Mode {
 
 /// A disk operation. Each one completes with exactly one `Done` event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each verb says what its fields are")]
+#[allow(
+    missing_docs,
+    reason = "the documentation of each variant describes its fields"
+)]
 pub enum DiskOp {
     /// Opens `name` in `dir` and binds it to the handle `file`. Returns `Opened { len }`.
     Open {
@@ -196,10 +199,12 @@ pub enum Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Fault::Full => "the disk is full: make room on it",
-            Fault::Busy => "the system is out of descriptors or memory: raise its limits",
-            Fault::Gone => "the disk has no such file: somebody took it away",
-            Fault::Broken => "the disk failed: check it",
+            Fault::Full => "the disk is full: free some disk space",
+            Fault::Busy => "the system is out of file descriptors or memory: raise the limits",
+            Fault::Gone => {
+                "the file or directory does not exist: check whether another program removed it"
+            }
+            Fault::Broken => "disk I/O failed: check the disk and the kernel log",
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The output of a machine: a list of effects that its driver or owner performs in order.
 //!
-//! E1: an effect may be performed immediately or minutes later. If an effect depends on another
+//! An effect may be performed immediately or minutes later. If an effect depends on another
 //! operation, the machine withholds it until that operation's `Done` event arrives.
 
 use core::fmt;

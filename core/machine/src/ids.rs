@@ -2,8 +2,10 @@
 //! the integers of the wire protocol. [`Op`], [`File`], [`Conn`] and [`Ticket`] are handles that a
 //! machine shares with its driver or owner.
 //!
-//! - I1: a [`File`], [`Dir`] or [`Conn`] is never reused during the lifetime of a machine.
-//! - I2: the owner of an [`Op`] drops completions that belong to an earlier generation.
+//! - Unique handles: a [`File`], [`Dir`] or [`Conn`] is never reused during the lifetime of a
+//!   machine.
+//! - Stale completions: the owner of an [`Op`] drops completions that belong to an earlier
+//!   generation.
 
 use core::fmt;
 
@@ -91,7 +93,7 @@ impl Names {
     /// Creates the allocator for `part`, which must be at least 1: the handles of part 0 would
     /// collide with those of the log directories.
     pub fn new(part: u16) -> Names {
-        assert!(part > 0, "part 0 belongs to the driver's own directories");
+        assert!(part > 0, "part 0 is reserved for the log directories");
         Names {
             next: u64::from(part) << PART_SHIFT,
         }

@@ -20,7 +20,10 @@ impl Limit {
     /// Defines a limit that is `value` in production. The simulator derives a value between `least`
     /// and `value` from its seed and `name`, so the code must be correct for that entire range.
     pub const fn new(name: &'static str, value: usize, least: usize) -> Limit {
-        assert!(0 < least && least <= value, "a range");
+        assert!(
+            0 < least && least <= value,
+            "a limit requires 0 < least <= value"
+        );
         #[cfg(not(feature = "planted"))]
         let _ = name;
         Limit {
@@ -56,8 +59,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_are_as_they_ship_and_the_rest_are_small_at_every_scale() {
-        let limit = Limit::new("a test's", 1 << 20, 3);
+    fn half_of_the_seeds_keep_the_production_value_and_the_rest_cover_every_scale() {
+        let limit = Limit::new("test limit", 1 << 20, 3);
         assert_eq!(limit.of(Switch::default()), 1 << 20);
         let drawn: Vec<usize> = (0..4000)
             .map(|seed| limit.of(Switch::new(None, Some(seed))))
@@ -74,6 +77,6 @@ mod tests {
             let switch = Switch::new(None, Some(*seed));
             other.of(switch) == limit.of(switch)
         });
-        assert!(alike.count() < 1600, "each is drawn by itself");
+        assert!(alike.count() < 1600, "limits are chosen independently");
     }
 }

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_users_text_stays_within_its_line() {
+    fn quoted_escapes_and_truncates_user_input() {
         assert_eq!(quoted("orders"), "\"orders\"");
         assert_eq!(
             quoted("a\nERROR \u{1b}[31m\"b\""),

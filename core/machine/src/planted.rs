@@ -46,11 +46,11 @@ impl Switch {
         let Some(seed) = self.limits else {
             return most;
         };
-        let mut drawn = seed ^ id;
+        let mut state = seed ^ id;
         let mut next = || {
-            // SplitMix64: the draw is by place, whoever asks and however often.
-            drawn = drawn.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mixed = (drawn ^ (drawn >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            // SplitMix64: the value depends only on the seed and the limit, not on call order.
+            state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+            let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
             let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
             (mixed ^ (mixed >> 31)) as usize
         };
@@ -147,15 +147,15 @@ macro_rules! sometimes {
 mod tests {
     use crate::{Effects, Event, Inspect, Machine, NoJob, Now, Time};
 
-    struct Nobody;
+    struct Idle;
 
-    impl Machine for Nobody {
+    impl Machine for Idle {
         type Command = ();
         type Reply = ();
         type Job = NoJob;
 
-        fn step(&mut self, _: Now, _: Event<Nobody>, _: &mut Effects<Nobody>) {}
-        fn settle(&mut self, _: Now, _: &mut Effects<Nobody>) {}
+        fn step(&mut self, _: Now, _: Event<Idle>, _: &mut Effects<Idle>) {}
+        fn settle(&mut self, _: Now, _: &mut Effects<Idle>) {}
         fn deadline(&self) -> Option<Time> {
             None
         }
@@ -163,26 +163,26 @@ mod tests {
     }
 
     fn both(fx: &mut impl crate::Emit) -> (bool, bool) {
-        sometimes!(fx, "somebody asked");
-        sometimes!(fx, "nobody asked", if false);
-        (planted!(fx, "one-mistake"), planted!(fx, "another-mistake"))
+        sometimes!(fx, "site reached");
+        sometimes!(fx, "site not reached", if false);
+        (planted!(fx, "one-bug"), planted!(fx, "another-bug"))
     }
 
     #[test]
-    fn one_mistake_is_switched_on_and_situations_are_counted_through_inner_buffers() {
-        let mut fx: Effects<Nobody> = Effects::new();
+    fn inner_buffers_share_the_planted_bug_and_coverage_counts() {
+        let mut fx: Effects<Idle> = Effects::new();
         assert_eq!(both(&mut fx), (false, false));
-        fx.plant(Some("another-mistake"), None);
-        let mut inner: Effects<Nobody> = fx.inner();
+        fx.plant(Some("another-bug"), None);
+        let mut inner: Effects<Idle> = fx.inner();
         assert_eq!(both(&mut inner), (false, true));
         fx.account(&mut inner);
         assert_eq!(both(&mut fx.clone()), (false, true));
         let switch = crate::Emit::switch(&fx);
-        assert!(planted!(switch, "another-mistake") && !planted!(switch, "one-mistake"));
+        assert!(planted!(switch, "another-bug") && !planted!(switch, "one-bug"));
         fx.plant(None, None);
         assert_eq!(both(&mut fx), (false, false));
         let sites: Vec<_> = fx.take_sites().into_iter().collect();
-        assert_eq!(sites, [("somebody asked", 3)]);
+        assert_eq!(sites, [("site reached", 3)]);
         assert!(fx.take_sites().is_empty());
     }
 }

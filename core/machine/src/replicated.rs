@@ -1,14 +1,15 @@
 //! Replicated state machines: a restricted form of machine that the controller, the group
 //! coordinator and the transaction coordinator implement. `ottla-replicated` runs them.
 //!
-//! - P1: hard state always equals the result of replaying the log to its end. `replay` is the only
-//!   method that mutates hard state, and it also loads it.
-//! - P2: state that is not in the log is [`Replicated::Soft`] and is discarded when the leader term
-//!   ends.
-//! - P3: nothing is rolled back. An append is validated before `replay`; if it fails afterwards,
-//!   the leader term ends.
-//! - P4: a decision's changes to soft state and deadlines apply even if its records could not be
-//!   appended. Any fact that depends on those records must be read from hard state.
+//! - Replay defines hard state: hard state always equals the result of replaying the log to its
+//!   end. `replay` is the only method that mutates hard state, and it also loads it.
+//! - Soft state is per term: state that is not in the log is [`Replicated::Soft`] and is discarded
+//!   when the leader term ends.
+//! - No rollback: nothing is rolled back. An append is validated before `replay`; if it fails
+//!   afterwards, the leader term ends.
+//! - Soft changes always apply: a decision's changes to soft state and deadlines apply even if its
+//!   records could not be appended. Any fact that depends on those records must be read from hard
+//!   state.
 
 use core::fmt::Debug;
 

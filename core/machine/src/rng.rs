@@ -47,8 +47,8 @@ impl Rng {
 
     /// Generates a number less than `limit`. Panics if `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
-        assert!(limit > 0, "a draw needs room");
-        // The high half of the product is uniform up to a bias of limit/2^64, which no caller here can notice.
+        assert!(limit > 0, "the limit of a random number must be positive");
+        // The high half of the product is uniform up to a negligible bias of limit / 2^64.
         ((u128::from(self.next_u64()) * u128::from(limit)) >> 64) as u64
     }
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::Rng;
 
     #[test]
-    fn a_child_does_not_depend_on_draws() {
+    fn child_is_independent_of_values_generated_by_parent() {
         let mut parent = Rng::new([7; 32]);
         let before = parent.child(3).next_u64();
         parent.next_u64();
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below() {
+    fn below_covers_exactly_its_range() {
         let mut rng = Rng::new([1; 32]);
         let drawn: Vec<u64> = (0..1000).map(|_| rng.below(7)).collect();
         assert!(drawn.iter().all(|&n| n < 7));

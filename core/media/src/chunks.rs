@@ -44,7 +44,7 @@ impl Chunks {
     pub(crate) fn sector(&self, sector: u64) -> [u8; SECTOR as usize] {
         let mut bytes = [0; SECTOR as usize];
         let at = sector * SECTOR;
-        // A chunk is whole sectors.
+        // A sector never spans two chunks.
         let held = self.held(at / CHUNK, (at % CHUNK) as usize);
         let have = held.len().min(bytes.len());
         bytes[..have].copy_from_slice(&held[..have]);
@@ -52,7 +52,7 @@ impl Chunks {
     }
 
     /// Discards all bytes from position `len` on.
-    pub(crate) fn cut(&mut self, len: u64) {
+    pub(crate) fn truncate(&mut self, len: u64) {
         let last = len / CHUNK;
         let within = (len % CHUNK) as usize;
         self.0.split_off(&(last + u64::from(within > 0)));

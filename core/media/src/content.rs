@@ -6,10 +6,10 @@
 //! with the number of syncs that had started when it was replaced.
 //!
 //! Invariants:
-//! - C1: no byte is stored beyond the file's length.
-//! - C2: the durable contents of a sector are its `lost` image, or else its oldest version, or else
-//!   the cache. The last two apply only up to the durable length.
-//! - C3: a lost sector is within the file and is not in `changed`, because its page is clean.
+//! - Bounded contents: no byte is stored beyond the file's length.
+//! - Durable contents: a sector's durable contents are its `lost` image, or else its oldest
+//!   version, or else the cache. The last two apply only up to the durable length.
+//! - Lost sectors are clean: they are within the file and are not in `changed`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,12 +72,12 @@ impl Content {
     }
 
     /// The disk space that the file uses, in bytes.
-    pub(crate) fn room(&self) -> u64 {
+    pub(crate) fn disk_usage(&self) -> u64 {
         pages(self.len.max(self.allocated))
     }
 
     /// The disk space that the file would use if it extended to `to`.
-    pub(crate) fn room_with(&self, to: u64) -> u64 {
+    pub(crate) fn disk_usage_with(&self, to: u64) -> u64 {
         pages(self.len.max(self.allocated).max(to))
     }
 
@@ -89,7 +89,7 @@ impl Content {
         if at < self.len {
             self.keep(at / SECTOR, (end.min(self.len) - 1) / SECTOR);
         } else if let Some(image) = self.lost.remove(&(at / SECTOR)) {
-            // The sector is written again, whole.
+            // The write makes the page dirty again, so the next sync covers the entire sector.
             self.push(at / SECTOR, image);
         }
         self.chunks.write(at, bytes);
@@ -126,7 +126,7 @@ impl Content {
     pub(crate) fn truncate(&mut self, len: u64) {
         if len < self.len {
             self.keep(len / SECTOR, (self.len - 1) / SECTOR);
-            self.chunks.cut(len);
+            self.chunks.truncate(len);
         }
         self.allocated = self.allocated.min(len);
         self.set_len(len);
@@ -149,7 +149,7 @@ impl Content {
     /// Ends a sync. Changes made since it started remain unsynced.
     pub(crate) fn sync_to(&mut self, covered: Covered) {
         if covered.number <= self.synced {
-            // One that began later has covered all that and more, or has taken it.
+            // A sync that started later has already covered this data, or failed and lost it.
             return;
         }
         self.synced = covered.number;
@@ -169,7 +169,7 @@ impl Content {
             let image = self.durable_sector(sector);
             self.lost.insert(sector, Arc::new(image));
         }
-        // What is cut away goes with the length, which later syncs do cover.
+        // Truncated sectors depend only on the length, which later syncs do cover.
         self.changed = self.changed.split_off(&end);
         self.synced = self.syncs_begun;
     }
@@ -181,7 +181,7 @@ impl Content {
                 .write(sector * SECTOR, &self.durable_sector(sector));
         }
         self.len = self.durable_len;
-        self.chunks.cut(self.len);
+        self.chunks.truncate(self.len);
         self.lost.split_off(&self.len.div_ceil(SECTOR));
         self.settled();
     }
@@ -194,8 +194,8 @@ impl Content {
             && self.allocated == 0
     }
 
-    /// Applies a power failure, which can lose only unsynced data (M1). Calls `fate` for each
-    /// unsynced sector, and with `None` for the length.
+    /// Applies a power failure, which can lose only unsynced data. Calls `fate` for each unsynced
+    /// sector, and with `None` for the length.
     pub(crate) fn power_cut(&mut self, mut fate: impl FnMut(Option<u64>) -> Fate) {
         let (least, most) = self.lengths();
         for sector in self.dirty() {
@@ -224,7 +224,7 @@ impl Content {
             };
         }
         self.allocated = 0;
-        self.chunks.cut(self.len);
+        self.chunks.truncate(self.len);
         self.settled();
     }
 
@@ -260,7 +260,7 @@ impl Content {
     }
 
     /// Combines `bytes` with the existing data, both in the cache and on disk.
-    pub(crate) fn damage(&mut self, at: u64, bytes: &[u8], combine: impl Fn(u8, u8) -> u8) {
+    pub(crate) fn corrupt(&mut self, at: u64, bytes: &[u8], combine: impl Fn(u8, u8) -> u8) {
         let end = at + bytes.len() as u64;
         let change = |held: &mut [u8], bytes: &[u8]| {
             for (held, byte) in held.iter_mut().zip(bytes) {
@@ -285,11 +285,19 @@ impl Content {
 
     /// Asserts the invariants.
     pub(crate) fn check(&self) {
-        assert!(self.chunks.ends_by(self.len), "C1: beyond {}", self.len);
+        assert!(
+            self.chunks.ends_by(self.len),
+            "bounded contents: data beyond length {}",
+            self.len
+        );
         let both = self.lost.keys().find(|at| self.changed.contains_key(at));
-        assert_eq!(both, None, "C3: lost and changed");
+        assert_eq!(both, None, "lost sectors are clean: a lost sector is dirty");
         let beyond = self.lost.range(self.len.div_ceil(SECTOR)..).next();
-        assert!(beyond.is_none(), "C3: beyond {}", self.len);
+        assert!(
+            beyond.is_none(),
+            "lost sectors are clean: one is beyond length {}",
+            self.len
+        );
     }
 
     /// Marks the entire cache as durable.
@@ -359,7 +367,7 @@ impl Content {
         dirty
     }
 
-    /// The durable contents of a sector that is not lost (C2).
+    /// The durable contents of a sector that is not lost.
     fn durable_sector(&self, sector: u64) -> Sector {
         let mut bytes = match self.changed.get(&sector) {
             Some(versions) => *versions[0].bytes,

@@ -25,12 +25,13 @@
 //! no state, so the caller injects them itself.
 //!
 //! Invariants:
-//! - M1: a power failure never loses synced data. A sync covers nothing if another sync of the same
-//!   file fails while it is in progress, because Linux reports an error only once per descriptor,
-//!   possibly to the other sync.
-//! - M2: a file exists while it is open or has a name, either in the cache or in durable storage.
-//! - M3: the used space never exceeds the capacity.
-//! - M4: a rename survives a power failure completely or not at all.
+//! - Synced data survives: a power failure never loses synced data. A sync covers nothing if
+//!   another sync of the same file fails while it is in progress, because Linux reports an error
+//!   only once per descriptor, possibly to the other sync.
+//! - File lifetime: a file exists while it is open or has a name, either in the cache or in durable
+//!   storage.
+//! - Capacity: the used space never exceeds the capacity.
+//! - Atomic rename: a rename survives a power failure completely or not at all.
 #![forbid(unsafe_code)]
 
 mod chunks;
@@ -155,7 +156,7 @@ impl Media {
         let file = self
             .files
             .get_mut(&node)
-            .expect("M2: a named file is there");
+            .expect("file lifetime: a linked file exists");
         file.opens += 1;
         if how.truncate && file.content.len() > 0 {
             self.truncate(node, 0)?;
@@ -168,7 +169,7 @@ impl Media {
         let file = self
             .files
             .get_mut(&node)
-            .expect("M2: an open file is there");
+            .expect("file lifetime: an open file exists");
         file.opens -= 1;
         self.sweep(node);
     }
@@ -178,7 +179,7 @@ impl Media {
         self.change(
             node,
             |content| content.write(at, bytes),
-            |content| content.room_with(at + bytes.len() as u64),
+            |content| content.disk_usage_with(at + bytes.len() as u64),
         )
     }
 
@@ -195,7 +196,7 @@ impl Media {
         self.change(
             node,
             |content| content.write_some(at, bytes, fate),
-            |content| content.room_with(at + bytes.len() as u64),
+            |content| content.disk_usage_with(at + bytes.len() as u64),
         )
     }
 
@@ -209,7 +210,7 @@ impl Media {
         self.change(
             node,
             |content| content.allocate(to),
-            |content| content.room_with(to),
+            |content| content.disk_usage_with(to),
         )
     }
 
@@ -218,7 +219,7 @@ impl Media {
         self.change(
             node,
             |content| content.truncate(len),
-            |content| content.room_with(len),
+            |content| content.disk_usage_with(len),
         )
     }
 
@@ -247,7 +248,7 @@ impl Media {
             Failed::Keeps => Content::lose,
             Failed::Reverts => Content::revert,
         };
-        self.change(node, make, Content::room)
+        self.change(node, make, Content::disk_usage)
     }
 
     /// Starts a directory sync and returns what it covers.
@@ -368,14 +369,14 @@ impl Media {
                 continue;
             }
             let (least, most) = file.content.lengths();
-            let (node, before) = (*node, file.content.room());
+            let (node, before) = (*node, file.content.disk_usage());
             Arc::make_mut(&mut file.content).power_cut(|sector| {
                 fate(match sector {
                     Some(sector) => Unsynced::Sector(node, sector),
                     None => Unsynced::Length { node, least, most },
                 })
             });
-            self.used = self.used - before + file.content.room();
+            self.used = self.used - before + file.content.disk_usage();
         }
         self.sweep_all();
         self.capacity = self.capacity.max(self.used);
@@ -400,7 +401,7 @@ impl Media {
         let mut paths = BTreeMap::new();
         self.names.walk(|path, node| {
             let status = self.status_of(node);
-            paths.insert(path, status.expect("M2: a named file is there"));
+            paths.insert(path, status.expect("file lifetime: a linked file exists"));
         });
         paths
     }
@@ -415,14 +416,14 @@ impl Media {
     ) -> Result<(), MediaError> {
         let content = self.content(node)?;
         let masks: Vec<u8> = (from..to).map(mask).collect();
-        content.damage(from, &masks, |held, mask| held ^ mask);
+        content.corrupt(from, &masks, |held, mask| held ^ mask);
         Ok(())
     }
 
     /// Simulates a stray write that was meant for another location. Bytes beyond the end of the
     /// file are ignored.
     pub fn stray(&mut self, node: Node, at: u64, bytes: &[u8]) -> Result<(), MediaError> {
-        self.content(node)?.damage(at, bytes, |_, stray| stray);
+        self.content(node)?.corrupt(at, bytes, |_, stray| stray);
         Ok(())
     }
 
@@ -440,7 +441,7 @@ impl Media {
         self.change(
             node,
             |content| content.grow(end),
-            |content| content.room_with(end),
+            |content| content.disk_usage_with(end),
         )?;
         self.stray(lands.0, lands.1, bytes)
     }
@@ -450,12 +451,15 @@ impl Media {
         let mut used = 0;
         for file in self.files.values() {
             file.content.check();
-            used += file.content.room();
+            used += file.content.disk_usage();
         }
-        assert_eq!(used, self.used, "M3: room is counted");
+        assert_eq!(
+            used, self.used,
+            "capacity: used space is the sum over all files"
+        );
         assert!(
             used <= self.capacity,
-            "M3: {used} of {} bytes",
+            "capacity: {used} of {} bytes are used",
             self.capacity
         );
     }
@@ -488,16 +492,16 @@ impl Media {
         Ok(Arc::make_mut(&mut file.content))
     }
 
-    /// Checks that the disk has space for a change (M3), and then applies it.
+    /// Checks that the disk has space for a change, and then applies it.
     fn change(
         &mut self,
         node: Node,
         make: impl FnOnce(&mut Content),
-        room: impl FnOnce(&Content) -> u64,
+        disk_usage: impl FnOnce(&Content) -> u64,
     ) -> Result<(), MediaError> {
         let file = self.files.get_mut(&node).ok_or(MediaError::NotFound)?;
-        let before = file.content.room();
-        let wanted = room(&file.content);
+        let before = file.content.disk_usage();
+        let wanted = disk_usage(&file.content);
         if wanted > before && wanted - before > self.capacity - self.used {
             return Err(MediaError::NoSpace);
         }
@@ -506,7 +510,7 @@ impl Media {
         if !self.keeps_old {
             content.settled();
         }
-        self.used = self.used - before + content.room();
+        self.used = self.used - before + content.disk_usage();
         Ok(())
     }
 
@@ -537,11 +541,11 @@ impl Media {
         let gone =
             self.files.get(&node).is_some_and(|file| file.opens == 0) && !self.names.leads_to(node);
         if gone && let Some(file) = self.files.remove(&node) {
-            self.used -= file.content.room();
+            self.used -= file.content.disk_usage();
         }
     }
 
-    /// Frees the files that have just lost their last name (M2).
+    /// Frees the files that have just lost their last name.
     fn sweep_all(&mut self) {
         for node in self.names.take_orphans() {
             self.sweep(node);

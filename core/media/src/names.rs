@@ -181,7 +181,8 @@ impl Names {
     pub(crate) fn make_dir(&mut self, path: &str, node: Node) -> Result<(), MediaError> {
         self.link(path, node)?;
         self.cached.dirs.insert(node, Arc::default());
-        // An empty directory that no name leads to is nothing; so the media may know it from the start.
+        // An unlinked empty directory is unreachable, so the durable tree can contain it from the
+        // start.
         self.durable.dirs.insert(node, Arc::default());
         Ok(())
     }
@@ -224,8 +225,8 @@ impl Names {
         let mut wanted: BTreeSet<Node> = [dir].into();
         let mut durable = Vec::new();
         let mut rest = Vec::new();
-        // Backwards: a rename out of another directory pulls in what that name was before, and the removal of a directory what was
-        // removed from it.
+        // Iterate backwards to collect dependencies. A rename from another directory depends on the
+        // earlier changes to its source. Removing a directory depends on the removals in it.
         for change in std::mem::take(&mut self.pending).into_iter().rev() {
             let touches = change.edits.iter().any(|edit| wanted.contains(&edit.dir));
             if touches && change.number < end {
@@ -250,7 +251,7 @@ impl Names {
         }
     }
 
-    /// Applies a power failure. Each pending change survives completely or not at all (M4).
+    /// Applies a power failure. Each pending change survives completely or not at all.
     pub(crate) fn power_cut(&mut self, mut survives: impl FnMut(u64) -> bool) {
         if self.pending.is_empty() {
             return;

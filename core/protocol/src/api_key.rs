@@ -176,18 +176,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_back() {
+    fn keys_round_trip_through_their_numbers() {
         for key in ApiKey::ALL {
             assert_eq!(ApiKey::from_i16(key.code()), Some(*key));
         }
         assert!(ApiKey::ALL.is_sorted());
-        for nobody in [-1, 4, 5, 6, 7, 95, i16::MAX, i16::MIN] {
-            assert_eq!(ApiKey::from_i16(nobody), None);
+        for unknown in [-1, 4, 5, 6, 7, 95, i16::MAX, i16::MIN] {
+            assert_eq!(ApiKey::from_i16(unknown), None);
         }
     }
 
     #[test]
-    fn headers_of_api_versions() {
+    fn api_versions_response_always_uses_header_version_0() {
         assert_eq!(ApiKey::ApiVersions.request_header_version(2), 1);
         assert_eq!(ApiKey::ApiVersions.request_header_version(99), 2);
         assert_eq!(ApiKey::ApiVersions.response_header_version(99), 0);

@@ -6,9 +6,9 @@
 //! ignored.
 //!
 //! Invariants:
-//! - C1: a record of an unknown type is preserved unparsed, because a newer coordinator may have
-//!   written it. Kafka also skips such records.
-//! - C2: a record without a value is a tombstone for its key.
+//! - Unknown records: a record of an unknown type is preserved unparsed, because a newer
+//!   coordinator may have written it. Kafka also skips such records.
+//! - Tombstones: a record without a value is a tombstone for its key.
 
 /// Defines an enum of one topic's records from entries of the form `type Variant(Key, Value)`.
 macro_rules! coordinator_records {

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_back() {
+    fn codes_round_trip_through_their_numbers() {
         for code in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_code(code.code()), Some(*code));
         }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_kafkas() {
+    fn names_match_kafka() {
         assert_eq!(
             ErrorCode::NotLeaderOrFollower.to_string(),
             "NOT_LEADER_OR_FOLLOWER"

@@ -61,7 +61,7 @@ pub fn data(
     let mut w = Writer::with_capacity(USUAL_FRAME);
     body(&mut w)?;
     let (bytes, holes) = w.finish();
-    assert!(holes.is_empty(), "W1: what is stored is whole");
+    assert!(holes.is_empty(), "a stored message must not contain holes");
     Ok(bytes)
 }
 

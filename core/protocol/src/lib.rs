@@ -5,11 +5,11 @@
 //! crate never blocks and uses no connections, files or clocks.
 //!
 //! Invariants:
-//! - P1: untrusted input never causes a panic or unbounded recursion. A message's nesting depth is
-//!   fixed by its spec.
-//! - P2: the memory used for decoding is at most proportional to the input size; see
+//! - No panics: untrusted input never causes a panic or unbounded recursion. A message's nesting
+//!   depth is fixed by its spec.
+//! - Bounded memory: the memory used for decoding is at most proportional to the input size; see
 //!   [`wire::Reader`].
-//! - P3: decoding the output of `encode` with the same version returns the original value.
+//! - Round trip: decoding the output of `encode` with the same version returns the original value.
 #![forbid(unsafe_code)]
 
 mod api_key;

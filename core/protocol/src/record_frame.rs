@@ -3,7 +3,8 @@
 //! body.
 //!
 //! Invariants:
-//! - F1: decoding consumes the entire value. As in Kafka, bytes after the body are an error.
+//! - No trailing bytes: decoding consumes the entire value. As in Kafka, bytes after the body are
+//!   an error.
 
 use crate::messages::MetadataRecord;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
@@ -18,7 +19,7 @@ pub fn decode(value: &[u8]) -> Result<(u16, i16, &[u8]), DecodeError> {
     let frame = r.uvarint()?;
     if frame != FRAME_VERSION {
         return Err(DecodeError::Version {
-            of: "the frame of a metadata record",
+            of: "metadata record frame",
             version: frame as i32,
         });
     }
@@ -26,7 +27,7 @@ pub fn decode(value: &[u8]) -> Result<(u16, i16, &[u8]), DecodeError> {
     let key = u16::try_from(key).map_err(|_| DecodeError::Key { key: key as i32 })?;
     let version = r.uvarint()?;
     let version = i16::try_from(version).map_err(|_| DecodeError::Version {
-        of: "a metadata record",
+        of: "metadata record",
         version: version as i32,
     })?;
     Ok((key, version, r.rest()))

@@ -1,15 +1,17 @@
 //! Kafka's UUIDs: 16 bytes, formatted as 22 characters of base64url without padding.
 //!
 //! Invariants:
-//! - U1: a generated ID is never one of the first 100, which Kafka reserves. Its string form never
-//!   starts with `-`, which a command line would parse as an option.
+//! - Valid IDs: a generated ID is never one of the first 100, which Kafka reserves. Its string form
+//!   never starts with `-`, which a command line would parse as an option.
 
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-const TEXT_LENGTH: usize = 22;
+use base64::Engine;
+use base64::display::Base64Display;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
 const RESERVED: u128 = 100;
 
 /// The ID of a topic, a log directory or a broker incarnation.
@@ -43,8 +45,8 @@ impl Uuid {
 
     /// Creates a version 4 UUID from 16 random bytes.
     ///
-    /// Bytes that would violate U1 are adjusted instead of regenerated, so the result depends only
-    /// on the input.
+    /// Bytes that would give an invalid ID are adjusted instead of regenerated, so the result
+    /// depends only on the input.
     pub fn from_random(mut bytes: [u8; 16]) -> Uuid {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -55,7 +57,7 @@ impl Uuid {
         let made = Uuid(bytes);
         assert!(
             !made.is_reserved() && !made.to_string().starts_with('-'),
-            "U1"
+            "a generated ID is not reserved and does not start with '-'"
         );
         made
     }
@@ -73,19 +75,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
-        let mut text = [0u8; TEXT_LENGTH];
-        // 21 characters carry six bits each; the last carries the two that remain, on top.
-        for (index, slot) in text.iter_mut().enumerate() {
-            let shift = 122 - 6 * index as i32;
-            let six = if shift >= 0 {
-                bits >> shift
-            } else {
-                bits << -shift
-            } & 63;
-            *slot = ALPHABET[six as usize];
-        }
-        f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
+        Base64Display::new(&self.0, &URL_SAFE_NO_PAD).fmt(f)
     }
 }
 
@@ -97,7 +87,7 @@ impl fmt::Debug for Uuid {
 
 impl fmt::Display for BadUuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a UUID is 22 characters of A-Z, a-z, 0-9, '-' and '_'")
+        f.write_str("invalid UUID: expected 22 characters of A-Z, a-z, 0-9, '-' and '_'")
     }
 }
 
@@ -107,25 +97,11 @@ impl FromStr for Uuid {
     type Err = BadUuid;
 
     fn from_str(text: &str) -> Result<Uuid, BadUuid> {
-        let text = text.as_bytes();
-        if text.len() != TEXT_LENGTH {
-            return Err(BadUuid);
+        let mut bytes = [0; 16];
+        match URL_SAFE_NO_PAD.decode_slice(text, &mut bytes) {
+            Ok(16) => Ok(Uuid(bytes)),
+            _ => Err(BadUuid),
         }
-        let mut bits = 0u128;
-        for (index, letter) in text.iter().enumerate() {
-            let six = ALPHABET
-                .iter()
-                .position(|known| known == letter)
-                .ok_or(BadUuid)? as u128;
-            bits = if index < TEXT_LENGTH - 1 {
-                bits << 6 | six
-            } else if six & 0x0f == 0 {
-                bits << 2 | six >> 4
-            } else {
-                return Err(BadUuid);
-            };
-        }
-        Ok(Uuid(bits.to_be_bytes()))
     }
 }
 
@@ -134,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_known_ids() {
+    fn well_known_ids_are_formatted_like_kafka() {
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(Uuid::ONE.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!(
@@ -144,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_back() {
+    fn ids_round_trip_through_strings() {
         let mut bits = 1u128;
         for _ in 0..1_000 {
             bits = bits.wrapping_mul(0xda94_2042_e4dd_58b5).rotate_left(17) ^ 0x9e37;
@@ -154,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_text_is_refused() {
+    fn invalid_strings_are_rejected() {
         for text in [
             "",
             "AAAAAAAAAAAAAAAAAAAAA",

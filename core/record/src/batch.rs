@@ -1,13 +1,13 @@
 //! Borrowed views of one record batch and of a sequence of batches.
 //!
 //! Invariants:
-//! - R3: `Batch::bytes` is exactly `Header::size` bytes long, and at least `HEADER_LEN`.
+//! - Exact size: `Batch::bytes` is exactly `Header::size` bytes long, and at least `HEADER_LEN`.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use crate::compression::streams::unpacked;
-use crate::compression::{Front, unpack_front};
+use crate::compression::streams::decompressor;
+use crate::compression::{Decompressed, decompress_prefix};
 use crate::header::{ATTRIBUTES_AT, HEADER_LEN, Header};
 use crate::records::{Record, Records, RecordsIter, stream};
 use crate::{Compression, Malformed, crc32c, decompress};
@@ -44,22 +44,23 @@ pub struct Stream<'a> {
 }
 
 impl Stream<'_> {
-    /// Calls `see` for each record in order. If `see` returns `Break`, stops and returns its value.
+    /// Calls `visit` for each record in order. If `visit` returns `Break`, stops and returns its
+    /// value.
     ///
     /// Fails with `TooLarge` only if a single record exceeds half of the limit, or if a zstd frame
     /// needs a window larger than 8 MiB.
     pub fn each<B>(
         &self,
-        mut see: impl FnMut(&Record<'_>) -> ControlFlow<B>,
+        mut visit: impl FnMut(&Record<'_>) -> ControlFlow<B>,
     ) -> Result<Option<B>, Malformed> {
         let Some(records) = &self.whole else {
             let header = &self.batch.header;
-            let mut reader = unpacked(header.compression()?, self.batch.payload())?;
-            // Half of it: the buffer doubles.
-            return stream(&mut *reader, header.records_count, self.limit / 2, see);
+            let mut reader = decompressor(header.compression()?, self.batch.payload())?;
+            // Pass half of the limit, because the buffer doubles when it grows.
+            return stream(&mut *reader, header.records_count, self.limit / 2, visit);
         };
         for record in records {
-            if let ControlFlow::Break(seen) = see(&record?) {
+            if let ControlFlow::Break(seen) = visit(&record?) {
                 return Ok(Some(seen));
             }
         }
@@ -110,9 +111,9 @@ impl<'a> Batch<'a> {
         let (codec, count) = (self.header.compression()?, self.header.records_count);
         let whole = match codec {
             Compression::None => Some(Cow::Borrowed(self.payload())),
-            _ => match unpack_front(codec, self.payload(), limit)? {
-                Front::Whole(records) => Some(Cow::Owned(records)),
-                Front::Cut(_) => None,
+            _ => match decompress_prefix(codec, self.payload(), limit)? {
+                Decompressed::Complete(records) => Some(Cow::Owned(records)),
+                Decompressed::Prefix(_) => None,
             },
         };
         Ok(Stream {
@@ -139,9 +140,9 @@ impl<'a> Batch<'a> {
         self.check_count()?;
         match self.header.compression()? {
             Compression::None => self.walk(self.payload(), true),
-            codec => match unpack_front(codec, self.payload(), limit)? {
-                Front::Whole(records) => self.walk(&records, true),
-                Front::Cut(records) => self.walk(&records, false),
+            codec => match decompress_prefix(codec, self.payload(), limit)? {
+                Decompressed::Complete(records) => self.walk(&records, true),
+                Decompressed::Prefix(records) => self.walk(&records, false),
             },
         }
     }
@@ -190,7 +191,8 @@ impl<'a> Batch<'a> {
         if whole {
             Ok(survey)
         } else {
-            Err(Malformed::Count) // all of its records, and more
+            // The prefix contains all the declared records, yet more data follows.
+            Err(Malformed::Count)
         }
     }
 }

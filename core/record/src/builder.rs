@@ -2,11 +2,12 @@
 //! panics instead of returning an error.
 //!
 //! Invariants:
-//! - R4: a built batch has increasing offset deltas, and none exceeds its last offset delta.
+//! - Increasing offsets: a built batch has increasing offset deltas, and none exceeds its last
+//!   offset delta.
 
 use bytes::Bytes;
 
-use crate::compression::streams::Packer;
+use crate::compression::streams::Compressor;
 use crate::cursor::{put_varint, put_varlong, varint_len, varlong_len};
 use crate::header::{
     APPEND_TIME_BIT, CONTROL_BIT, DELETE_HORIZON_BIT, HEADER_LEN, Header, LENGTH_END, MAGIC,
@@ -65,7 +66,7 @@ impl Default for BuilderSettings {
 
 /// The number of buffered bytes above which the builder compresses records incrementally. The
 /// uncompressed records can be a thousand times larger than the batch.
-const PACKED_AHEAD: usize = 8 << 20;
+const STREAMING_THRESHOLD: usize = 8 << 20;
 
 /// Builds one batch.
 #[derive(Debug)]
@@ -78,7 +79,7 @@ pub struct Builder {
     /// Space for the header, followed by the records that have not been compressed yet.
     bytes: Vec<u8>,
     /// The compressor that holds the earlier records, and their uncompressed size.
-    ahead: Option<(Packer, usize)>,
+    ahead: Option<(Compressor, usize)>,
 }
 
 impl Builder {
@@ -120,11 +121,11 @@ impl Builder {
     ) {
         assert!(
             offset >= self.next_offset,
-            "R4: offset {offset} after {}",
+            "increasing offsets: offset {offset} after {}",
             self.next_offset
         );
         let offset_delta = i32::try_from(offset - self.settings.base_offset)
-            .expect("R4: a batch spans less than 2^31 offsets");
+            .expect("increasing offsets: a batch spans less than 2^31 offsets");
         let base_timestamp = *self.base_timestamp.get_or_insert(timestamp);
         let timestamp_delta = timestamp.wrapping_sub(base_timestamp);
         let len = 1
@@ -152,18 +153,20 @@ impl Builder {
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.next_offset = offset + 1;
         self.records_count += 1;
-        if self.bytes.len() > PACKED_AHEAD && self.settings.compression != Compression::None {
-            self.pack_ahead();
+        if self.bytes.len() > STREAMING_THRESHOLD && self.settings.compression != Compression::None
+        {
+            self.compress_buffered();
         }
     }
 
-    fn pack_ahead(&mut self) {
+    fn compress_buffered(&mut self) {
         let BuilderSettings {
             compression, level, ..
         } = self.settings;
         let ahead = &mut self.ahead;
-        let (packer, size) = ahead.get_or_insert_with(|| (Packer::new(compression, level), 0));
-        packer.write(&self.bytes[HEADER_LEN..]);
+        let (compressor, size) =
+            ahead.get_or_insert_with(|| (Compressor::new(compression, level), 0));
+        compressor.write(&self.bytes[HEADER_LEN..]);
         *size += self.bytes.len() - HEADER_LEN;
         self.bytes.truncate(HEADER_LEN);
     }
@@ -173,7 +176,7 @@ impl Builder {
     pub fn reach(&mut self, last_offset: i64, max_timestamp: i64) {
         assert!(
             last_offset + 1 >= self.next_offset,
-            "R4: last offset {last_offset} before {}",
+            "increasing offsets: last offset {last_offset} before {}",
             self.next_offset
         );
         self.next_offset = last_offset + 1;
@@ -198,23 +201,23 @@ impl Builder {
     /// Finishes the batch and returns its bytes.
     pub fn finish(mut self) -> Bytes {
         if self.ahead.is_some() {
-            self.pack_ahead();
+            self.compress_buffered();
         }
         let settings = &self.settings;
         let mut bytes = self.bytes;
-        // Without records there is nothing to pack, and Kafka says so in the attributes.
+        // Like Kafka, mark a batch without records as uncompressed.
         let codec = if self.records_count == 0 {
             Compression::None
         } else {
             settings.compression
         };
         if codec != Compression::None {
-            let packed = match self.ahead {
-                Some((packer, _)) => packer.finish(),
+            let compressed = match self.ahead {
+                Some((compressor, _)) => compressor.finish(),
                 None => compress(codec, settings.level, &bytes[HEADER_LEN..]),
             };
             bytes.truncate(HEADER_LEN);
-            bytes.extend_from_slice(&packed);
+            bytes.extend_from_slice(&compressed);
         }
         let flag = |on: bool, bit: i16| if on { bit } else { 0 };
         let attributes = codec.bits()
@@ -234,7 +237,7 @@ impl Builder {
             crc: 0,
             attributes,
             last_offset_delta: i32::try_from(last_offset_delta)
-                .expect("R4: a batch spans less than 2^31 offsets"),
+                .expect("increasing offsets: a batch spans less than 2^31 offsets"),
             base_timestamp: self.base_timestamp.unwrap_or(NO_TIMESTAMP),
             max_timestamp: self.max_timestamp,
             producer_id: settings.producer_id,

@@ -1,12 +1,13 @@
 //! The compression codecs for record batches.
 //!
 //! Invariants:
-//! - P1: decompression never holds more output than the limit, plus one or two codec blocks (less
-//!   than 1 MiB). This is true for any window size that a frame requests, because the output itself
-//!   serves as the window. When the output moves to a larger buffer, the old buffer is at most half
-//!   of the limit.
-//! - P2: Kafka's own readers can decompress the output of `compress`.
-//! - P3: compression with a limit never holds more output than the limit plus one block.
+//! - Bounded output: decompression never holds more output than the limit, plus one or two codec
+//!   blocks (less than 1 MiB). This is true for any window size that a frame requests, because the
+//!   output itself serves as the window. When the output moves to a larger buffer, the old buffer
+//!   is at most half of the limit.
+//! - Kafka compatibility: Kafka's own readers can decompress the output of `compress`.
+//! - Bounded compression: compression with a limit never holds more output than the limit plus one
+//!   block.
 
 mod gzip;
 mod lz4;
@@ -79,46 +80,52 @@ impl Compression {
     }
 }
 
-/// Decompresses `packed`. Fails with `TooLarge` if the output would exceed `limit` bytes.
-pub fn decompress(codec: Compression, packed: &[u8], limit: usize) -> Result<Vec<u8>, Malformed> {
-    match unpack_front(codec, packed, limit)? {
-        Front::Whole(bytes) => Ok(bytes),
-        Front::Cut(_) => Err(Malformed::TooLarge),
+/// Decompresses `compressed`. Fails with `TooLarge` if the output would exceed `limit` bytes.
+pub fn decompress(
+    codec: Compression,
+    compressed: &[u8],
+    limit: usize,
+) -> Result<Vec<u8>, Malformed> {
+    match decompress_prefix(codec, compressed, limit)? {
+        Decompressed::Complete(bytes) => Ok(bytes),
+        Decompressed::Prefix(_) => Err(Malformed::TooLarge),
     }
 }
 
 /// The output of decompression with a size limit.
-pub(crate) enum Front {
+pub(crate) enum Decompressed {
     /// The complete output.
-    Whole(Vec<u8>),
+    Complete(Vec<u8>),
     /// A prefix of the output. The next byte or block would exceed the limit.
-    Cut(Vec<u8>),
+    Prefix(Vec<u8>),
 }
 
 /// Decompresses at most `limit` bytes.
-pub(crate) fn unpack_front(
+pub(crate) fn decompress_prefix(
     codec: Compression,
-    packed: &[u8],
+    compressed: &[u8],
     limit: usize,
-) -> Result<Front, Malformed> {
+) -> Result<Decompressed, Malformed> {
     match codec {
-        Compression::None if packed.len() > limit => Ok(Front::Cut(packed[..limit].to_vec())),
-        Compression::None => Ok(Front::Whole(packed.to_vec())),
-        Compression::Gzip => gzip::decompress(packed, limit),
-        Compression::Snappy => snappy::decompress(packed, limit),
-        Compression::Lz4 => lz4::decompress(packed, limit),
-        Compression::Zstd => zstd::decompress(packed, limit),
+        Compression::None if compressed.len() > limit => {
+            Ok(Decompressed::Prefix(compressed[..limit].to_vec()))
+        }
+        Compression::None => Ok(Decompressed::Complete(compressed.to_vec())),
+        Compression::Gzip => gzip::decompress(compressed, limit),
+        Compression::Snappy => snappy::decompress(compressed, limit),
+        Compression::Lz4 => lz4::decompress(compressed, limit),
+        Compression::Zstd => zstd::decompress(compressed, limit),
     }
 }
 
 /// Compresses `bytes`. `level` is specific to the codec: 1 to 9 for gzip, up to 22 for zstd, and
 /// ignored for LZ4 and Snappy. `None` selects the codec's default.
 pub fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
-    pack_within(codec, level, bytes, usize::MAX).expect("P3: nothing is too large for no limit")
+    compress_within(codec, level, bytes, usize::MAX).expect("output cannot exceed usize::MAX bytes")
 }
 
 /// Compresses `bytes`. Fails with `TooLarge` if the output would exceed `limit` bytes.
-pub(crate) fn pack_within(
+pub(crate) fn compress_within(
     codec: Compression,
     level: Option<i32>,
     bytes: &[u8],
@@ -128,17 +135,17 @@ pub(crate) fn pack_within(
         out: Vec::new(),
         limit,
     };
-    let packed = match codec {
+    let compressed = match codec {
         Compression::None => out.write_all(bytes),
         Compression::Gzip => gzip::compress(level, bytes, &mut out),
         Compression::Snappy => snappy::compress(bytes, &mut out),
         Compression::Lz4 => lz4::compress(bytes, &mut out),
         Compression::Zstd => zstd::compress(level, bytes, &mut out),
     };
-    match packed {
+    match compressed {
         Ok(()) => Ok(out.out),
         Err(error) if error.kind() == ErrorKind::StorageFull => Err(Malformed::TooLarge),
-        Err(error) => panic!("P2: a buffer takes every write: {error}"),
+        Err(error) => panic!("compressing to memory failed: {error}"),
     }
 }
 
@@ -167,10 +174,14 @@ const FIRST_RATIO: usize = 4;
 const FIRST_LEAST: usize = 1024;
 
 /// Reads to the end or to `limit`. The buffer grows with the actual output, never past the limit.
-fn read_bounded(reader: &mut impl Read, packed: usize, limit: usize) -> Result<Front, Malformed> {
+fn read_bounded(
+    reader: &mut impl Read,
+    compressed: usize,
+    limit: usize,
+) -> Result<Decompressed, Malformed> {
     let mut out = Vec::new();
     let mut filled = 0;
-    let mut to = packed
+    let mut to = compressed
         .saturating_mul(FIRST_RATIO)
         .max(FIRST_LEAST)
         .min(limit);
@@ -181,15 +192,15 @@ fn read_bounded(reader: &mut impl Read, packed: usize, limit: usize) -> Result<F
             match read(reader, &mut out[filled..])? {
                 0 => {
                     out.truncate(filled);
-                    return Ok(Front::Whole(out));
+                    return Ok(Decompressed::Complete(out));
                 }
                 n => filled += n,
             }
         }
         if to == limit {
             return Ok(match read(reader, &mut [0])? {
-                0 => Front::Whole(out),
-                _ => Front::Cut(out),
+                0 => Decompressed::Complete(out),
+                _ => Decompressed::Prefix(out),
             });
         }
         to = to.saturating_mul(2).min(limit);
@@ -210,7 +221,10 @@ pub(crate) fn read(reader: &mut (impl Read + ?Sized), into: &mut [u8]) -> Result
 /// it would exceed half of it.
 fn grow(out: &mut Vec<u8>, more: usize, limit: usize) {
     let to = out.len() + more;
-    assert!(to <= limit, "P1: {to} bytes within {limit}");
+    assert!(
+        to <= limit,
+        "bounded output: {to} bytes exceed the limit of {limit}"
+    );
     if to > out.capacity() {
         let doubled = to.max(out.capacity().saturating_mul(2));
         let capacity = if doubled <= limit / 2 { doubled } else { limit };

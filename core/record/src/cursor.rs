@@ -1,6 +1,6 @@
 //! A bounds-checked cursor, through which this crate reads untrusted bytes, and varint encoding.
 //!
-//! C1: a read either returns bytes from the input and advances past them, or fails.
+//! A read either returns bytes from the input and advances past them, or fails.
 
 use crate::Malformed;
 
@@ -110,7 +110,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_varint_comes_back(value: i32, tail in proptest::collection::vec(any::<u8>(), 0..4)) {
+        fn varint_round_trips(value: i32, tail in proptest::collection::vec(any::<u8>(), 0..4)) {
             let mut bytes = Vec::new();
             put_varint(&mut bytes, value);
             prop_assert!(bytes.len() <= VARINT_LEN);
@@ -122,7 +122,7 @@ mod tests {
         }
 
         #[test]
-        fn a_varlong_comes_back(value: i64) {
+        fn varlong_round_trips(value: i64) {
             let mut bytes = Vec::new();
             put_varlong(&mut bytes, value);
             prop_assert!(bytes.len() <= VARLONG_LEN);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_varint_without_end_is_told_from_a_torn_one() {
+    fn overlong_varint_is_distinguished_from_truncated_one() {
         assert_eq!(Cursor(&[0xff; 5]).varint(), Err(Malformed::Varint));
         assert_eq!(Cursor(&[0xff; 4]).varint(), Err(Malformed::Short));
         assert_eq!(Cursor(&[0xff; 10]).varlong(), Err(Malformed::Varint));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_read_does_not_move() {
+    fn failed_read_does_not_advance() {
         let mut cursor = Cursor(&[0x80]);
         assert_eq!(cursor.varint(), Err(Malformed::Short));
         assert_eq!(cursor.take(2), Err(Malformed::Short));

@@ -1,8 +1,8 @@
 //! The 61-byte header of a record batch. It is parsed once and is cheap to copy.
 //!
 //! Invariants:
-//! - H1: a parsed header has magic 2 and a `size` of at least `HEADER_LEN`. No other field has been
-//!   validated.
+//! - Parsed header: a parsed header has magic 2 and a `size` of at least `HEADER_LEN`. No other
+//!   field has been validated.
 
 use crate::records::Record;
 use crate::{Compression, Malformed};
@@ -84,7 +84,7 @@ fn field<const N: usize>(bytes: &[u8; HEADER_LEN], at: usize) -> [u8; N] {
 impl Header {
     /// Parses the header at the start of `bytes`. Validates only the magic and the length.
     pub fn parse(bytes: &[u8]) -> Result<Header, Malformed> {
-        // Old messages are shorter than our header; their magic lies at the same place.
+        // Legacy messages may be shorter than a v2 header, but have the magic at the same position.
         match bytes.get(MAGIC_AT).map(|&byte| byte as i8) {
             None => return Err(Malformed::Short),
             Some(MAGIC) => {}
@@ -136,7 +136,7 @@ impl Header {
 
     /// The size of the entire batch in bytes.
     pub fn size(&self) -> usize {
-        // H1: parse let no negative length through.
+        // `parse` rejects negative lengths.
         self.batch_length.max(0) as usize + LENGTH_END
     }
 
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_message_is_recognised_although_it_is_shorter_than_a_header() {
+    fn legacy_message_shorter_than_a_header_is_recognized() {
         let mut message = [0u8; 26];
         assert_eq!(Header::parse(&message), Err(Malformed::OldMagic(0)));
         message[MAGIC_AT] = 1;
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_cannot_hold_a_header_is_refused() {
+    fn length_smaller_than_a_header_is_rejected() {
         let mut bytes = [0u8; HEADER_LEN];
         bytes[MAGIC_AT] = 2;
         for (length, right) in [

@@ -31,10 +31,12 @@
 //! only to the records. Within a record, every number except the attributes is a zigzag varint.
 //!
 //! Invariants:
-//! - R1: no input causes a panic or an out-of-bounds read.
-//! - R2: every allocation is bounded by the size of the input or by a limit from the caller.
-//! - R3: `Batch::bytes` is exactly `Header::size` bytes long, and at least `HEADER_LEN`.
-//! - R4: a built batch has increasing offset deltas, and none exceeds its last offset delta.
+//! - No panics: no input causes a panic or an out-of-bounds read.
+//! - Bounded allocation: every allocation is bounded by the size of the input or by a limit from
+//!   the caller.
+//! - Exact size: `Batch::bytes` is exactly `Header::size` bytes long, and at least `HEADER_LEN`.
+//! - Increasing offsets: a built batch has increasing offset deltas, and none exceeds its last
+//!   offset delta.
 #![forbid(unsafe_code)]
 
 mod batch;

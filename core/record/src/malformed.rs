@@ -37,23 +37,25 @@ pub enum Malformed {
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Malformed::Short => f.write_str("the bytes end inside the batch"),
-            Malformed::OldMagic(magic) => write!(f, "a message of the old format {magic}"),
-            Malformed::Magic(magic) => write!(f, "unknown format {magic}"),
+            Malformed::Short => f.write_str("the batch is truncated"),
+            Malformed::OldMagic(magic) => {
+                write!(f, "unsupported legacy message format (magic {magic})")
+            }
+            Malformed::Magic(magic) => write!(f, "unknown magic byte {magic}"),
             Malformed::Length(length) => {
-                write!(f, "a batch length of {length} cannot hold a header")
+                write!(f, "batch length {length} is smaller than the batch header")
             }
-            Malformed::Crc => f.write_str("the checksum does not fit"),
-            Malformed::Codec(codec) => write!(f, "unknown codec {codec}"),
-            Malformed::Varint => f.write_str("a varint without end"),
-            Malformed::Record => f.write_str("a record whose lengths contradict each other"),
-            Malformed::Count => f.write_str("the count is not the number of records"),
+            Malformed::Crc => f.write_str("CRC mismatch"),
+            Malformed::Codec(codec) => write!(f, "unknown compression codec {codec}"),
+            Malformed::Varint => f.write_str("a varint is too long"),
+            Malformed::Record => f.write_str("a record has inconsistent length fields"),
+            Malformed::Count => f.write_str("the record count does not match the records"),
             Malformed::Offsets => f.write_str("the offset deltas are not consecutive"),
-            Malformed::Decompression => f.write_str("the packed records cannot be unpacked"),
+            Malformed::Decompression => f.write_str("the records cannot be decompressed"),
             Malformed::TooLarge => {
-                f.write_str("the records are, unpacked or packed again, more than is allowed")
+                f.write_str("the decompressed or recompressed records exceed the size limit")
             }
-            Malformed::Control => f.write_str("not a control record"),
+            Malformed::Control => f.write_str("invalid control record"),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Zero-copy parsing of the records in a batch.
 //!
 //! Invariants:
-//! - E1: every returned record has been fully parsed, including its headers, and its contents match
-//!   its declared length exactly.
+//! - Complete records: every returned record has been fully parsed, including its headers, and its
+//!   contents match its declared length exactly.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -105,13 +105,13 @@ impl<'r> Iterator for RecordsIter<'r> {
 /// The initial buffer size for streaming decompression.
 const PIECE: usize = 256 << 10;
 
-/// Reads `count` records from `reader` and calls `see` for each, until it returns `Break`. The
+/// Reads `count` records from `reader` and calls `visit` for each, until it returns `Break`. The
 /// buffer must fit at least one record and grows to at most `limit` bytes.
 pub(crate) fn stream<B>(
     reader: &mut dyn Read,
     count: i32,
     limit: usize,
-    mut see: impl FnMut(&Record<'_>) -> ControlFlow<B>,
+    mut visit: impl FnMut(&Record<'_>) -> ControlFlow<B>,
 ) -> Result<Option<B>, Malformed> {
     let mut buffer = vec![0; PIECE.min(limit)];
     let (mut from, mut to) = (0, 0);
@@ -134,7 +134,7 @@ pub(crate) fn stream<B>(
                 }
             }
             record => {
-                if let ControlFlow::Break(seen) = see(&record?) {
+                if let ControlFlow::Break(seen) = visit(&record?) {
                     return Ok(Some(seen));
                 }
                 from = to - cursor.0.len();
@@ -166,7 +166,7 @@ impl<'a> Record<'a> {
     fn parse(cursor: &mut Cursor<'a>) -> Result<Record<'a>, Malformed> {
         let len = usize::try_from(cursor.varint()?).map_err(|_| Malformed::Record)?;
         let mut body = Cursor(cursor.take(len)?);
-        // The record's own lengths are the ones at fault when they reach past its end.
+        // A field that extends past the record's end makes the record invalid, not truncated.
         let record = Record::parse_body(&mut body).map_err(|_| Malformed::Record)?;
         if body.is_empty() {
             Ok(record)
@@ -176,7 +176,8 @@ impl<'a> Record<'a> {
     }
 
     fn parse_body(body: &mut Cursor<'a>) -> Result<Record<'a>, Malformed> {
-        body.byte()?; // attributes: no bit of them has ever been defined
+        // Skip the attributes, which have no defined bits.
+        body.byte()?;
         let timestamp_delta = body.varlong()?;
         let offset_delta = body.varint()?;
         let key = body.nullable()?;
@@ -235,7 +236,7 @@ impl<'a> Iterator for Headers<'a> {
 
     fn next(&mut self) -> Option<RecordHeader<'a>> {
         self.left = self.left.checked_sub(1)?;
-        // E1: these bytes were walked when the record was parsed.
+        // This cannot fail, because parsing the record validated its headers.
         RecordHeader::parse(&mut self.cursor).ok()
     }
 

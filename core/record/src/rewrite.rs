@@ -4,10 +4,10 @@
 //! The caller must have parsed the batch already; passing an invalid batch is a bug.
 //!
 //! Invariants:
-//! - W1: `stamp` changes no byte that the checksum covers.
-//! - W2: every other function returns a batch with a correct checksum.
+//! - Stamping keeps the checksum: `stamp` changes no byte that the checksum covers.
+//! - Valid checksum: every other function returns a batch with a correct checksum.
 
-use crate::compression::pack_within;
+use crate::compression::compress_within;
 use crate::header::{
     APPEND_TIME_BIT, ATTRIBUTES_AT, CODEC_MASK, CRC_AT, EPOCH_AT, HEADER_LEN, LENGTH_END,
     MAX_TIMESTAMP_AT,
@@ -19,7 +19,7 @@ use crate::{Batch, Compression, Malformed, crc32c, decompress};
 pub fn stamp(header16: &[u8], base_offset: i64, leader_epoch: i32) -> [u8; 16] {
     let mut out = *header16
         .first_chunk::<16>()
-        .expect("W1: a batch begins with 16 bytes");
+        .expect("a parsed batch has at least 16 bytes");
     out[..8].copy_from_slice(&base_offset.to_be_bytes());
     out[EPOCH_AT..].copy_from_slice(&leader_epoch.to_be_bytes());
     out
@@ -62,11 +62,11 @@ pub fn recompress(
     most: usize,
 ) -> Result<Vec<u8>, Malformed> {
     let records = decompress(batch.header().compression()?, batch.payload(), limit)?;
-    let packed = pack_within(codec, level, &records, most.saturating_sub(HEADER_LEN))?;
+    let compressed = compress_within(codec, level, &records, most.saturating_sub(HEADER_LEN))?;
     drop(records);
-    let mut out = Vec::with_capacity(HEADER_LEN + packed.len());
+    let mut out = Vec::with_capacity(HEADER_LEN + compressed.len());
     out.extend_from_slice(&batch.bytes()[..HEADER_LEN]);
-    out.extend_from_slice(&packed);
+    out.extend_from_slice(&compressed);
     let batch_length = i32::try_from(out.len() - LENGTH_END).map_err(|_| Malformed::TooLarge)?;
     out[8..LENGTH_END].copy_from_slice(&batch_length.to_be_bytes());
     put_attributes(&mut out, |attributes| {
@@ -85,7 +85,7 @@ pub(crate) fn seal(batch: &mut [u8]) {
 fn owned(batch: &[u8]) -> Vec<u8> {
     assert!(
         batch.len() >= HEADER_LEN,
-        "W2: {} bytes are no batch",
+        "{} bytes are too few for a batch header",
         batch.len()
     );
     batch.to_vec()

@@ -252,7 +252,7 @@ fn room_that_is_there_already_holds_back_no_sync() {
 }
 
 #[test]
-#[should_panic(expected = "F4")]
+#[should_panic(expected = "pinned ranges")]
 fn a_queued_range_is_not_overwritten() {
     play_opened(
         "
@@ -268,7 +268,7 @@ fn a_queued_range_is_not_overwritten() {
 }
 
 #[test]
-#[should_panic(expected = "F4")]
+#[should_panic(expected = "pinned ranges")]
 fn a_queued_range_is_not_cut_off() {
     play_opened(
         "

@@ -6,19 +6,19 @@
 //! again, which is cheap because they contain only numbers and borrowed bytes.
 //!
 //! Invariants:
-//! - E1: the bytes of a view contain exactly `count` elements. They were decoded successfully once,
-//!   so decoding them again cannot fail.
+//! - Valid view: the bytes of a view contain exactly `count` elements. They were decoded
+//!   successfully once, so decoding them again cannot fail.
 
 use super::{Element, Reader};
 use std::fmt;
 
 /// An array whose elements are either in a vector or still encoded in the message.
 #[derive(Clone)]
-pub struct Elements<'a, T>(Held<'a, T>);
+pub struct Elements<'a, T>(Storage<'a, T>);
 
 #[derive(Clone)]
-enum Held<'a, T> {
-    Made(Vec<T>),
+enum Storage<'a, T> {
+    Owned(Vec<T>),
     Read(View<'a>),
 }
 
@@ -44,7 +44,7 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
             T::read(r, flexible, version)?;
         }
         reader.end_where(r);
-        Ok(Elements(Held::Read(View {
+        Ok(Elements(Storage::Read(View {
             reader,
             count,
             flexible,
@@ -55,8 +55,8 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
     /// The number of elements.
     pub fn len(&self) -> usize {
         match &self.0 {
-            Held::Made(made) => made.len(),
-            Held::Read(view) => view.count,
+            Storage::Owned(made) => made.len(),
+            Storage::Read(view) => view.count,
         }
     }
 
@@ -68,30 +68,30 @@ impl<'a, T: Element<'a>> Elements<'a, T> {
     /// Iterates over the elements by value.
     pub fn iter(&self) -> Iter<'_, 'a, T> {
         Iter(match &self.0 {
-            Held::Made(made) => Rest::Made(made.iter()),
-            Held::Read(view) => Rest::Read(view.clone()),
+            Storage::Owned(made) => Remaining::Owned(made.iter()),
+            Storage::Read(view) => Remaining::Read(view.clone()),
         })
     }
 
     /// Returns the elements as a mutable vector, decoding them first if necessary.
     pub fn to_mut(&mut self) -> &mut Vec<T> {
-        if let Held::Read(_) = self.0 {
-            self.0 = Held::Made(self.iter().collect());
+        if let Storage::Read(_) = self.0 {
+            self.0 = Storage::Owned(self.iter().collect());
         }
         match &mut self.0 {
-            Held::Made(made) => made,
-            Held::Read(_) => unreachable!("it was made"),
+            Storage::Owned(made) => made,
+            Storage::Read(_) => unreachable!("the view was just decoded"),
         }
     }
 }
 
 /// An iterator over [`Elements`].
 #[derive(Clone)]
-pub struct Iter<'e, 'a, T>(Rest<'e, 'a, T>);
+pub struct Iter<'e, 'a, T>(Remaining<'e, 'a, T>);
 
 #[derive(Clone)]
-enum Rest<'e, 'a, T> {
-    Made(std::slice::Iter<'e, T>),
+enum Remaining<'e, 'a, T> {
+    Owned(std::slice::Iter<'e, T>),
     Read(View<'a>),
 }
 
@@ -100,19 +100,19 @@ impl<'a, T: Element<'a>> Iterator for Iter<'_, 'a, T> {
 
     fn next(&mut self) -> Option<T> {
         match &mut self.0 {
-            Rest::Made(made) => made.next().cloned(),
-            Rest::Read(view) => {
+            Remaining::Owned(made) => made.next().cloned(),
+            Remaining::Read(view) => {
                 view.count = view.count.checked_sub(1)?;
                 let element = T::read(&mut view.reader, view.flexible, view.version);
-                Some(element.expect("E1: what was read once reads again"))
+                Some(element.expect("valid view: the elements were decoded once"))
             }
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         let left = match &self.0 {
-            Rest::Made(made) => made.len(),
-            Rest::Read(view) => view.count,
+            Remaining::Owned(made) => made.len(),
+            Remaining::Read(view) => view.count,
         };
         (left, Some(left))
     }
@@ -137,7 +137,7 @@ impl<T> Default for Elements<'_, T> {
 
 impl<T> From<Vec<T>> for Elements<'_, T> {
     fn from(made: Vec<T>) -> Self {
-        Elements(Held::Made(made))
+        Elements(Storage::Owned(made))
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_view_is_what_a_vector_is() {
+    fn view_has_the_same_elements_as_a_vector() {
         let made = Elements::from(vec![7i32, -1, 3]);
         let mut w = Writer::new();
         w.elements(&made, false, 0).unwrap();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_is_refused_as_a_vector_is() {
+    fn view_rejects_the_same_input_as_a_vector() {
         for (bytes, why) in [
             (&[0, 0, 0, 2, 0, 0, 0][..], "a count"),
             (&[0xff; 4], "null"),
@@ -201,7 +201,7 @@ mod tests {
             assert!(unpacked.is_err(), "{why}");
             assert_eq!(viewed, unpacked, "{why}");
         }
-        // The count is possible, the second string is cut off.
+        // The count is plausible, but the second string is truncated.
         let bytes = [3, 1, 4, b'x'];
         let viewed = Reader::new(&bytes).elements::<std::borrow::Cow<'_, str>>(true, 0);
         let short = DecodeError::Short {

@@ -74,25 +74,30 @@ impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DecodeError::Short { at, wanted, left } => {
-                write!(f, "at {at}: {wanted} bytes wanted, {left} left")
+                write!(
+                    f,
+                    "truncated input at byte {at}: need {wanted} bytes, have {left}"
+                )
             }
-            DecodeError::Null { at } => write!(f, "at {at}: null is not allowed here"),
+            DecodeError::Null { at } => write!(f, "non-nullable field is null at byte {at}"),
             DecodeError::Count { at, count, left } => {
                 write!(
                     f,
-                    "at {at}: {count} elements cannot be in the {left} bytes left"
+                    "count {count} at byte {at} exceeds the {left} remaining bytes"
                 )
             }
             DecodeError::Elements { at, count, most } => {
-                write!(f, "at {at}: {count} elements where {most} are allowed")
+                write!(f, "count {count} at byte {at} exceeds the limit of {most}")
             }
             DecodeError::Length { at, length } => {
-                write!(f, "at {at}: a string of {length} bytes is too long")
+                write!(f, "string at byte {at} is too long: {length} bytes")
             }
-            DecodeError::Varint { at } => write!(f, "at {at}: not a varint of 32 bits"),
-            DecodeError::Left { at, left } => write!(f, "at {at}: {left} bytes left over"),
-            DecodeError::Key { key } => write!(f, "key {key} is unknown"),
-            DecodeError::Version { of, version } => write!(f, "{of} has no version {version}"),
+            DecodeError::Varint { at } => write!(f, "invalid 32-bit varint at byte {at}"),
+            DecodeError::Left { at, left } => {
+                write!(f, "{left} unexpected trailing bytes at byte {at}")
+            }
+            DecodeError::Key { key } => write!(f, "unknown API key or record type {key}"),
+            DecodeError::Version { of, version } => write!(f, "unsupported {of} version {version}"),
         }
     }
 }
@@ -144,14 +149,19 @@ impl EncodeError {
 impl fmt::Display for EncodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            EncodeError::Version { of, version } => write!(f, "{of} has no version {version}"),
+            EncodeError::Version { of, version } => write!(f, "unsupported {of} version {version}"),
             EncodeError::Lost { field, version } => {
-                write!(f, "version {version} cannot carry {field}")
+                write!(
+                    f,
+                    "cannot encode a non-default {field} in version {version}"
+                )
             }
             EncodeError::Null { field, version } => {
                 write!(f, "{field} cannot be null in version {version}")
             }
-            EncodeError::Length { length } => write!(f, "{length} is too long"),
+            EncodeError::Length { length } => {
+                write!(f, "length {length} does not fit in its prefix")
+            }
         }
     }
 }

@@ -2,17 +2,18 @@
 //! before it reads or allocates anything.
 //!
 //! Invariants:
-//! - R1: `at` never passes the end of the input. Reading a tagged field can only move that end
-//!   closer.
-//! - R2: an array is rejected if the remaining bytes cannot hold its count. Its initial allocation
-//!   is at most [`AHEAD`] times the remaining bytes, and it grows only as elements are decoded.
-//! - R3: decoding is not recursive; the nesting depth is fixed by the spec.
-//! - R4: decoding time is linear in the input size. No byte is read twice, and every loop iteration
-//!   consumes input: at least `LEAST` bytes per element and two per tagged field. Views
+//! - In bounds: `at` never passes the end of the input. Reading a tagged field can only move that
+//!   end closer.
+//! - Bounded allocation: an array is rejected if the remaining bytes cannot hold its count. Its
+//!   initial allocation is at most [`PREALLOCATION_FACTOR`] times the remaining bytes, and it grows
+//!   only as elements are decoded.
+//! - No recursion: decoding is not recursive; the nesting depth is fixed by the spec.
+//! - Linear time: decoding time is linear in the input size. No byte is read twice, and every loop
+//!   iteration consumes input: at least `LEAST` bytes per element and two per tagged field. Views
 //!   ([`Elements`]) do not nest, so iterating over one reads its bytes just once more.
-//! - R5: an array has at most [`LONGEST_ARRAY`] elements, and a struct has at most [`MOST_TAGS`]
-//!   tagged fields. A request has at most [`MOST_ELEMENTS`] array elements in total, including
-//!   nested ones.
+//! - Element limits: an array has at most [`LONGEST_ARRAY`] elements, and a struct has at most
+//!   [`MOST_TAGS`] tagged fields. A request has at most [`MOST_ELEMENTS`] array elements in total,
+//!   including nested ones.
 
 use super::{DecodeError, Element, Elements, LONGEST_STRING, Records};
 use crate::Uuid;
@@ -21,7 +22,7 @@ use std::borrow::Cow;
 /// The number of bytes that may be preallocated per remaining input byte. Elements are larger in
 /// memory than on the wire; for example, a four-byte null becomes a pointer and two words. A factor
 /// of four avoids a second allocation for typical messages.
-const AHEAD: usize = 4;
+const PREALLOCATION_FACTOR: usize = 4;
 
 /// The maximum total number of array elements in a request. It exceeds the number of partitions
 /// that a node can host, but keeps one request from delaying others for long.
@@ -146,7 +147,7 @@ impl<'a> Reader<'a> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
             let byte = self.u8()?;
-            // The fifth byte has room for four bits and may not say that more follow.
+            // The fifth byte holds only four bits and must not have the continuation bit.
             if shift == 28 && byte > 0x0f {
                 break;
             }
@@ -270,7 +271,8 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         let left = self.left();
-        let mut elements = Vec::with_capacity(count.min(AHEAD * left / size_of::<T>().max(1)));
+        let mut elements =
+            Vec::with_capacity(count.min(PREALLOCATION_FACTOR * left / size_of::<T>().max(1)));
         for _ in 0..count {
             elements.push(T::read(self, flexible, version)?);
         }
@@ -299,7 +301,7 @@ impl<'a> Reader<'a> {
         flexible: bool,
         null: bool,
     ) -> Result<Option<usize>, DecodeError> {
-        const { assert!(T::LEAST > 0, "R4") };
+        const { assert!(T::LEAST > 0, "linear time: every element consumes input") };
         let at = self.at;
         let count = Reader::allow(at, self.length(flexible)?, null)?;
         let (left, most) = (self.left(), LONGEST_ARRAY.min(self.elements));
@@ -437,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_costs_nothing() {
+    fn oversized_count_is_rejected_before_allocation() {
         let huge = [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 1];
         assert_eq!(
             Reader::new(&huge).array::<i32>(false, 0),
@@ -466,24 +468,24 @@ mod tests {
     }
 
     #[test]
-    fn arrays_and_tagged_fields_are_as_many_as_kafka_allows() {
+    fn array_and_tagged_field_limits_match_kafka() {
         let array = |count: usize| {
             let mut bytes = (count as u32).to_be_bytes().to_vec();
             bytes.resize(4 + count, 0);
             Reader::new(&bytes).array::<i8>(false, 0).map(|it| it.len())
         };
-        let refused = |count: usize, most: usize| DecodeError::Elements { at: 0, count, most };
+        let rejected = |count: usize, most: usize| DecodeError::Elements { at: 0, count, most };
         assert_eq!(array(1_000_000), Ok(1_000_000));
-        assert_eq!(array(1_000_001), Err(refused(1_000_001, 1_000_000)));
+        assert_eq!(array(1_000_001), Err(rejected(1_000_001, 1_000_000)));
         // 10,000 and 10,001 as varints; each field is its number and an empty value.
         let tags = |count: [u8; 2]| Reader::new(&[&count[..], &[0; 20_002]].concat()).skip_tags();
         assert_eq!(tags([0x90, 0x4e]), Ok(()));
-        assert_eq!(tags([0x91, 0x4e]), Err(refused(10_001, 10_000)));
+        assert_eq!(tags([0x91, 0x4e]), Err(rejected(10_001, 10_000)));
     }
 
     #[test]
-    fn what_is_set_aside_is_measured_by_the_bytes() {
-        // As many strings as bytes follow, and the first of them is null.
+    fn preallocation_is_bounded_by_remaining_bytes() {
+        // The count equals the number of remaining bytes, and the first string is null.
         let mut bytes = vec![0xff; 1_004];
         bytes[..4].copy_from_slice(&1_000i32.to_be_bytes());
         let mut read = None;
@@ -498,11 +500,14 @@ mod tests {
             matches!(read, Some(Err(DecodeError::Null { at: 4 }))),
             "{read:?}"
         );
-        assert!(memory.bytes_max <= (AHEAD * 1_000) as u64, "{memory:?}");
+        assert!(
+            memory.bytes_max <= (PREALLOCATION_FACTOR * 1_000) as u64,
+            "{memory:?}"
+        );
     }
 
     #[test]
-    fn a_tagged_field_is_used_up_and_not_passed() {
+    fn tagged_field_must_be_read_exactly() {
         let mut r = Reader::new(&[7, 2, 0, 9, 5]);
         let field = r.enter().unwrap();
         assert_eq!((field.tag, r.left()), (7, 2));

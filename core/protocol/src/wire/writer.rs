@@ -2,8 +2,9 @@
 //! elsewhere.
 //!
 //! Invariants:
-//! - W1: `holes` is ordered by position, and every hole is within the written bytes.
-//! - W2: the back-patched length of a frame or tagged field includes the holes inside it.
+//! - Ordered holes: `holes` is ordered by position, and every hole is within the written bytes.
+//! - Lengths include holes: the back-patched length of a frame or tagged field includes the holes
+//!   inside it.
 
 use super::{EncodeError, LONGEST_STRING, Records};
 use crate::Uuid;
@@ -297,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_counts_its_holes() {
+    fn frame_length_includes_holes() {
         let mut w = Writer::new();
         let start = w.start_frame();
         w.records(Some(Records::Apart(1_000)), false).unwrap();
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_tagged_field_moves_up() {
+    fn long_tagged_field_is_shifted_to_fit_its_size() {
         for (length, size) in [
             (1, &[2][..]),
             (126, &[127]),
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_in_a_tagged_field_moves_with_it() {
+    fn hole_is_shifted_with_its_tagged_field() {
         let mut w = Writer::new();
         let tags = w.tags();
         let tag = w.open_tag(tags, 0);
@@ -344,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_too_long_is_refused() {
+    fn oversized_string_is_rejected() {
         let text = "x".repeat(LONGEST_STRING + 1);
         assert_eq!(
             Writer::new().string(&text, true),

@@ -5,14 +5,14 @@ use std::io::{Error, Read, Write};
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
-use super::{Bounded, Front, read_bounded};
+use super::{Bounded, Decompressed, read_bounded};
 use crate::Malformed;
 
 const DEFAULT_LEVEL: i32 = 6;
 
-pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
-    let mut decoder = MultiGzDecoder::new(packed);
-    read_bounded(&mut decoder.by_ref(), packed.len(), limit)
+pub(super) fn decompress(compressed: &[u8], limit: usize) -> Result<Decompressed, Malformed> {
+    let mut decoder = MultiGzDecoder::new(compressed);
+    read_bounded(&mut decoder.by_ref(), compressed.len(), limit)
 }
 
 pub(super) fn compress(level: Option<i32>, bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {

@@ -18,7 +18,7 @@ use lz4_flex::block::{DecompressError, decompress_into};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
-use super::{Bounded, Front, grow};
+use super::{Bounded, Decompressed, grow};
 use crate::Malformed;
 use crate::cursor::Cursor;
 
@@ -30,7 +30,7 @@ const CONTENT_SIZE: u8 = 0b0000_1000;
 const CONTENT_CHECKSUM: u8 = 0b0000_0100;
 const STORED: u32 = 1 << 31;
 /// The maximum number of output bytes per compressed byte.
-const DENSEST: usize = 255;
+const MAX_RATIO: usize = 255;
 
 /// A parsed frame header.
 struct Frame {
@@ -40,8 +40,8 @@ struct Frame {
     content_checksum: bool,
 }
 
-pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
-    let mut cursor = Cursor(packed);
+pub(super) fn decompress(compressed: &[u8], limit: usize) -> Result<Decompressed, Malformed> {
+    let mut cursor = Cursor(compressed);
     let frame = frame(&mut cursor)?;
     let mut out = Vec::new();
     loop {
@@ -54,12 +54,12 @@ pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed
             return Err(Malformed::Decompression);
         }
         let fits = if length & STORED == 0 {
-            unpack_block(block, frame.block_max, limit, &mut out)?
+            decompress_block(block, frame.block_max, limit, &mut out)?
         } else {
             store_block(block, frame.block_max, limit, &mut out)?
         };
         if !fits {
-            return Ok(Front::Cut(out));
+            return Ok(Decompressed::Prefix(out));
         }
     }
     let size_is_right = frame
@@ -68,7 +68,7 @@ pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed
     let content_is_right =
         !frame.content_checksum || word(&mut cursor)? == XxHash32::oneshot(0, &out);
     if size_is_right && content_is_right && cursor.is_empty() {
-        Ok(Front::Whole(out))
+        Ok(Decompressed::Complete(out))
     } else {
         Err(Malformed::Decompression)
     }
@@ -110,22 +110,22 @@ fn frame(cursor: &mut Cursor<'_>) -> Result<Frame, Malformed> {
 }
 
 /// Decompresses a block and appends it to `out`. Returns `false` if it would exceed `limit`.
-fn unpack_block(
+fn decompress_block(
     block: &[u8],
     block_max: usize,
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<bool, Malformed> {
     let begin = out.len();
-    let allowed = block_max.min(block.len().saturating_mul(DENSEST));
-    let room = allowed.min(limit - begin);
-    grow(out, room, limit);
+    let allowed = block_max.min(block.len().saturating_mul(MAX_RATIO));
+    let capacity = allowed.min(limit - begin);
+    grow(out, capacity, limit);
     match decompress_into(block, &mut out[begin..]) {
         Ok(len) => {
             out.truncate(begin + len);
             Ok(true)
         }
-        Err(DecompressError::OutputTooSmall { .. }) if room < allowed => {
+        Err(DecompressError::OutputTooSmall { .. }) if capacity < allowed => {
             out.truncate(begin);
             Ok(false)
         }

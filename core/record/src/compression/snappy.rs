@@ -8,7 +8,7 @@ use std::io::{Error, Write};
 
 use snap::raw::{Decoder, Encoder, decompress_len};
 
-use super::{Bounded, Front, grow};
+use super::{Bounded, Decompressed, grow};
 use crate::Malformed;
 use crate::cursor::Cursor;
 
@@ -20,27 +20,27 @@ const VERSION: [u8; 4] = 1u32.to_be_bytes();
 const BLOCK_LEN: usize = 32 * 1024;
 /// The maximum expansion ratio: the densest element expands 3 bytes to 64. A block that declares a
 /// higher ratio is invalid.
-const DENSEST: usize = 22;
+const MAX_RATIO: usize = 22;
 
-pub(super) fn decompress(packed: &[u8], limit: usize) -> Result<Front, Malformed> {
+pub(super) fn decompress(compressed: &[u8], limit: usize) -> Result<Decompressed, Malformed> {
     let mut out = Vec::new();
-    if !packed.starts_with(&MAGIC) {
-        return Ok(match unpack_block(packed, limit, &mut out)? {
-            true => Front::Whole(out),
-            false => Front::Cut(out),
+    if !compressed.starts_with(&MAGIC) {
+        return Ok(match decompress_block(compressed, limit, &mut out)? {
+            true => Decompressed::Complete(out),
+            false => Decompressed::Prefix(out),
         });
     }
-    let mut cursor = Cursor(packed);
+    let mut cursor = Cursor(compressed);
     cursor
         .take(FRAMING_LEN)
         .map_err(|_| Malformed::Decompression)?;
     while !cursor.is_empty() {
         let block = next_block(&mut cursor).map_err(|_| Malformed::Decompression)?;
-        if !unpack_block(block, limit, &mut out)? {
-            return Ok(Front::Cut(out));
+        if !decompress_block(block, limit, &mut out)? {
+            return Ok(Decompressed::Prefix(out));
         }
     }
-    Ok(Front::Whole(out))
+    Ok(Decompressed::Complete(out))
 }
 
 fn next_block<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
@@ -53,9 +53,9 @@ fn next_block<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
 
 /// Decompresses a block and appends it to `out`. Returns `false` if it would exceed `limit`. The
 /// declared length is checked before anything is allocated.
-fn unpack_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<bool, Malformed> {
+fn decompress_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<bool, Malformed> {
     let len = decompress_len(block).map_err(|_| Malformed::Decompression)?;
-    if len > block.len().saturating_mul(DENSEST) {
+    if len > block.len().saturating_mul(MAX_RATIO) {
         return Err(Malformed::Decompression);
     }
     let begin = out.len();
@@ -71,7 +71,7 @@ fn unpack_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<bool, M
 
 pub(super) fn compress(bytes: &[u8], out: &mut Bounded) -> Result<(), Error> {
     out.write_all(&framing())?;
-    pack_blocks(bytes, out)
+    compress_blocks(bytes, out)
 }
 
 /// The header that precedes the blocks.
@@ -79,14 +79,14 @@ pub(super) fn framing() -> Vec<u8> {
     [&MAGIC[..], &VERSION, &VERSION].concat()
 }
 
-pub(super) fn pack_blocks(bytes: &[u8], out: &mut impl Write) -> Result<(), Error> {
+pub(super) fn compress_blocks(bytes: &[u8], out: &mut impl Write) -> Result<(), Error> {
     let mut encoder = Encoder::new();
     for block in bytes.chunks(BLOCK_LEN) {
-        let packed = encoder
+        let compressed = encoder
             .compress_vec(block)
-            .expect("P2: a block is far below snappy's 4 GiB");
-        out.write_all(&(packed.len() as u32).to_be_bytes())?;
-        out.write_all(&packed)?;
+            .expect("a block is below Snappy's limit of 4 GiB");
+        out.write_all(&(compressed.len() as u32).to_be_bytes())?;
+        out.write_all(&compressed)?;
     }
     Ok(())
 }

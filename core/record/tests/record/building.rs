@@ -141,7 +141,7 @@ fn a_batch_without_records_keeps_its_bounds() {
 }
 
 #[test]
-#[should_panic(expected = "R4")]
+#[should_panic(expected = "increasing offsets")]
 fn offsets_never_go_back() {
     let mut builder = Builder::new(BuilderSettings {
         base_offset: 5,
