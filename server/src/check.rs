@@ -25,7 +25,7 @@ use ottla_quorum::Snapshot;
 use ottla_shard::DirectoryName;
 
 use findings::Findings;
-use ottla::node::Failure;
+use ottla_runtime::node::Failure;
 use partition::Known;
 
 const META: &str = "meta.properties";

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 
 use clap::Parser;
-use ottla::node::Failure;
+use ottla_runtime::node::Failure;
 
 use crate::arguments::{Arguments, Command, Log};
 use crate::check::check;

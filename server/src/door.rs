@@ -22,8 +22,8 @@ use tokio::task::LocalSet;
 
 use crate::inside::Inside;
 use crate::metrics_page;
-use ottla::address::Address;
-use ottla::binding;
+use ottla_runtime::address::Address;
+use ottla_runtime::binding;
 
 /// A signal that asks for a stop.
 #[derive(Clone, Copy, Debug)]

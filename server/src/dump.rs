@@ -17,7 +17,7 @@ use ottla_quorum::{QuorumState, SnapshotId};
 use ottla_shard::DirectoryName;
 
 use decoded::Own;
-use ottla::node::Failure;
+use ottla_runtime::node::Failure;
 use show::Show;
 
 /// Shows files one after the other. Whether all of them were whole; misuse when one is nothing that Kafka has.

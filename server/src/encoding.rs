@@ -1,42 +1,28 @@
-//! The bytes of a text file as text, however an editor has saved it. Out: its characters, without the mark at its beginning.
+//! Decodes a configuration file, however an editor has saved it.
 //!
-//! Windows' editors write a byte order mark before UTF-8, and PowerShell's `>` writes UTF-16.
+//! Windows editors put a byte order mark before UTF-8, and PowerShell's `>` writes UTF-16.
 
-/// What bytes are.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Text {
-    /// Unicode, from UTF-8 or UTF-16.
-    Unicode(String),
-    /// Neither: some older encoding. The line where that shows first.
-    Other(usize),
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+
+/// Decodes UTF-8 or UTF-16 and removes the byte order mark. The error is the number of the first
+/// line that is not valid UTF-8.
+pub fn decode(bytes: &[u8]) -> Result<String, usize> {
+    let (encoding, bom) = Encoding::for_bom(bytes).unwrap_or(match bytes {
+        // Without a byte order mark, rely on the first character being ASCII.
+        [0, 1..=u8::MAX, ..] => (UTF_16BE, 0),
+        [1..=u8::MAX, 0, ..] => (UTF_16LE, 0),
+        _ => (UTF_8, 0),
+    });
+    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom..]);
+    text.map(String::from).ok_or_else(|| {
+        let valid = &bytes[..Encoding::utf8_valid_up_to(bytes)];
+        1 + valid.iter().filter(|&&byte| byte == b'\n').count()
+    })
 }
 
-/// Reads a file's bytes.
-pub fn decode(bytes: &[u8]) -> Text {
-    let units = |from: &[u8], unit: fn([u8; 2]) -> u16| -> Option<String> {
-        let (pairs, rest) = from.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
-    };
-    let wide = match bytes {
-        [0xff, 0xfe, rest @ ..] => units(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => units(rest, u16::from_be_bytes),
-        // Without a mark: the first character of a configuration is an ASCII one.
-        [0, next, ..] if *next > 0 => units(bytes, u16::from_be_bytes),
-        [first, 0, ..] if *first > 0 => units(bytes, u16::from_le_bytes),
-        _ => None,
-    };
-    if let Some(text) = wide {
-        return Text::Unicode(text);
-    }
-    let rest = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    match std::str::from_utf8(rest) {
-        Ok(text) => Text::Unicode(text.to_owned()),
-        Err(at) => {
-            let before = &rest[..at.valid_up_to()];
-            Text::Other(1 + before.iter().filter(|&&byte| byte == b'\n').count())
-        }
-    }
+/// Like [`decode`], but falls back to Latin-1, in which Java reads properties files.
+pub fn decode_or_latin1(bytes: &[u8]) -> String {
+    decode(bytes).unwrap_or_else(|_| encoding_rs::mem::decode_latin1(bytes).into_owned())
 }
 
 #[cfg(test)]
@@ -44,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_text_is_the_same_however_it_was_saved() {
+    fn utf8_and_utf16_decode_with_and_without_bom() {
         let text = "num.partitions=7 # ä 😀\n";
         let wide = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| {
             let units = text.encode_utf16().flat_map(bytes);
@@ -58,10 +44,16 @@ mod tests {
             wide(b"", u16::to_le_bytes),
             wide(b"", u16::to_be_bytes),
         ] {
-            assert_eq!(decode(&saved), Text::Unicode(text.into()), "{saved:?}");
+            assert_eq!(decode(&saved), Ok(text.into()), "{saved:?}");
         }
-        assert_eq!(decode(b""), Text::Unicode(String::new()));
-        assert_eq!(decode(b"a=1\nb=\xe4"), Text::Other(2));
-        assert_eq!(decode(b"\xff\xfea"), Text::Other(1));
+        assert_eq!(decode(b""), Ok(String::new()));
+        assert_eq!(decode(b"a=1\nb=\xe4"), Err(2));
+        assert_eq!(decode(b"\xff\xfea"), Err(1));
+    }
+
+    #[test]
+    fn properties_fall_back_to_latin1() {
+        assert_eq!(decode_or_latin1(b"a=\xe4"), "a=ä");
+        assert_eq!(decode_or_latin1("a=ä".as_bytes()), "a=ä");
     }
 }

@@ -10,9 +10,9 @@
 //! V1: other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
 //! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`.
 
-use ottla::security;
-use ottla::settings::OWN;
 use ottla_metadata::config::{Scope, lookup, nearest, removed};
+use ottla_runtime::security;
+use ottla_runtime::settings::OWN;
 
 /// The names under which the images of Kafka and of Bitnami take the cluster id.
 const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];

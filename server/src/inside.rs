@@ -1,8 +1,8 @@
 //! The running node as [`crate::door`] and [`crate::metrics_page`] use it.
 
-use ottla::node::NodeHandle;
 use ottla_broker::Broker;
 use ottla_machine::Machine;
+use ottla_runtime::node::NodeHandle;
 
 use crate::metrics::Snapshot;
 

@@ -3,7 +3,7 @@
 //!
 //! | what | where |
 //! |---|---|
-//! | what was said | [`command_line`], [`arguments`], [`environment`], [`encoding`], [`properties`], [`toml_file`], [`settings`] |
+//! | what was said | [`command_line`], [`arguments`], [`environment`], [`encoding`], [`toml_file`], [`settings`] |
 //! | what is meant by it, and a node of it | the crate [`ottla`] |
 //! | that node as a process | [`serve`], [`door`], [`inside`] |
 //! | what is shown of it | [`logging`], [`metrics`], [`metrics_help`], [`metrics_page`] |
@@ -24,7 +24,6 @@ pub mod logging;
 pub mod metrics;
 pub mod metrics_help;
 pub mod metrics_page;
-pub mod properties;
 pub mod segment;
 pub mod serve;
 pub mod settings;

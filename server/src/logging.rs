@@ -2,8 +2,8 @@
 
 use std::io::IsTerminal;
 
-use ottla::settings::{Misuse, Setting};
 use ottla_machine::{Level, Note};
+use ottla_runtime::settings::{Misuse, Setting};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;

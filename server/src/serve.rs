@@ -5,9 +5,9 @@ use std::env;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use ottla::configuration::Configuration;
-use ottla::node::{Failure, Node, Stopped};
-use ottla::settings::Misuse;
+use ottla_runtime::configuration::Configuration;
+use ottla_runtime::node::{Failure, Node, Stopped};
+use ottla_runtime::settings::Misuse;
 
 use crate::arguments::Serve;
 use crate::door::Hinges;
@@ -83,7 +83,7 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
     };
     let read = |(name, by): (String, &str)| {
         let failed = |why: String| Misuse(format!("cannot read {name} ({by}): {why}"));
-        let path = ottla::paths::expand(name.as_ref()).map_err(failed)?;
+        let path = ottla_runtime::paths::expand(name.as_ref()).map_err(failed)?;
         let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
         Ok::<_, Misuse>(ConfigFile { name, bytes })
     };

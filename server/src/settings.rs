@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla::settings::{Misuse, Settings, Source};
-use ottla_metadata::config::REBALANCE_DELAY;
+use ottla_metadata::config::{REBALANCE_DELAY, properties};
+use ottla_runtime::settings::{Misuse, Settings, Source};
 
 use crate::arguments::Serve;
-use crate::{environment, properties, toml_file};
+use crate::{encoding, environment, toml_file};
 
 /// A configuration file that was read.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ fn add_file(settings: &mut Settings, file: &ConfigFile) -> Result<(), Misuse> {
     } else {
         // A Kafka properties file gets Kafka's default.
         settings.unset(REBALANCE_DELAY);
-        properties::parse(&file.bytes)
+        properties::parse(&encoding::decode_or_latin1(&file.bytes))
     };
     let pairs =
         parsed.map_err(|(line, why)| Misuse(format!("{} line {line}: {why}", file.name)))?;

@@ -1,20 +1,16 @@
 //! Parses a TOML configuration file into key-value pairs. Nested tables are joined with dots to form
 //! Kafka's keys, and arrays become comma-separated lists.
 
+use ottla_metadata::config::properties::Pair;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::encoding::{Text, decode};
-use crate::properties::Pair;
+use crate::encoding::decode;
 
 /// Reads a file; the error is a line number and what is wrong there.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Pair>, (usize, String)> {
-    let text = &match decode(bytes) {
-        Text::Unicode(text) => text,
-        Text::Other(line) => {
-            return Err((line, "invalid UTF-8: save the file as UTF-8".to_owned()));
-        }
-    };
+    let text = &decode(bytes)
+        .map_err(|line| (line, "invalid UTF-8: save the file as UTF-8".to_owned()))?;
     let table = DeTable::parse(text).map_err(|error| {
         let span = error.span().unwrap_or_default();
         let message = error.message().replace('\n', " ");

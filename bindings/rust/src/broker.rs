@@ -9,12 +9,12 @@ use ottla_broker::{BrokerCommand, SPARED_CLIENT};
 use ottla_io::{NetworkFaults, Port};
 
 use crate::baseline::{Baseline, Inventory};
-use crate::configuration::Configuration;
 use crate::error::{Error, gone};
 use crate::log::Log;
 use crate::member::Member;
 use crate::new_topic::NewTopic;
-use crate::node::Node;
+use ottla_runtime::configuration::Configuration;
+use ottla_runtime::node::Node;
 
 /// How long a dropped broker may take to stop cleanly.
 const FAREWELL: Duration = Duration::from_millis(500);

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use ottla_machine::Level;
 
 use crate::broker::Broker;
-use crate::configuration::Configuration;
 use crate::error::Error;
 use crate::log::{Log, say};
 use crate::new_topic::NewTopic;
-use crate::settings::{Asker, Settings, Source};
+use ottla_runtime::configuration::Configuration;
+use ottla_runtime::settings::{Asker, Settings, Source};
 
 /// Defaults that suit tests. The program can override each of them.
 const DEFAULTS: [(&str, &str); 4] = [
@@ -121,7 +121,7 @@ impl Builder {
     pub fn start(mut self) -> Result<Broker, Error> {
         if let Some(path) = &self.directory {
             let invalid = |why| Error::invalid(format!("data directory {}: {why}", path.display()));
-            self.directory = Some(crate::paths::expand(path).map_err(invalid)?);
+            self.directory = Some(ottla_runtime::paths::expand(path).map_err(invalid)?);
         }
         let nodes = match self.nodes {
             0 => return Err(Error::invalid("nodes must be at least 1, not 0")),

@@ -4,8 +4,8 @@ use std::fmt;
 
 use ottla_protocol::{DecodeError, ErrorCode};
 
-use crate::node::Failure;
-use crate::settings::Misuse;
+use ottla_runtime::node::Failure;
+use ottla_runtime::settings::Misuse;
 
 /// The category of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

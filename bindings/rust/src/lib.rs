@@ -1,4 +1,5 @@
-//! A Kafka broker in your process, for tests and for programs that bring their own: the same one that `ottla serve` runs.
+//! An embedded Kafka broker for tests and applications. It is the same broker that `ottla serve`
+//! runs.
 //!
 //! ```
 //! let broker = ottla::Broker::builder().topic("orders", 3).start()?;
@@ -6,47 +7,36 @@
 //! # Ok::<(), ottla::Error>(())
 //! ```
 //!
-//! | what | where |
+//! | Purpose | Items |
 //! |---|---|
-//! | a broker that a program holds | [`Broker`], [`Builder`], [`Error`] |
-//! | a cluster elsewhere, for the same tests | [`Cluster`] |
-//! | what is asked for | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
-//! | a node, as `ottla serve` runs it | [`node`], [`directory`], [`binding`] |
+//! | An embedded broker or cluster | [`Broker`], [`Builder`], [`Error`] |
+//! | The same helpers for an external cluster | [`Cluster`] |
+//! | Configuration | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
+//! | A node as `ottla serve` runs it | [`node`], [`directory`], [`binding`] |
 //!
-//! Nothing here belongs to the whole process: no signal, logger, environment variable or working directory is touched, and many brokers live
-//! side by side.
+//! This crate does not change signal handlers, loggers, the environment or the working directory,
+//! so many brokers can run in one process.
 #![forbid(unsafe_code)]
 
-pub mod address;
 mod admin;
 mod baseline;
-pub mod binding;
 mod broker;
 mod builder;
 mod client;
 mod cluster;
-pub mod configuration;
 mod cuts;
-pub mod directory;
 mod error;
 mod faults;
 mod groups;
 mod leaders;
-pub mod listeners;
 mod log;
 mod log_lines;
 mod member;
 mod message;
 mod new_topic;
-pub mod node;
-pub mod paths;
 mod produce;
-pub mod quorum;
 mod records;
 mod reset;
-mod roles;
-pub mod security;
-pub mod settings;
 mod time;
 mod topics;
 mod transactions;
@@ -65,11 +55,20 @@ pub use log_lines::LogLines;
 pub use message::{Message, Position, Record, RecordState};
 pub use new_topic::NewTopic;
 pub use ottla_machine::Level;
+pub use ottla_runtime::{
+    address, binding, configuration, directory, listeners, paths, quorum, security, settings,
+};
 pub use records::Records;
 pub use topics::{Partition, Topic};
 pub use wait::Wait;
 
-/// Locks what no panic can leave half done: the holders only move values in and out.
+/// A node as `ottla serve` runs it, without the test helpers of [`Broker`].
+pub mod node {
+    pub use ottla_runtime::node::{Failure, Node, NodeHandle, Stopped};
+}
+
+/// Locks a mutex and ignores poisoning. Holders only move values in and out, so a panic cannot
+/// leave the value inconsistent.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

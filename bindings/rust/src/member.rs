@@ -20,17 +20,17 @@ use ottla_io::{DiskFaults, Memory, NetworkFaults, Port};
 use ottla_media::{Fate, Media};
 use ottla_protocol::ApiKey;
 
-use crate::address::Address;
-use crate::binding;
 use crate::client::Clients;
-use crate::configuration::{Configuration, Data};
 use crate::error::gone;
 use crate::error::{Error, ErrorKind};
-use crate::listeners::Listener;
 use crate::locked;
 use crate::log::{Log, notes};
-use crate::node::{Faults, MEMORY, Node, NodeHandle, Place};
 use crate::wire::Body;
+use ottla_runtime::address::Address;
+use ottla_runtime::binding;
+use ottla_runtime::configuration::{Configuration, Data};
+use ottla_runtime::listeners::Listener;
+use ottla_runtime::node::{Faults, MEMORY_DISK_BYTES, Node, NodeHandle, Storage};
 
 /// One node.
 pub(crate) struct Member {
@@ -78,7 +78,7 @@ impl Member {
         ports.extend(controller);
         let disk = match &configuration.data {
             Data::Directories(_) => Disk::Directory,
-            Data::Memory => Disk::Memory(Memory::new(Media::new(MEMORY))),
+            Data::Memory => Disk::Memory(Memory::new(Media::new(MEMORY_DISK_BYTES))),
         };
         Ok(Member {
             clients: Clients::new(own),
@@ -152,9 +152,9 @@ impl Member {
     fn begin_node(&self, log: &Log) -> Result<Node, Error> {
         let resources = locked(&self.resources);
         let Resources { disk, ports } = resources.as_ref().ok_or_else(closed)?;
-        let place = match disk {
-            Disk::Directory => Place::of(&self.configuration)?,
-            Disk::Memory(memory) => Place::Memory(memory.clone()),
+        let storage = match disk {
+            Disk::Directory => Storage::open(&self.configuration)?,
+            Disk::Memory(memory) => Storage::Memory(memory.clone()),
         };
         let faults = Faults {
             disk: self.disk_faults.clone(),
@@ -170,7 +170,7 @@ impl Member {
         let notes = notes(log, self.network.as_ref().map(|_| self.id()));
         let begin = || {
             let configuration = self.configuration.clone();
-            Node::begin_on(place, Some(faults), configuration, seed, notes)
+            Node::begin_with(storage, Some(faults), configuration, seed, notes)
         };
         Ok(lend(ports, begin)??)
     }

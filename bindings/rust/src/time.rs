@@ -10,7 +10,7 @@ use crate::broker::Broker;
 use crate::error::Error;
 use crate::error::gone;
 use crate::locked;
-use crate::node::NodeHandle;
+use ottla_runtime::node::NodeHandle;
 
 /// So many looks in a row must find that nothing changes any more: retention closes a segment with one, and drops it with the next.
 const LOOKS: usize = 3;

@@ -1,6 +1,6 @@
 //! Settings from flags, the environment and files, and the configuration that results.
 
-use ottla::configuration::{Configuration, Data};
+use ottla_runtime::configuration::{Configuration, Data};
 use ottla_server::arguments::Serve;
 use ottla_server::settings::{ConfigFile, gather as settings_of};
 

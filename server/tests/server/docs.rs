@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use ottla::configuration::Configuration;
-use ottla::settings::{Settings, Source};
 use ottla_metadata::config::{Definition, Scope, StaticConfig, UpdateMode, definitions};
+use ottla_runtime::configuration::Configuration;
+use ottla_runtime::settings::{Settings, Source};
 use ottla_server::metrics_help::HELP;
 use rustix::process::Signal;
 use tempfile::TempDir;

@@ -1,6 +1,6 @@
 //! Listeners as flags and files say them, and what is wrong with them.
 
-use ottla::listeners::{Listener, Listeners, read};
+use ottla_runtime::listeners::{Listener, Listeners, read};
 use ottla_server::arguments::Serve;
 use ottla_server::settings::{ConfigFile, gather as settings_of};
 
@@ -199,6 +199,6 @@ fn advertised_listener_without_a_host_uses_the_machines_name() {
         advertised.listeners=PLAINTEXT://:19092,CONTROLLER://:19093\n";
     let listeners = of(file, &[]).unwrap();
     assert_eq!(listeners.controller.to_string(), format!("{machine}:19093"));
-    let (_sockets, told) = ottla::binding::bind(&listeners).unwrap();
+    let (_sockets, told) = ottla_runtime::binding::bind(&listeners).unwrap();
     assert_eq!(told[0].address.to_string(), format!("{machine}:19092"));
 }

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use ottla_io::Port;
 
-use crate::address::Named;
 use crate::builder::Builder;
-use crate::configuration::Configuration;
 use crate::error::{Error, ErrorKind};
-use crate::settings::{Settings, Source};
+use ottla_runtime::address::Named;
+use ottla_runtime::configuration::Configuration;
+use ottla_runtime::settings::{Settings, Source};
 
 /// What every directory has in which a node has run.
 const FORMATTED: &str = "meta.properties";

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
+use ottla_metadata::config::properties;
 use ottla_protocol::Uuid;
 
 /// The contents of `meta.properties`, version 1.
@@ -22,12 +23,11 @@ impl MetaProperties {
     pub fn parse(bytes: &[u8]) -> Result<MetaProperties, String> {
         let text =
             std::str::from_utf8(bytes).map_err(|_| "meta.properties is not text".to_owned())?;
-        let pairs: BTreeMap<&str, &str> = text
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty() && !line.starts_with(['#', '!']))
-            .filter_map(|line| line.split_once(['=', ':']))
-            .map(|(key, value)| (key.trim(), value.trim()))
+        let parsed = properties::parse(text)
+            .map_err(|(line, why)| format!("meta.properties line {line}: {why}"))?;
+        let pairs: BTreeMap<&str, &str> = parsed
+            .iter()
+            .map(|pair| (pair.key.as_str(), pair.value.as_str()))
             .collect();
         let need = |key: &str| {
             pairs
@@ -60,7 +60,9 @@ impl MetaProperties {
     pub fn print(&self) -> Vec<u8> {
         format!(
             "version=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\n",
-            self.cluster_id, self.node_id, self.directory_id
+            self.cluster_id.replace('\\', "\\\\"),
+            self.node_id,
+            self.directory_id
         )
         .into_bytes()
     }
@@ -80,6 +82,14 @@ mod tests {
             (meta.node_id, meta.cluster_id.as_str()),
             (NodeId(1), "Ip6hSbp6TBigrc68cVDhzg")
         );
+        assert_eq!(MetaProperties::parse(&meta.print()), Ok(meta));
+    }
+
+    #[test]
+    fn escaped_cluster_id_round_trips() {
+        let text = KAFKA.replace("Ip6hSbp6TBigrc68cVDhzg", r"a\:b\\c");
+        let meta = MetaProperties::parse(text.as_bytes()).unwrap();
+        assert_eq!(meta.cluster_id, r"a:b\c");
         assert_eq!(MetaProperties::parse(&meta.print()), Ok(meta));
     }
 

@@ -16,6 +16,7 @@ mod keys;
 mod layers;
 mod nearest;
 mod overrides;
+pub mod properties;
 mod removed;
 mod statics;
 mod synonyms;

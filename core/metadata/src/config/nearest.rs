@@ -12,47 +12,16 @@ pub fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
     definitions(scope)
         .iter()
         .filter(|key| !key.internal)
-        .map(|key| (distance(key.name, name), key.name))
+        .map(|key| (strsim::osa_distance(key.name, name), key.name))
         .filter(|(distance, _)| *distance <= most)
         .min()
         .map(|(_, name)| name)
 }
 
-/// The edit distance, counting a swap of adjacent characters as one edit.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let width = b.len() + 1;
-    let mut before: Vec<usize> = vec![0; width];
-    let mut last: Vec<usize> = (0..width).collect();
-    for i in 1..=a.len() {
-        let mut row = vec![i; width];
-        for j in 1..width {
-            let same = a[i - 1] == b[j - 1];
-            row[j] = (last[j - 1] + usize::from(!same))
-                .min(last[j] + 1)
-                .min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                row[j] = row[j].min(before[j - 2] + 1);
-            }
-        }
-        before = last;
-        last = row;
-    }
-    last[b.len()]
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{distance, nearest};
+    use super::nearest;
     use crate::config::Scope;
-
-    #[test]
-    fn letters_apart() {
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("retention.ms", "retention.ms"), 0);
-        assert_eq!(distance("retnetion", "retention"), 1);
-        assert_eq!(distance("kitten", "sitting"), 3);
-    }
 
     #[test]
     fn a_misspelt_key_finds_its_own() {

@@ -16,7 +16,7 @@ fn product_code() -> Vec<(String, String)> {
         let words = source.code().flat_map(|(_, line)| line.split_whitespace());
         (source.path.clone(), words.collect())
     };
-    ["core", "bindings/rust/src", "server/src"]
+    ["core", "runtime/src", "bindings/rust/src", "server/src"]
         .into_iter()
         .flat_map(|folder| sources(folder, ".rs"))
         .filter(|source| !source.is_test() && !source.is_generated() && !is_table(source))

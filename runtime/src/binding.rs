@@ -1,4 +1,4 @@
-//! From listeners to bound sockets. In: [`Listeners`]. Out: sockets in the same order, and what clients are told, with true ports.
+//! Binds [`Listeners`], and resolves their advertised addresses with the actual ports.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -6,23 +6,23 @@ use std::net::SocketAddr;
 use crate::address::{Address, host_name};
 use crate::listeners::{Listener, Listeners};
 
-/// What clients are told of one listener.
+/// The addresses of a bound listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told {
     /// The listener's name.
     pub name: String,
-    /// Where clients connect to.
+    /// The advertised address.
     pub address: Address,
-    /// Where it is bound, for the operator.
+    /// The bound address.
     pub bound: Address,
 }
 
-/// Binds the controller's listener, for the other nodes of its quorum; it is recorded with its true port.
+/// Binds the controller listener, and records its actual port in `listeners`.
 pub fn bind_controller(listeners: &mut Listeners) -> Result<(ottla_io::Listener, Told), String> {
     let name = &listeners.controller_name;
     let Some(bind) = &listeners.controller_bind else {
         return Err(format!(
-            "the other controllers connect to the listener {name}, and there is none: add {name}://:9093 to listeners"
+            "the controller listener {name} is missing, so other controllers cannot connect: add {name}://:9093 to listeners"
         ));
     };
     let socket = open(bind).map_err(|error| sentence(&listeners.by, bind, &error))?;
@@ -31,42 +31,42 @@ pub fn bind_controller(listeners: &mut Listeners) -> Result<(ottla_io::Listener,
         bind: bind.clone(),
         advertised: Some(listeners.controller.clone()),
     };
-    let told = told_of(&listener, socket.address());
+    let told = resolve(&listener, socket.address());
     listeners.controller = told.address.clone();
     Ok((socket, told))
 }
 
-/// Binds all listeners for clients, or says in a sentence which cannot be bound.
+/// Binds all client listeners, in order. The error names the first address that failed.
 pub fn bind(listeners: &Listeners) -> Result<(Vec<ottla_io::Listener>, Vec<Told>), String> {
     let mut sockets = Vec::new();
     let mut told = Vec::new();
     for listener in &listeners.client {
         let socket = open(&listener.bind)
             .map_err(|error| sentence(&listeners.by, &listener.bind, &error))?;
-        told.push(told_of(listener, socket.address()));
+        told.push(resolve(listener, socket.address()));
         sockets.push(socket);
     }
     Ok((sockets, told))
 }
 
-/// Why an address cannot be listened at, for the operator; `by` is what said to listen there.
+/// The error message for a failed bind. `by` is the setting that specified the address.
 pub fn sentence(by: &str, address: &Address, error: &io::Error) -> String {
     let why = match error.kind() {
         ErrorKind::AddrInUse => {
-            "another program does; stop it, or choose another port (0 takes a free one)"
+            "address already in use; stop the other process, or use another port (0 picks a free one)"
         }
-        ErrorKind::AddrNotAvailable => "this machine has no such address; name one that it has",
-        ErrorKind::PermissionDenied => "not allowed to this user; choose a port from 1024 on",
-        _ => &format!("{error}; name an address of this machine, for example 127.0.0.1"),
+        ErrorKind::AddrNotAvailable => "address not available; use an address of this machine",
+        ErrorKind::PermissionDenied => "permission denied; use port 1024 or higher",
+        _ => &format!("{error}; use an address of this machine, for example 127.0.0.1"),
     };
-    format!("{by}: cannot listen at {address}: {why}")
+    format!("{by}: cannot listen on {address}: {why}")
 }
 
 fn open(address: &Address) -> io::Result<ottla_io::Listener> {
     if !address.host.is_empty() {
         return ottla_io::bind(&address.to_string());
     }
-    // Every interface: of both families where there are two.
+    // All interfaces: dual-stack if IPv6 is available, otherwise IPv4.
     let port = address.port;
     match ottla_io::bind(&format!("[::]:{port}")) {
         Err(error) if error.kind() != ErrorKind::AddrInUse => {
@@ -76,7 +76,7 @@ fn open(address: &Address) -> io::Result<ottla_io::Listener> {
     }
 }
 
-fn told_of(listener: &Listener, at: SocketAddr) -> Told {
+fn resolve(listener: &Listener, at: SocketAddr) -> Told {
     let bound = Address {
         host: if listener.bind.host.is_empty() {
             at.ip().to_string()
@@ -115,13 +115,13 @@ mod tests {
     }
 
     fn told(bind: &str, advertised: Option<&str>) -> String {
-        told_of(&listener(bind, advertised), "[::]:5".parse().unwrap())
+        resolve(&listener(bind, advertised), "[::]:5".parse().unwrap())
             .address
             .to_string()
     }
 
     #[test]
-    fn clients_are_told_the_true_port() {
+    fn actual_port_is_advertised() {
         assert_eq!(told("localhost:0", None), "localhost:5");
         assert_eq!(told("127.0.0.1:0", Some("out:0")), "out:5");
         assert_eq!(told("0.0.0.0:0", Some("out:7")), "out:7");
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_said_in_words() {
+    fn port_in_use_is_reported() {
         let (sockets, told) = bind(&listeners("127.0.0.1:0")).unwrap();
         let port = sockets[0].address().port();
         assert_eq!(
@@ -141,23 +141,23 @@ mod tests {
         );
         let why = bind(&listeners(&format!("127.0.0.1:{port}"))).unwrap_err();
         assert!(
-            why.contains(&format!("127.0.0.1:{port}: another program does")),
+            why.contains(&format!("127.0.0.1:{port}: address already in use")),
             "{why}"
         );
     }
 
     #[test]
-    fn a_host_that_is_not_known_is_said_with_who_named_it() {
+    fn unknown_host_is_reported_with_its_setting() {
         let why = bind(&listeners("no.such.host.invalid:1")).unwrap_err();
         assert!(
-            why.starts_with("listen=no.such.host.invalid:1 (--listen): cannot listen at")
-                && why.contains("name an address of this machine"),
+            why.starts_with("listen=no.such.host.invalid:1 (--listen): cannot listen on")
+                && why.contains("use an address of this machine"),
             "{why}"
         );
     }
 
     #[test]
-    fn every_interface_is_there_for_both_families() {
+    fn empty_host_accepts_ipv4_connections() {
         let (sockets, _) = bind(&listeners(":0")).unwrap();
         let port = sockets[0].address().port();
         assert!(std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());

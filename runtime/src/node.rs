@@ -1,13 +1,12 @@
-//! A node in this process: a broker on a thread of its own, with its sockets and its files. In: a [`Configuration`] and a seed. Out: a
-//! running [`Node`], and how it ended.
+//! Starts a broker on its own thread with real sockets and files, and reports how it ends.
 //!
-//! | state | on | becomes |
+//! | State | Event | Next state |
 //! |---|---|---|
 //! | starting | the broker is ready | serving |
-//! | starting | the broker refuses | ended: misuse |
-//! | serving | the broker cannot go on | ended: broken |
-//! | starting, serving | the broker was asked to stop and has | ended well |
-//! | any | its machine is gone | ended: broken |
+//! | starting | the broker rejects its data directory | [`Failure::Misuse`] |
+//! | serving | the broker fails | [`Failure::Broken`] |
+//! | starting, serving | a requested shutdown completes | [`Stopped`] |
+//! | any | the broker panics or its thread exits | [`Failure::Broken`] |
 
 use std::io;
 use std::sync::Arc;
@@ -31,12 +30,12 @@ use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
 use crate::settings::Misuse;
 
-/// How a node ended that did not end well: a sentence.
+/// Why a node failed, with the error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// What was asked for cannot be done; asking again will not help.
+    /// The configuration or the data directory is unusable. Retrying will not help.
     Misuse(String),
-    /// Something broke.
+    /// A disk or a thread failed, or Ottla has a bug.
     Broken(String),
 }
 
@@ -46,70 +45,74 @@ impl From<Misuse> for Failure {
     }
 }
 
-/// How a node ended that was asked to.
+/// The result of a requested shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stopped {
-    /// Everything is closed and marked: the next start need not look through the logs.
+    /// The shutdown was clean, so the next start skips log recovery.
     Clean,
-    /// Nothing acknowledged is lost, but the next start looks through the logs.
+    /// No acknowledged write is lost, but the next start has to recover the logs.
     Unclean,
 }
 
-/// How long a node that stops together with the others looks for another leader.
-const HANDING_OVER: Duration = Duration::from_millis(100);
+/// How long a node tries to hand over leadership while the whole cluster is stopping.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A log directory, as the driver calls it.
+/// The driver's id of the log directory at this index.
 fn dir(at: usize) -> Dir {
     Dir(at as u64)
 }
 
-/// An in-memory disk has no size of its own: retention bounds it, and the machine's memory.
-pub(crate) const MEMORY: u64 = 1 << 50;
+/// The nominal size of an in-memory disk. Only retention and the available memory limit it.
+pub const MEMORY_DISK_BYTES: u64 = 1 << 50;
 
-/// Where a node keeps its data.
-pub(crate) enum Place {
-    /// The first has the metadata. Of those that cannot be used: what they are called, and why.
+/// Where a node stores its data.
+pub enum Storage {
+    /// The locked directories, and the name and error of each unusable one. The first directory
+    /// holds the metadata log.
     Directories(Vec<Claim>, Vec<(String, String)>),
+    /// An in-memory disk.
     Memory(Memory),
 }
 
-/// What is to go wrong with a node's machine.
-pub(crate) struct Faults {
+/// The fault injectors of an embedded node.
+pub struct Faults {
+    /// Disk faults.
     pub disk: DiskFaults,
-    /// Of one of several nodes in this process.
+    /// Network faults, if the node is part of an embedded cluster.
     pub network: Option<NetworkFaults>,
 }
 
-impl Place {
-    /// What is asked for: a directory that is ours alone from now on, or a disk that dies with its node.
-    pub(crate) fn of(configuration: &Configuration) -> Result<Place, Failure> {
+impl Storage {
+    /// Locks the configured directories, or creates an in-memory disk that lives as long as the
+    /// node.
+    pub fn open(configuration: &Configuration) -> Result<Storage, Failure> {
         Ok(match &configuration.data {
-            Data::Memory => Place::Memory(Memory::new(Media::volatile(MEMORY))),
+            Data::Memory => Storage::Memory(Memory::new(Media::volatile(MEMORY_DISK_BYTES))),
             Data::Directories(dirs) => {
                 let (mut claims, mut broken) = (Vec::new(), Vec::new());
                 for dir in dirs {
                     match Claim::take(dir, configuration.asker) {
                         Ok(claim) => claims.push(claim),
-                        // A disk that fails takes along what is on it, and nothing else.
+                        // A failed disk only takes its own partitions offline.
                         Err(Untaken::Broken(why)) if !claims.is_empty() => {
                             broken.push((directory_name(dir), why));
                         }
                         Err(why) => return Err(Failure::Misuse(why.into_sentence())),
                     }
                 }
-                Place::Directories(claims, broken)
+                Storage::Directories(claims, broken)
             }
         })
     }
 
-    /// Says which directories cannot be used.
-    fn note_broken(&self, notes: &mut Box<dyn FnMut(Note) + Send>) {
-        let Place::Directories(_, broken) = self else {
+    /// Logs an error for each unusable directory.
+    fn log_unusable(&self, notes: &mut Box<dyn FnMut(Note) + Send>) {
+        let Storage::Directories(_, broken) = self else {
             return;
         };
         for (_, why) in broken {
             let text =
-                format!("{why}; the node goes on without it, and what lies in it is not served");
+                format!("{why}; continuing without this directory, so its replicas are offline");
             notes(Note {
                 level: Level::Error,
                 text,
@@ -120,16 +123,16 @@ impl Place {
     /// The log directories that can be used.
     fn dirs(&self) -> Vec<Dir> {
         match self {
-            Place::Memory(_) => vec![dir(0)],
-            Place::Directories(claims, _) => (0..claims.len()).map(dir).collect(),
+            Storage::Memory(_) => vec![dir(0)],
+            Storage::Directories(claims, _) => (0..claims.len()).map(dir).collect(),
         }
     }
 
-    /// What clients are told that its log directories are called; those that can be used first.
+    /// The directory names for DescribeLogDirs, usable directories first.
     fn names(&self) -> Vec<String> {
         match self {
-            Place::Memory(_) => vec!["in-memory".to_owned()],
-            Place::Directories(claims, broken) => {
+            Storage::Memory(_) => vec!["in-memory".to_owned()],
+            Storage::Directories(claims, broken) => {
                 let claims = claims.iter().map(|claim| claim.path.display().to_string());
                 claims
                     .chain(broken.iter().map(|(name, _)| name.clone()))
@@ -139,76 +142,80 @@ impl Place {
     }
 }
 
-/// A node that was begun. Dropping it ends it as a kill would.
+/// A started node. Dropping it stops the broker abruptly, like `kill -9`.
 pub struct Node {
-    // Dropped in this order: the machine, its thread, its claims on the directories.
+    // The field order is the drop order: the broker, its thread, then the directory locks.
     handle: Handle<Broker>,
     _host: Host,
-    /// Where its data is; nowhere: in memory.
+    /// The locked data directories; empty for an in-memory node.
     pub data: Vec<Claim>,
     running: NodeHandle,
-    /// Where it listens, and what clients are told.
+    /// The bound and advertised address of each listener.
     pub told: Vec<Told>,
 }
 
-/// A running node, for other threads.
+/// A handle to a running node that any thread can use.
 #[derive(Clone)]
 pub struct NodeHandle {
-    /// Its clock counts from then.
-    begun: Instant,
+    /// The origin of the node's monotonic clock.
+    started: Instant,
     commands: CommandSender<Broker>,
     ready: Arc<AtomicBool>,
 }
 
 impl NodeHandle {
-    /// Asks the node to stop cleanly.
+    /// Requests a clean shutdown.
     pub fn stop(&self) {
         self.ready.store(false, Ordering::Release);
-        // As long as it takes: who has no patience asks twice, or kills.
+        // There is no deadline: the operator can press Ctrl-C again or kill the process.
         self.commands.send(BrokerCommand::Stop { by: Time::NEVER });
     }
 
-    /// The same when the other nodes are stopping, too: it does not wait for long until somebody leads what it leads.
-    pub(crate) fn stop_with_others(&self) {
-        let by = self.begun.elapsed() + 2 * HANDING_OVER;
+    /// Like [`NodeHandle::stop`], for when all nodes are stopping: the node waits only briefly for
+    /// another broker to take over its partitions.
+    pub fn stop_with_others(&self) {
+        let by = self.started.elapsed() + 2 * HANDOVER_TIMEOUT;
         let by = Time::ZERO.after(by);
         self.ready.store(false, Ordering::Release);
-        // Half of that time is for handing over. For everything else there is as much as it takes.
+        // The first deadline limits the handover to half of its time. The second command then
+        // removes the deadline from the rest of the shutdown.
         let both = [by, Time::NEVER].map(|by| BrokerCommand::Stop { by });
         self.commands.send_all(both);
     }
 
-    /// Lets the node not wait for an election to begin.
-    pub(crate) fn hurry(&self) {
+    /// Makes the node start an election without waiting for its timeout.
+    pub fn hurry(&self) {
         self.commands.hurry();
     }
 
-    /// Tells the broker something.
-    pub(crate) fn command(&self, command: BrokerCommand) {
-        // One that is gone does not need to know.
+    /// Sends a command to the broker.
+    pub fn command(&self, command: BrokerCommand) {
+        // A stopped broker ignores commands.
         self.commands.send(command);
     }
 
-    /// Lets the node believe that it is so much later, until this is called with 0; its clients wait meanwhile.
-    pub(crate) fn set_ahead(&self, ms: i64) {
+    /// Runs the node's clock `ms` ahead until this is called with 0. Client requests wait
+    /// meanwhile.
+    pub fn set_ahead(&self, ms: i64) {
         self.commands.set_ahead(ms);
     }
 
-    /// The same of one of several nodes, which are all told so; they go on hearing one another.
-    pub(crate) fn set_ahead_with_others(&self, ms: i64) {
+    /// Like [`NodeHandle::set_ahead`], for when all nodes of a cluster move their clocks. Traffic
+    /// between the nodes continues.
+    pub fn set_ahead_with_others(&self, ms: i64) {
         self.commands.set_ahead_with_others(ms);
     }
 
-    /// Looks at the broker once nothing is under way in it.
-    pub(crate) fn inspect_quiet<R: Send + 'static>(
+    /// Like [`NodeHandle::inspect`], but waits until the broker has no operation in flight.
+    pub fn inspect_quiet<R: Send + 'static>(
         &self,
-        look: impl FnOnce(&Broker) -> R + Send + 'static,
+        inspect: impl FnOnce(&Broker) -> R + Send + 'static,
     ) -> Option<R> {
-        self.commands.inspect_quiet(look)
+        self.commands.inspect_quiet(inspect)
     }
 
-    /// Lets the node stand still, or go on.
-    pub(crate) fn pause(&self, paused: bool) {
+    /// Pauses or resumes the node.
+    pub fn pause(&self, paused: bool) {
         self.commands.pause(paused);
     }
 
@@ -228,34 +235,36 @@ impl NodeHandle {
         }
     }
 
-    /// Whether clients are served.
+    /// Whether the node serves clients.
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire)
     }
 
-    /// Looks at the broker between two turns; waits for that. `None` when it is gone.
+    /// Calls a function with the broker between two turns, and blocks until it has run. Returns
+    /// `None` if the broker has stopped.
     pub fn inspect<R: Send + 'static>(
         &self,
-        look: impl FnOnce(&Broker) -> R + Send + 'static,
+        inspect: impl FnOnce(&Broker) -> R + Send + 'static,
     ) -> Option<R> {
-        self.commands.inspect(look)
+        self.commands.inspect(inspect)
     }
 }
 
 impl Node {
-    /// Takes the directory and the ports, and starts the broker. What it notes for the operator goes to `notes`.
+    /// Locks the data directories, binds the listeners and starts the broker. Log lines go to
+    /// `notes`.
     pub fn begin(
         configuration: Configuration,
         seed: [u8; 32],
         notes: Box<dyn FnMut(Note) + Send>,
     ) -> Result<Node, Failure> {
-        let place = Place::of(&configuration)?;
-        Node::begin_on(place, None, configuration, seed, notes)
+        let storage = Storage::open(&configuration)?;
+        Node::begin_with(storage, None, configuration, seed, notes)
     }
 
-    /// The same, with its data here.
-    pub(crate) fn begin_on(
-        place: Place,
+    /// Like [`Node::begin`], with the caller's storage and optional fault injection.
+    pub fn begin_with(
+        storage: Storage,
         faults: Option<Faults>,
         mut configuration: Configuration,
         seed: [u8; 32],
@@ -264,19 +273,19 @@ impl Node {
         let (mut listeners, mut told) =
             binding::bind(&configuration.listeners).map_err(Failure::Misuse)?;
         let controller = bind_controller(&mut configuration, &mut notes)?;
-        let start = start_of(&mut configuration, &place, &told, seed);
+        let start = start_command(&mut configuration, &storage, &told, seed);
         if let Some((socket, at)) = controller {
-            // Behind those for clients: by that the broker knows it.
+            // The broker expects the controller listener after the client listeners.
             listeners.push(socket);
             if configuration.quorum.without_clients {
                 told.push(at);
             }
         }
-        place.note_broken(&mut notes);
+        storage.log_unusable(&mut notes);
         let broken = |what: &str, error: &dyn std::fmt::Display| {
-            Failure::Broken(format!("{what} cannot be had: {error}"))
+            Failure::Broken(format!("cannot {what}: {error}"))
         };
-        let files = files(&place).map_err(|error| broken("the data directory", &error))?;
+        let files = files(&storage).map_err(|error| broken("open the data directory", &error))?;
         let (sockets, files) = match faults {
             None => (tcp(listeners), files),
             Some(faults) => {
@@ -289,8 +298,9 @@ impl Node {
                 (sockets, faults.disk.on(files))
             }
         };
-        let begun = Instant::now();
-        let host = Host::start("ottla").map_err(|error| broken("a thread", &error))?;
+        let started = Instant::now();
+        let host =
+            Host::start("ottla").map_err(|error| broken("start the broker thread", &error))?;
         let handle = host.add(
             Broker::new(),
             Setup {
@@ -301,28 +311,28 @@ impl Node {
         );
         handle.send(BrokerCommand::Start(Box::new(start)));
         let running = NodeHandle {
-            begun,
+            started,
             commands: handle.commands(),
             ready: Arc::new(AtomicBool::new(false)),
         };
         Ok(Node {
             handle,
             _host: host,
-            data: match place {
-                Place::Directories(claims, _) => claims,
-                Place::Memory(_) => Vec::new(),
+            data: match storage {
+                Storage::Directories(claims, _) => claims,
+                Storage::Memory(_) => Vec::new(),
             },
             running,
             told,
         })
     }
 
-    /// What other threads may ask it.
+    /// Returns a handle for other threads.
     pub fn handle(&self) -> NodeHandle {
         self.running.clone()
     }
 
-    /// Waits until it has ended; calls `ready` once when clients are served.
+    /// Blocks until the node has stopped. Calls `ready` once when it starts to serve clients.
     pub fn wait(&self, ready: impl FnOnce(&Node)) -> Result<Stopped, Failure> {
         if let Some(ended) = self.wait_ready()? {
             return Ok(ended);
@@ -331,7 +341,7 @@ impl Node {
         self.wait_end(Duration::MAX)
     }
 
-    /// Waits until clients are served; how it has ended, when it was stopped before.
+    /// Blocks until the node serves clients. Returns `Some` if it was stopped before that.
     fn wait_ready(&self) -> Result<Option<Stopped>, Failure> {
         match self.reply(Duration::MAX)? {
             Some(BrokerReply::Stopped(cause)) => self.ended(cause, false).map(Some),
@@ -342,12 +352,13 @@ impl Node {
         }
     }
 
-    /// Waits so long for clients to be served; whether they are. Nobody stops it meanwhile.
-    pub(crate) fn is_ready(&self, patience: Duration) -> Result<bool, Failure> {
+    /// Waits up to `timeout` for the node to serve clients, and returns whether it does. The caller
+    /// must not stop the node meanwhile.
+    pub fn is_ready(&self, timeout: Duration) -> Result<bool, Failure> {
         if self.running.is_ready() {
             return Ok(true);
         }
-        match self.reply(patience)? {
+        match self.reply(timeout)? {
             None => Ok(false),
             Some(BrokerReply::Ready) => {
                 self.begin_serving();
@@ -355,7 +366,7 @@ impl Node {
             }
             Some(BrokerReply::Stopped(cause)) => match self.ended(cause, false) {
                 Err(failure) => Err(failure),
-                Ok(_) => unreachable!("nobody has asked it to stop"),
+                Ok(_) => unreachable!("the node stopped without a stop request"),
             },
         }
     }
@@ -365,33 +376,33 @@ impl Node {
         self.data.iter().for_each(Claim::keep);
     }
 
-    /// Waits until a node that was asked to stop has ended.
-    pub(crate) fn wait_end(&self, patience: Duration) -> Result<Stopped, Failure> {
-        match self.reply(patience)? {
+    /// Waits up to `timeout` for a requested shutdown to complete.
+    pub fn wait_end(&self, timeout: Duration) -> Result<Stopped, Failure> {
+        match self.reply(timeout)? {
             Some(BrokerReply::Stopped(cause)) => self.ended(cause, true),
-            // It began to serve just then.
-            Some(BrokerReply::Ready) => self.wait_end(patience),
+            // The node became ready just before it saw the stop request.
+            Some(BrokerReply::Ready) => self.wait_end(timeout),
             None => Err(Failure::Broken(
-                "the node has not stopped in time".to_owned(),
+                "timed out waiting for the node to stop".to_owned(),
             )),
         }
     }
 
-    /// What it says next; `None`: nothing in that time.
-    fn reply(&self, patience: Duration) -> Result<Option<BrokerReply>, Failure> {
+    /// The broker's next reply, or `None` after a timeout.
+    fn reply(&self, timeout: Duration) -> Result<Option<BrokerReply>, Failure> {
         let replies = self.handle.replies();
-        let reply = match patience {
+        let reply = match timeout {
             Duration::MAX => replies.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            patience => replies.recv_timeout(patience),
+            timeout => replies.recv_timeout(timeout),
         };
         Err(Failure::Broken(match reply {
             Ok(FromMachine::Reply(reply)) => return Ok(Some(reply)),
             Err(RecvTimeoutError::Timeout) => return Ok(None),
-            Ok(FromMachine::Gone(Gone::Panicked(words))) => {
-                format!("the node ended by a defect of ottla's: {words}; please report it")
+            Ok(FromMachine::Gone(Gone::Panicked(message))) => {
+                format!("the broker panicked: {message}; please report this bug")
             }
             Ok(FromMachine::Gone(Gone::Stopped)) | Err(RecvTimeoutError::Disconnected) => {
-                "the node's thread ended before the node".to_owned()
+                "the broker thread exited unexpectedly".to_owned()
             }
         }))
     }
@@ -400,18 +411,19 @@ impl Node {
         match cause {
             Cause::Asked { clean: true } => Ok(Stopped::Clean),
             Cause::Asked { clean: false } => Ok(Stopped::Unclean),
-            Cause::Offline(sentence) => Err(Failure::Broken(sentence)),
-            Cause::Refused(sentence) if served => Err(Failure::Broken(sentence)),
-            // What is refused before anybody was served is what was found on the disk.
-            Cause::Refused(sentence) => Err(Failure::Misuse(match self.data.first() {
-                Some(claim) => format!("data directory {}: {sentence}", claim.path.display()),
-                None => sentence,
+            Cause::Offline(message) => Err(Failure::Broken(message)),
+            Cause::Refused(message) if served => Err(Failure::Broken(message)),
+            // Before the node serves clients, only the contents of the disk can cause this.
+            Cause::Refused(message) => Err(Failure::Misuse(match self.data.first() {
+                Some(claim) => format!("data directory {}: {message}", claim.path.display()),
+                None => message,
             })),
         }
     }
 }
 
-/// Where the other nodes connect to, if they may. A node that is alone goes on without: nobody needs it yet.
+/// Binds the controller listener, if there is one. A single node only warns if that fails, because
+/// no other node needs the listener yet.
 fn bind_controller(
     configuration: &mut Configuration,
     notes: &mut Box<dyn FnMut(Note) + Send>,
@@ -425,7 +437,7 @@ fn bind_controller(
         Err(why) if quorum.names_others() || quorum.without_clients => Err(Failure::Misuse(why)),
         Err(why) => {
             quorum.settings.open = false;
-            let text = format!("{why}. Until then no other node can join this one");
+            let text = format!("{why}. Other nodes cannot join this cluster until this is fixed");
             notes(Note {
                 level: Level::Warn,
                 text,
@@ -435,10 +447,10 @@ fn bind_controller(
     }
 }
 
-/// The broker's start, its settings completed by what only binding could tell.
-fn start_of(
+/// Builds the start command, and records the bound ports in the settings.
+fn start_command(
     configuration: &mut Configuration,
-    place: &Place,
+    storage: &Storage,
     told: &[Told],
     seed: [u8; 32],
 ) -> StartBroker {
@@ -467,21 +479,21 @@ fn start_of(
             &configuration.listeners.controller_name,
             &configuration.listeners.controller,
         ),
-        dirs: place.dirs(),
-        dir_names: place.names(),
+        dirs: storage.dirs(),
+        dir_names: storage.names(),
         quorum: configuration.quorum.settings.clone(),
         seed,
     }
 }
 
-fn files(place: &Place) -> io::Result<Box<dyn Files + Send>> {
-    Ok(match place {
-        Place::Directories(claims, _) => {
+fn files(storage: &Storage) -> io::Result<Box<dyn Files + Send>> {
+    Ok(match storage {
+        Storage::Directories(claims, _) => {
             let paths = claims.iter().map(|claim| claim.path.clone());
             let dirs = paths.enumerate().map(|(at, path)| (dir(at), path));
             Box::new(RealFiles::open("ottla", dirs.collect())?)
         }
-        Place::Memory(memory) => {
+        Storage::Memory(memory) => {
             let files = MemoryFiles::open(memory, vec![(dir(0), String::new())]);
             Box::new(files.map_err(|error| io::Error::other(format!("{error:?}")))?)
         }

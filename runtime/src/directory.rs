@@ -1,4 +1,4 @@
-//! The data directory: made when absent, and ours alone while the node runs. In: its path. Out: a [`Claim`], or a sentence.
+//! Creates a data directory if it is missing, and locks it while the node runs.
 
 use std::cell::Cell;
 use std::fs;
@@ -9,62 +9,65 @@ use ottla_io::{Lock, LockError};
 
 use crate::settings::Asker;
 
-/// Why a directory cannot be taken: a sentence.
+/// Why a directory cannot be claimed, with the error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Untaken {
-    /// Somebody has it, or it is none.
+    /// Another node uses it, or the path is not a directory.
     Misuse(String),
-    /// It cannot be made or written.
+    /// It cannot be created or written.
     Broken(String),
 }
 
 impl Untaken {
-    /// The sentence.
+    /// The error message.
     pub fn into_sentence(self) -> String {
         let (Untaken::Misuse(why) | Untaken::Broken(why)) = self;
         why
     }
 }
 
-/// A directory that is ours until this is dropped. Unless it was kept, nothing shows afterwards that it was taken.
+/// An exclusive lock on a directory. Dropping it before [`Claim::keep`] removes the lock file and
+/// the directory if the claim created them.
 #[derive(Debug)]
 pub struct Claim {
-    /// Its whole path.
+    /// The absolute path.
     pub path: PathBuf,
     lock: Option<Lock>,
-    /// The directory was not there before.
-    made: bool,
+    /// Whether the claim created the directory.
+    created: bool,
     kept: Cell<bool>,
 }
 
 impl Claim {
-    /// Makes and locks a directory.
+    /// Creates the directory if it is missing, and locks it.
     pub fn take(dir: &Path, asker: Asker) -> Result<Claim, Untaken> {
         let other = asker.names_directory();
         let failed = |error: io::Error| {
             Untaken::Broken(format!(
-                "data directory {}: {error}: name a directory that can be written{other}",
+                "data directory {}: {error}: specify a writable directory{other}",
                 dir.display()
             ))
         };
         let path = std::path::absolute(dir).map_err(failed)?;
-        let made = !path.exists();
-        let there = path.ancestors().find(|path| path.exists());
-        if let Some(file) = there
+        let created = !path.exists();
+        let existing = path.ancestors().find(|path| path.exists());
+        if let Some(file) = existing
             && !file.is_dir()
         {
             return Err(Untaken::Misuse(format!(
-                "data directory {}: {} is a file, not a directory: name another one{other}",
+                "data directory {}: {} is a file, not a directory: specify another path{other}",
                 dir.display(),
                 file.display()
             )));
         }
         fs::create_dir_all(&path).map_err(failed)?;
-        if made {
-            // A power cut must not take the directory and leave the other ones of its node.
+        if created {
+            // Sync the parents, so that a power loss cannot remove this directory while the node's
+            // other directories survive.
             let above = path.ancestors().skip(1);
-            let above = above.take_while(|dir| there.is_some_and(|there| dir.starts_with(there)));
-            // Whose names cannot be read, cannot be synced either.
+            let above =
+                above.take_while(|dir| existing.is_some_and(|existing| dir.starts_with(existing)));
+            // A directory without read permission cannot be opened for syncing.
             for dir in above.filter_map(|dir| fs::File::open(dir).ok()) {
                 dir.sync_all().map_err(failed)?;
             }
@@ -73,19 +76,19 @@ impl Claim {
             Ok(lock) => Ok(Claim {
                 path,
                 lock: Some(lock),
-                made,
+                created,
                 kept: Cell::new(false),
             }),
             Err(LockError::Io(error)) => Err(failed(error)),
             Err(LockError::Held(by)) => Err(Untaken::Misuse(format!(
-                "data directory {} is {}: stop that one first, or name another directory{other}",
+                "data directory {} is {}: stop that node first, or specify another directory{other}",
                 dir.display(),
                 LockError::Held(by)
             ))),
         }
     }
 
-    /// A node is served from it.
+    /// Marks the directory as used by a node, so that it stays when the claim is dropped.
     pub fn keep(&self) {
         self.kept.set(true);
     }
@@ -99,8 +102,8 @@ impl Drop for Claim {
         if let Some(lock) = self.lock.take() {
             lock.withdraw();
         }
-        if self.made {
-            // It stays if something is in it.
+        if self.created {
+            // This fails, as intended, if the directory is not empty.
             let _ = fs::remove_dir(&self.path);
         }
     }
@@ -111,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_made_and_taken_once() {
+    fn directory_is_created_and_locked_exclusively() {
         let dir = tempfile::TempDir::new().unwrap();
         let path = dir.path().join("a/b");
         let claim = Claim::take(&path, Asker::CommandLine).unwrap();
@@ -129,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_shows_of_a_claim_that_was_not_kept() {
+    fn unused_claim_leaves_nothing_behind() {
         let dir = tempfile::TempDir::new().unwrap();
         let path = dir.path().join("new");
         drop(Claim::take(&path, Asker::CommandLine).unwrap());
@@ -141,18 +144,18 @@ mod tests {
         claim.keep();
         drop(claim);
         drop(Claim::take(&path, Asker::CommandLine).unwrap());
-        assert!(path.join(".lock").exists(), "it was there before");
+        assert!(path.join(".lock").exists(), "an existing lock file stays");
     }
 
     #[test]
-    fn what_cannot_be_a_directory_is_named() {
+    fn file_in_the_path_is_reported() {
         for name in ["/dev/null", "/dev/null/below"] {
             let why = Claim::take(Path::new(name), Asker::CommandLine)
                 .unwrap_err()
                 .into_sentence();
-            let said = format!("data directory {name}: /dev/null is a file, not a directory");
+            let expected = format!("data directory {name}: /dev/null is a file, not a directory");
             assert!(
-                why.starts_with(&said) && why.contains("--data-dir"),
+                why.starts_with(&expected) && why.contains("--data-dir"),
                 "{why}"
             );
         }

@@ -1,33 +1,24 @@
-//! The text of a `server.properties`: Java's properties format, as Kafka reads it. In: the file's bytes. Out: its pairs, in order, each
-//! with the line where it begins.
-//!
-//! P1: every byte sequence is a properties file, as in Java, except for a broken `\u` escape.
+//! Parses Java's properties format, which Kafka uses for `server.properties` and `meta.properties`.
+//! As in Java, only a malformed `\u` escape is an error.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-use crate::encoding::{Text, decode};
-
-/// One pair of a file.
+/// A key and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pair {
     /// The key.
     pub key: String,
-    /// Its value, blanks at both ends taken off as Kafka does.
+    /// The value, trimmed as in Kafka.
     pub value: String,
-    /// The line on which it begins, from 1.
+    /// The line on which the pair starts, counted from 1.
     pub line: usize,
 }
 
-/// Reads a file; the error is a line number and what is wrong there.
-pub fn parse(bytes: &[u8]) -> Result<Vec<Pair>, (usize, String)> {
-    let text = match decode(bytes) {
-        Text::Unicode(text) => text,
-        // Java reads Latin-1; today's editors write it no more.
-        Text::Other(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
-    };
+/// Returns the pairs in file order. The error is a line number and a message.
+pub fn parse(text: &str) -> Result<Vec<Pair>, (usize, String)> {
     let mut pairs = Vec::new();
-    for (line, text) in logical_lines(&text) {
+    for (line, text) in logical_lines(text) {
         let mut rest = text.chars().peekable();
         let key = unescape(&mut rest, is_separator).map_err(|why| (line, why))?;
         skip_blanks(&mut rest);
@@ -53,7 +44,8 @@ fn skip_blanks(rest: &mut Peekable<Chars>) {
     while rest.next_if(|&c| is_blank(c)).is_some() {}
 }
 
-/// Lines without comments and empty ones, continuations joined, each with the number of its first line.
+/// Joins continued lines, and drops comments and blank lines. Each result has the number of its
+/// first line.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut found: Vec<(usize, String)> = Vec::new();
     let mut continues = false;
@@ -65,19 +57,19 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
         }
         let backslashes = line.len() - line.trim_end_matches('\\').len();
         let more = backslashes % 2 == 1;
-        let kept = if more { &line[..line.len() - 1] } else { line };
+        let content = if more { &line[..line.len() - 1] } else { line };
         match found.last_mut() {
-            Some((_, before)) if continues => before.push_str(kept),
-            _ => found.push((at + 1, kept.to_owned())),
+            Some((_, before)) if continues => before.push_str(content),
+            _ => found.push((at + 1, content.to_owned())),
         }
         continues = more;
     }
     found
 }
 
-/// Characters up to an unescaped one that ends the part.
+/// Unescapes characters up to the first unescaped one for which `ends` is true.
 fn unescape(rest: &mut Peekable<Chars>, ends: impl Fn(char) -> bool) -> Result<String, String> {
-    // UTF-16 units, because a `\u` escape is one.
+    // A `\u` escape is one UTF-16 code unit, which may be half of a surrogate pair.
     let mut units: Vec<u16> = Vec::new();
     while let Some(c) = rest.next_if(|&c| !ends(c)) {
         let c = match c {
@@ -114,7 +106,7 @@ mod tests {
     use super::*;
 
     fn pairs(text: &str) -> Vec<(String, String, usize)> {
-        let parsed = parse(text.as_bytes()).unwrap();
+        let parsed = parse(text).unwrap();
         parsed
             .into_iter()
             .map(|p| (p.key, p.value, p.line))
@@ -177,21 +169,15 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_javas() {
+    fn escapes_follow_java() {
         assert_eq!(one(r"a\=b\:c\ d=v"), ("a=b:c d".into(), "v".into()));
         assert_eq!(one(r"a=C:\\logs\d"), ("a".into(), r"C:\logsd".into()));
         assert_eq!(
             one(r"a=x\ty\u00e4\uD83D\uDE00"),
             ("a".into(), "x\tyä😀".into())
         );
-        let (line, why) = parse(b"a=1\nb=\\u00g1").unwrap_err();
+        let (line, why) = parse("a=1\nb=\\u00g1").unwrap_err();
         assert!(line == 2 && why.contains("\\u00g1"), "{why}");
-        assert!(parse(b"b=\\u+123").is_err() && parse(b"b=\\u12").is_err());
-    }
-
-    #[test]
-    fn an_old_file_is_latin_1() {
-        assert_eq!(parse(b"a=\xe4").unwrap()[0].value, "ä");
-        assert_eq!(parse("a=ä".as_bytes()).unwrap()[0].value, "ä");
+        assert!(parse("b=\\u+123").is_err() && parse("b=\\u12").is_err());
     }
 }

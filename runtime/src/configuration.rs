@@ -1,7 +1,7 @@
 //! Validates raw [`Settings`] and builds the node's [`Configuration`].
 //!
-//! F1: every stored value has passed the catalog's check.
-//! F2: no setting is dropped silently: one that has no effect is named in a warning.
+//! Every stored value has been validated against the catalog. No setting is dropped silently: a
+//! warning names each one that has no effect.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,8 +31,8 @@ pub enum Data {
 
 /// The name of a data directory in logs and responses.
 pub(crate) fn directory_name(dir: &Path) -> String {
-    let whole = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    whole.display().to_string()
+    let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    absolute.display().to_string()
 }
 
 /// A node's validated configuration.
@@ -73,7 +73,11 @@ impl Configuration {
         let unprotected = check_security(settings, &listeners, &mut warnings)?;
         let node = node(settings)?;
         let quorum = quorum::read(settings, node, &listeners)?;
-        warnings.extend(quorum::warn_of_place(settings, &quorum, (node, &listeners)));
+        warnings.extend(quorum::warn_of_port_mismatch(
+            settings,
+            &quorum,
+            (node, &listeners),
+        ));
         if let Some(at) = quorum.own(node) {
             listeners.controller = Address {
                 host: at.host.to_string(),
@@ -127,7 +131,7 @@ impl Configuration {
     /// brokers, as in Kafka, so no commit is ever acknowledged by a single early broker. In any
     /// other cluster, they start with the brokers that exist and the controller adds replicas.
     fn require_replicated_internal_topics(&mut self) {
-        if self.quorum.copies() < INTERNAL_TOPIC_REPLICAS {
+        if self.quorum.controller_count() < INTERNAL_TOPIC_REPLICAS {
             return;
         }
         for key in [
@@ -136,19 +140,23 @@ impl Configuration {
         ] {
             if self.statics.explicit(key).is_none() {
                 let set = self.statics.set(key, &INTERNAL_TOPIC_REPLICAS.to_string());
-                assert!(set.is_ok(), "F1: {key} is valid: {set:?}");
+                assert!(set.is_ok(), "the default of {key} is invalid: {set:?}");
             }
         }
     }
 
     /// Records a value that Ottla derived, so that DescribeConfigs reports it.
     pub fn keep(&mut self, key: &str, value: &str) {
-        let kept = self.statics.set_default(key, value);
-        assert!(kept.is_ok(), "F1: {key}={value} passes the check: {kept:?}");
+        let stored = self.statics.set_default(key, value);
+        assert!(
+            stored.is_ok(),
+            "derived setting {key}={value} is invalid: {stored:?}"
+        );
     }
 }
 
-/// F1, F2. Overridden values are checked too, so that a bad one is found before it ever applies.
+/// Validates every key and value. Overridden values are checked too, so that a bad one is found
+/// before it ever applies.
 fn check_keys(
     all: &Settings,
     settings: &Settings,
@@ -185,11 +193,14 @@ fn check_keys(
         } else if key == security::AUTHORIZER && !security::is_given_up(settings) {
             // The broker reads the presence of this key as "security is disabled".
         } else {
-            let kept = match setting.source {
+            let stored = match setting.source {
                 Source::Default => statics.set_default(key, &setting.value),
                 _ => statics.set(key, &setting.value),
             };
-            assert!(kept.is_ok(), "F1: {key} was checked: {kept:?}");
+            assert!(
+                stored.is_ok(),
+                "validated setting {key} was rejected: {stored:?}"
+            );
         }
     }
     if !wrong.is_empty() {
@@ -224,7 +235,7 @@ impl UnknownKeys {
     fn add(&mut self, key: &str, setting: &Setting) -> Option<String> {
         // Other programs share the environment and may use the same prefix.
         let is_shared = matches!(setting.source, Source::Environment(_));
-        let Some(gone) = removed(key) else {
+        let Some(removal) = removed(key) else {
             let message = unknown(key, setting);
             if !is_shared {
                 return Some(message);
@@ -233,13 +244,16 @@ impl UnknownKeys {
             return None;
         };
         let named = format!("{key} ({})", setting.source);
-        if gone.sets_address && !is_shared {
+        if removal.sets_address && !is_shared {
             return Some(format!(
                 "{named} was removed in Kafka {}: {}",
-                gone.since, gone.advice
+                removal.since, removal.advice
             ));
         }
-        let alike = self.removed.entry((gone.since, gone.advice)).or_default();
+        let alike = self
+            .removed
+            .entry((removal.since, removal.advice))
+            .or_default();
         alike.push(named);
         None
     }
@@ -257,30 +271,30 @@ impl UnknownKeys {
 
 fn unknown(key: &str, setting: &Setting) -> String {
     let own = key.replace('_', "-").to_ascii_lowercase();
-    let meant = OWN
+    let suggestion = OWN
         .iter()
         .find(|name| **name == own)
         .copied()
         .or_else(|| nearest(Scope::Broker, key));
-    let meant = meant
+    let suggestion = suggestion
         .map(|name| format!("; did you mean {name}?"))
         .unwrap_or_default();
-    format!("unknown setting {key} ({}){meant}", setting.source)
+    format!("unknown setting {key} ({}){suggestion}", setting.source)
 }
 
-/// Y1.
+/// Rejects security settings unless security is explicitly disabled, and returns whether it is.
 fn check_security(
     settings: &Settings,
     listeners: &Listeners,
     warnings: &mut Vec<String>,
 ) -> Result<bool, Misuse> {
     let asked = security::asked(settings, listeners);
-    let given_up = security::is_given_up(settings);
+    let disabled = security::is_given_up(settings);
     if asked.is_empty() {
-        return Ok(given_up);
+        return Ok(disabled);
     }
     let asked = asked.join("; ");
-    if !given_up {
+    if !disabled {
         return Err(Misuse(format!(
             "Ottla does not support TLS, SASL or ACLs, which these settings request: {asked}. Remove them, or set {} to run without security",
             settings.asker.empties(security::AUTHORIZER)
@@ -341,18 +355,18 @@ fn check_retention(settings: &Settings) -> Result<(), Misuse> {
 }
 
 fn node(settings: &Settings) -> Result<i32, Misuse> {
-    let said = settings.find("node.id").map(|setting| ("node.id", setting));
+    let configured = settings.find("node.id").map(|setting| ("node.id", setting));
     let old = settings
         .find("broker.id")
         .filter(|setting| setting.value != "-1")
         .map(|setting| ("broker.id", setting));
-    if let (Some((_, new)), Some((_, old))) = (said, old)
+    if let (Some((_, new)), Some((_, old))) = (configured, old)
         && new.value != old.value
     {
         let why = format!("conflicts with {}: remove broker.id", new.said("node.id"));
         return Err(old.wrong("broker.id", &why));
     }
-    let Some((key, setting)) = said.or(old) else {
+    let Some((key, setting)) = configured.or(old) else {
         return Ok(1);
     };
     let node = setting.value.parse().ok().filter(|node| *node >= 0);
@@ -360,31 +374,31 @@ fn node(settings: &Settings) -> Result<i32, Misuse> {
 }
 
 fn data(settings: &Settings) -> Result<Data, Misuse> {
-    let kafkas = if settings.find("log.dirs").is_some() {
+    let kafka_key = if settings.find("log.dirs").is_some() {
         "log.dirs"
     } else {
         "log.dir"
     };
-    let said = settings.stronger("data-dir", kafkas)?;
+    let configured = settings.stronger("data-dir", kafka_key)?;
     if let Some(memory) = settings.find("in-memory")
         && boolean("in-memory", memory)?
     {
-        return match said {
+        return match configured {
             Some((key, _))
                 if settings
                     .stronger("in-memory", key)?
                     .is_some_and(|(key, _)| key != "in-memory") =>
             {
-                directory(settings, said)
+                directory(settings, configured)
             }
             _ => Ok(Data::Memory),
         };
     }
-    directory(settings, said)
+    directory(settings, configured)
 }
 
-fn directory(settings: &Settings, said: Option<(&str, &Setting)>) -> Result<Data, Misuse> {
-    let Some((key, setting)) = said else {
+fn directory(settings: &Settings, configured: Option<(&str, &Setting)>) -> Result<Data, Misuse> {
+    let Some((key, setting)) = configured else {
         return Ok(Data::Directories(vec![PathBuf::from("ottla-data")]));
     };
     let mut dirs: Vec<&Path> = match key {
@@ -426,7 +440,7 @@ fn directory(settings: &Settings, said: Option<(&str, &Setting)>) -> Result<Data
     ))
 }
 
-/// F2: `metadata.log.dir` only selects among the configured data directories.
+/// `metadata.log.dir` only selects among the configured data directories.
 fn warn_of_unused_metadata_dir(settings: &Settings) -> Option<String> {
     let key = "metadata.log.dir";
     let setting = settings.find(key).filter(|it| !it.value.is_empty())?;

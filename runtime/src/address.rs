@@ -1,8 +1,9 @@
-//! A host and a port as people write them. In: text. Out: [`Address`], or what is allowed instead.
+//! Parses and formats `HOST:PORT` addresses and named listener addresses.
 
 use std::fmt;
 
-/// A host (name, IPv4 or IPv6 without brackets; empty: every interface) and a port (0: any free one).
+/// A host and a port. The host is a name or an IP address without brackets; an empty host means all
+/// interfaces. Port 0 means any free port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     /// The host.
@@ -14,14 +15,14 @@ pub struct Address {
 /// An address with the name of its listener, when one was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
-    /// In capitals, as Kafka keeps it.
+    /// The listener name, in upper case as in Kafka.
     pub name: Option<String>,
-    /// Where.
+    /// The host and port.
     pub address: Address,
 }
 
 impl Address {
-    /// Reads `HOST:PORT`, `[V6]:PORT` or `:PORT`; the error says what is allowed.
+    /// Parses `HOST:PORT`, `[IPV6]:PORT` or `:PORT`. The error describes the expected format.
     pub fn parse(text: &str) -> Result<Address, String> {
         let allowed = || {
             "expected HOST:PORT, for example 127.0.0.1:9092 or [::1]:9092, with a port from 0 to 65535".to_owned()
@@ -41,7 +42,7 @@ impl Address {
         })
     }
 
-    /// Whether this means every interface, which no client can connect to.
+    /// Whether the host is a wildcard, which cannot be advertised to clients.
     pub fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
     }
@@ -58,7 +59,7 @@ impl fmt::Display for Address {
 }
 
 impl Named {
-    /// Reads a list of `HOST:PORT` or `NAME://HOST:PORT`, with commas between them.
+    /// Parses a comma-separated list of `HOST:PORT` or `NAME://HOST:PORT`.
     pub fn parse_list(text: &str) -> Result<Vec<Named>, String> {
         text.split(',')
             .map(str::trim)
@@ -91,7 +92,7 @@ fn is_listener_name(name: &str) -> bool {
             .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
 }
 
-/// What this machine is called; clients elsewhere hopefully know it by that.
+/// This machine's host name, or `localhost` if it has none.
 pub(crate) fn host_name() -> String {
     let name = rustix::system::uname();
     match name.nodename().to_str() {
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_and_ports_are_read_and_written() {
+    fn addresses_round_trip_and_invalid_ones_are_rejected() {
         for text in [
             "127.0.0.1:9092",
             "localhost:0",

@@ -1,4 +1,4 @@
-//! What a node is. In: `process.roles`. Out: [`Roles`]; who does not say is both.
+//! Parses `process.roles`. By default, a node is both a broker and a controller.
 
 use crate::settings::{Misuse, Settings};
 
@@ -7,11 +7,11 @@ use crate::settings::{Misuse, Settings};
 pub(crate) struct Roles {
     /// It serves clients.
     pub broker: bool,
-    /// It keeps the cluster's metadata, and may vote.
+    /// It replicates the metadata log and may vote.
     pub controller: bool,
 }
 
-/// Reads them.
+/// Reads the roles from the settings.
 pub(crate) fn read(settings: &Settings) -> Result<Roles, Misuse> {
     let Some(setting) = settings.find("process.roles") else {
         return Ok(Roles {
@@ -19,14 +19,14 @@ pub(crate) fn read(settings: &Settings) -> Result<Roles, Misuse> {
             controller: true,
         });
     };
-    let said: Vec<&str> = setting.value.split(',').map(str::trim).collect();
+    let listed: Vec<&str> = setting.value.split(',').map(str::trim).collect();
     let roles = Roles {
-        broker: said.contains(&"broker"),
-        controller: said.contains(&"controller"),
+        broker: listed.contains(&"broker"),
+        controller: listed.contains(&"controller"),
     };
     if roles.broker || roles.controller {
         return Ok(roles);
     }
-    let why = "expected broker, controller, or both with a comma between them";
+    let why = "expected broker, controller, or broker,controller";
     Err(setting.wrong("process.roles", why))
 }

@@ -1,8 +1,8 @@
 //! Raw settings, each with its source: a file, the environment, a flag or the embedding program.
 //!
-//! S1: every value records its source, so that an error can point to it.
-//! S2: flags take precedence over the environment, then the file, then the defaults.
-//! S3: precedence also applies between synonyms, and to settings that depend on an overridden one.
+//! Every value records its source, so that an error can point to it. Flags take precedence over the
+//! environment, then the file, then the defaults. Precedence also applies between synonyms, and to
+//! settings that depend on an overridden one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -129,7 +129,7 @@ impl Setting {
     }
 }
 
-/// S3: a key of the second list is dropped if one of the first has a source of higher precedence.
+/// A key of the second list is dropped if one of the first has a source of higher precedence.
 const OVERRULE: &[(&[&str], &[&str])] = &[
     (RETENTION, RETENTION),
     (ROLL, ROLL),
@@ -206,7 +206,7 @@ impl Settings {
         }
     }
 
-    /// These settings without those that a synonym overrides (S3).
+    /// These settings without those that a synonym overrides.
     pub fn without_overruled(&self) -> Settings {
         let mut left = self.clone();
         for (deciding, dependent) in OVERRULE {

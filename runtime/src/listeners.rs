@@ -1,7 +1,7 @@
 //! Builds the node's [`Listeners`] from `--listen` and `--advertise` or from Kafka's settings.
 //!
-//! L1: a controller listener never serves clients. A controller-only node has no other listener.
-//! L2: listener names are unique, and every advertised name belongs to a listener.
+//! A controller listener never serves clients, and a controller-only node has no other listener.
+//! Listener names are unique, and every advertised name belongs to a listener.
 
 use std::collections::BTreeMap;
 
@@ -79,13 +79,13 @@ pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
     } else if client.is_empty() {
         return Err(Misuse(format!(
             "{}: a broker needs a client listener: add one, for example PLAINTEXT://127.0.0.1:9092",
-            said(settings, "listeners")
+            describe(settings, "listeners")
         )));
     }
     let of_controller = |told: &Named| told.name.as_deref().is_some_and(is_controller);
-    let (its, told): (Vec<Named>, Vec<Named>) =
+    let (controller_addresses, told): (Vec<Named>, Vec<Named>) =
         advertised(settings)?.into_iter().partition(of_controller);
-    controller = its
+    controller = controller_addresses
         .into_iter()
         .next_back()
         .map(|told| told.address)
@@ -131,7 +131,7 @@ fn advertise(
         let Some(listener) = slot else {
             return Err(Misuse(format!(
                 "{}: {} does not match any listener; the client listeners are {}",
-                said_either(settings, "advertise", "advertised.listeners"),
+                describe_either(settings, "advertise", "advertised.listeners"),
                 told.name.unwrap_or_else(|| told.address.to_string()),
                 client_names(client),
             )));
@@ -231,10 +231,10 @@ fn replaced(settings: &Settings) -> Result<Option<Replaced>, Misuse> {
     if !listen.wins_over(told) {
         return Ok(None);
     }
-    let weaker = |key: &str| settings.find(key).filter(|said| listen.wins_over(said));
+    let weaker = |key: &str| settings.find(key).filter(|other| listen.wins_over(other));
     let before = weaker("listeners").or_else(|| weaker("listen"));
-    let bound = before.map_or_else(Vec::new, |said| {
-        Named::parse_list(&said.value).unwrap_or_default()
+    let bound = before.map_or_else(Vec::new, |setting| {
+        Named::parse_list(&setting.value).unwrap_or_default()
     });
     let alone = before.is_none() && matches!(told.source, Source::Environment(_));
     Ok(Some(Replaced { bound, alone }))
@@ -250,7 +250,7 @@ fn reachable(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> {
         None => Ok(()),
         Some(listener) => Err(Misuse(format!(
             "{}: cannot advertise the wildcard address {}: add --advertise HOST:PORT (advertised.listeners={}://HOST:PORT) with a host that clients can reach",
-            said_either(settings, "listen", "listeners"),
+            describe_either(settings, "listen", "listeners"),
             listener.bind,
             listener.name,
         ))),
@@ -277,8 +277,8 @@ fn inter_broker(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> 
 
 /// The controller's address in the voter set. A single node may not listen there, but the voter set
 /// needs an address regardless.
-fn recorded(said: Option<Address>, listens: bool) -> Address {
-    let mut address = said.unwrap_or(Address {
+fn recorded(configured: Option<Address>, listens: bool) -> Address {
+    let mut address = configured.unwrap_or(Address {
         host: String::new(),
         port: 0,
     });
@@ -315,14 +315,14 @@ fn secured(
         let Some(protocol) = protocol else {
             return Err(Misuse(format!(
                 "{}: the listener {name} has no security protocol: add {name}:PLAINTEXT to {MAP}",
-                said(settings, "listeners")
+                describe(settings, "listeners")
             )));
         };
         if protocol != "PLAINTEXT" {
             let by = if map.is_some() {
-                said(settings, MAP)
+                describe(settings, MAP)
             } else {
-                said_either(settings, "listen", "listeners")
+                describe_either(settings, "listen", "listeners")
             };
             secured.push((format!("for the listener {name}"), protocol, by));
         }
@@ -330,7 +330,7 @@ fn secured(
     if let Some(setting) = settings.find("security.inter.broker.protocol")
         && setting.value != "PLAINTEXT"
     {
-        let by = said(settings, "security.inter.broker.protocol");
+        let by = describe(settings, "security.inter.broker.protocol");
         secured.push(("between brokers".to_owned(), setting.value.clone(), by));
     }
     Ok(secured)
@@ -385,16 +385,16 @@ fn client_names(client: &[Listener]) -> String {
         .join(", ")
 }
 
-fn said(settings: &Settings, key: &str) -> String {
+fn describe(settings: &Settings, key: &str) -> String {
     match settings.find(key) {
         Some(setting) => setting.said(key),
         None => format!("{key} (not set)"),
     }
 }
 
-fn said_either(settings: &Settings, ours: &str, kafkas: &str) -> String {
+fn describe_either(settings: &Settings, ours: &str, kafkas: &str) -> String {
     match settings.stronger(ours, kafkas) {
-        Ok(Some((key, _))) => said(settings, key),
-        _ => said(settings, kafkas),
+        Ok(Some((key, _))) => describe(settings, key),
+        _ => describe(settings, kafkas),
     }
 }

@@ -1,11 +1,11 @@
-//! The nodes that keep the cluster's metadata. In: [`Settings`] in Kafka's words (`process.roles`, `controller.quorum.voters`, ..). Out: [`Quorum`].
+//! Builds the node's [`Quorum`] from `process.roles` and the `controller.quorum.*` settings.
 //!
-//! | `process.roles` | other controllers are named | this node |
+//! | `process.roles` | Other controllers are listed | The node is |
 //! |---|---|---|
-//! | absent, or both | no | is a cluster of its own; others may join it where its controller listens |
-//! | absent, or both | yes | is a controller and serves clients |
-//! | `controller` | either | the same without clients |
-//! | `broker` | yes | serves clients |
+//! | unset, or both | no | a single-node cluster that others can join through its controller listener |
+//! | unset, or both | yes | a controller and a broker |
+//! | `controller` | either | a controller only |
+//! | `broker` | yes | a broker only |
 
 use ottla_broker::QuorumSettings;
 use ottla_machine::{Endpoint, NodeId};
@@ -15,41 +15,43 @@ use crate::listeners::Listeners;
 use crate::roles::{self, Roles};
 use crate::settings::{Misuse, Setting, Settings};
 
-/// The quorum as this node knows it.
+/// This node's quorum configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quorum {
-    /// What the broker is told.
+    /// The settings for the broker.
     pub settings: QuorumSettings,
-    /// Whether `process.roles` leaves this node without clients.
+    /// Whether this is a controller-only node.
     pub without_clients: bool,
-    /// Whether the controller's listener is served: other nodes connect to it.
+    /// Whether the node accepts connections on its controller listener.
     pub listens: bool,
+    /// The static voters as a sorted `ID@HOST:PORT` list. The node itself uses `settings.voters`.
+    pub founders: Option<String>,
 }
 
 impl Quorum {
-    /// Whether other controllers are named.
+    /// Whether the configuration lists other controllers.
     pub fn names_others(&self) -> bool {
         !self.settings.voters.is_empty() || !self.settings.bootstrap_servers.is_empty()
     }
 
-    /// So many copies of what the cluster itself writes fit it, as far as it can be told from here.
-    pub(crate) fn copies(&self) -> usize {
+    /// The number of controllers that the configuration lists, up to three.
+    pub(crate) fn controller_count(&self) -> usize {
         let controllers = self.settings.voters.len();
         controllers
             .max(self.settings.bootstrap_servers.len())
             .min(3)
     }
 
-    /// Where this node's controller is, by the voters that are named.
+    /// This node's endpoint in the static voter set.
     pub(crate) fn own(&self, node: i32) -> Option<&Endpoint> {
         let mut voters = self.settings.voters.iter();
         voters.find(|(id, _)| *id == NodeId(node)).map(|(_, at)| at)
     }
 }
 
-/// The others look for this node's controller where it does not listen. Something may lead from there to here: whoever says that in `advertised.listeners`
-/// hears nothing of it.
-pub(crate) fn warn_of_place(
+/// Warns if the voter set lists this node at a port that it does not listen on. Advertising that
+/// port, as with port forwarding, suppresses the warning.
+pub(crate) fn warn_of_port_mismatch(
     settings: &Settings,
     quorum: &Quorum,
     (node, listeners): (i32, &Listeners),
@@ -59,8 +61,8 @@ pub(crate) fn warn_of_place(
     let leads_here = [bind.port, listeners.controller.port].contains(&at.port);
     (!leads_here && bind.port != 0).then(|| {
         format!(
-            "{}: the other nodes look for node {node} at {}:{}, and its listener {name} is at port {}: say the same port, or what leads there in advertised.listeners",
-            settings.find(VOTERS).map_or(String::new(), |said| said.said(VOTERS)),
+            "{}: node {node} is listed at {}:{}, but its listener {name} uses port {}: use the same port, or set advertised.listeners if the port is forwarded",
+            settings.find(VOTERS).map_or(String::new(), |setting| setting.said(VOTERS)),
             at.host,
             at.port,
             bind.port
@@ -72,13 +74,13 @@ const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
 const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 
-/// Reads who votes, or who knows that.
+/// Reads the static voters or the bootstrap servers, and validates them against the node's roles.
 pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quorum, Misuse> {
     let roles = roles::read(settings)?;
     let mut voters = voters(settings)?;
     let is_static = voters.iter().any(|(id, _)| *id != NodeId(node));
     if is_static {
-        check_place(settings, node, &voters, roles)?;
+        check_voter_role(settings, node, &voters, roles)?;
     } else {
         voters.clear();
     }
@@ -91,41 +93,53 @@ pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quo
     let listens = roles.controller && (is_static || listeners.controller_bind.is_some());
     let named = is_static || others;
     if !roles.controller && !named {
-        let roles = settings.find("process.roles").expect("only it says so");
+        let roles = settings
+            .find("process.roles")
+            .expect("the default roles include controller");
         return Err(roles.wrong(
             "process.roles",
             &format!(
-                "a broker needs a controller: name them in {SERVERS}, or say broker,controller"
+                "a broker needs a controller: list the controllers in {SERVERS}, or use broker,controller"
             ),
         ));
     }
     if roles.controller && others && !listens {
-        let servers = settings.find(SERVERS).expect("somebody has named them");
+        let servers = settings
+            .find(SERVERS)
+            .expect("the list came from this setting");
         return Err(servers.wrong(SERVERS, &format!(
-            "these controllers cannot reach this one: add {}://:9093 to listeners, or say process.roles=broker", listeners.controller_name)));
+            "these controllers cannot reach this one: add {}://:9093 to listeners, or set process.roles=broker", listeners.controller_name)));
     }
     Ok(Quorum {
+        founders: is_static.then(|| sorted_voter_list(&voters)),
         settings: QuorumSettings {
             controller: roles.controller,
             voters,
             bootstrap_servers: servers,
             open: listens,
             auto_join: others && !is_static && joins_voters(settings),
-            ..patience(settings)
+            ..timeouts(settings)
         },
         without_clients: !roles.broker,
         listens,
     })
 }
 
-/// Whether a controller becomes a voter by itself: unless somebody wants to do that by hand.
-fn joins_voters(settings: &Settings) -> bool {
-    let said = settings.value(AUTO_JOIN);
-    said.is_none_or(|said| !said.trim().eq_ignore_ascii_case("false"))
+fn sorted_voter_list(voters: &[(NodeId, Endpoint)]) -> String {
+    let format = |(id, at): &(NodeId, Endpoint)| format!("{id}@{}:{}", at.host, at.port);
+    let mut list: Vec<String> = voters.iter().map(format).collect();
+    list.sort();
+    list.join(",")
 }
 
-/// By static voters: who is one is a controller, and the other way round.
-fn check_place(
+/// Whether a controller adds itself to the voter set. It does unless auto-join is disabled.
+fn joins_voters(settings: &Settings) -> bool {
+    let value = settings.value(AUTO_JOIN);
+    value.is_none_or(|value| !value.trim().eq_ignore_ascii_case("false"))
+}
+
+/// With static voters, a node must be a voter if and only if it is a controller.
+fn check_voter_role(
     settings: &Settings,
     node: i32,
     voters: &[(NodeId, Endpoint)],
@@ -134,48 +148,55 @@ fn check_place(
     let votes = voters.iter().any(|(id, _)| *id == NodeId(node));
     let why = match roles.controller {
         controller if controller == votes => return Ok(()),
-        true => format!("node {node} is a controller by process.roles, and is not among them"),
-        false => format!("node {node} is among them, and no controller by process.roles"),
+        true => format!(
+            "node {node} has the controller role but is not a voter: add it, or set process.roles=broker"
+        ),
+        false => format!(
+            "node {node} is a voter but lacks the controller role: remove it, or add controller to process.roles"
+        ),
     };
-    let setting = settings.find(VOTERS).expect("somebody has named them");
+    let setting = settings
+        .find(VOTERS)
+        .expect("the list came from this setting");
     Err(setting.wrong(VOTERS, &why))
 }
 
-/// Whether one of so many addresses is where this node's own controller listens, or would: Kafka's own file for one node names it.
-fn is_own(at: &Endpoint, listeners: &Listeners, of: usize) -> bool {
+/// Whether `at`, one of `count` bootstrap servers, is this node's own controller. Kafka's sample
+/// file for a single node lists that address.
+fn is_own(at: &Endpoint, listeners: &Listeners, count: usize) -> bool {
     let own = &listeners.controller;
     let here =
         ["localhost", "127.0.0.1", "::1", "[::1]"].contains(&&*at.host) || *at.host == *own.host;
     match &listeners.controller_bind {
         Some(bind) if bind.port != 0 => here && at.port == own.port,
-        // It has no controller listener, or one at port 0, which nobody can name before the system has chosen it.
-        _ => here && of == 1,
+        // There is no controller listener, or its port is 0 and so cannot be listed in advance.
+        _ => here && count == 1,
     }
 }
 
-/// How patient it is with the others.
-fn patience(settings: &Settings) -> QuorumSettings {
-    let whole = |key: &str, otherwise: i64| {
-        let said = settings
+/// Reads the quorum's timeouts.
+fn timeouts(settings: &Settings) -> QuorumSettings {
+    let integer = |key: &str, default: i64| {
+        let value = settings
             .value(key)
             .and_then(|value| value.trim().parse().ok());
-        said.unwrap_or(otherwise)
+        value.unwrap_or(default)
     };
     let defaults = QuorumSettings::default();
     QuorumSettings {
-        election_timeout_ms: whole(
+        election_timeout_ms: integer(
             "controller.quorum.election.timeout.ms",
             defaults.election_timeout_ms,
         ),
-        election_backoff_max_ms: whole(
+        election_backoff_max_ms: integer(
             "controller.quorum.election.backoff.max.ms",
             defaults.election_backoff_max_ms,
         ),
-        fetch_timeout_ms: whole(
+        fetch_timeout_ms: integer(
             "controller.quorum.fetch.timeout.ms",
             defaults.fetch_timeout_ms,
         ),
-        retry_backoff_ms: whole(
+        retry_backoff_ms: integer(
             "controller.quorum.retry.backoff.ms",
             defaults.retry_backoff_ms,
         ),
@@ -203,16 +224,16 @@ fn voters(settings: &Settings) -> Result<Vec<(NodeId, Endpoint)>, Misuse> {
     let listed = listed.filter(|voter| !voter.is_empty());
     let mut voters = Vec::new();
     for voter in listed {
-        let (id, at) = parse(voter).ok_or_else(|| misread(setting, voter))?;
+        let (id, at) = parse(voter).ok_or_else(|| invalid_voter(setting, voter))?;
         if voters.iter().any(|(other, _)| *other == id) {
-            return Err(setting.wrong(VOTERS, &format!("node {id} is named twice")));
+            return Err(setting.wrong(VOTERS, &format!("node {id} is listed twice")));
         }
         voters.push((id, at));
     }
     Ok(voters)
 }
 
-fn misread(setting: &Setting, voter: &str) -> Misuse {
+fn invalid_voter(setting: &Setting, voter: &str) -> Misuse {
     let why = format!("{voter:?} is not ID@HOST:PORT");
     setting.wrong(VOTERS, &why)
 }
@@ -254,7 +275,7 @@ mod tests {
     const THREE: (&str, &str) = (VOTERS, "1@a:9093, 2@b:9093,3@c:9093");
 
     #[test]
-    fn who_is_alone_lets_others_join_where_its_controller_listens() {
+    fn single_node_with_controller_listener_is_open_to_others() {
         for alone in [
             vec![],
             vec![(VOTERS, "1@localhost:9093")],
@@ -263,16 +284,16 @@ mod tests {
             let open = of(&alone, 1).unwrap();
             assert!(open.listens && open.settings.voters.is_empty());
             assert!(open.settings.open && open.settings.bootstrap_servers.is_empty());
-            let drawn = ("listeners", "PLAINTEXT://:0,CONTROLLER://127.0.0.1:0");
-            let drawn = of(&[&alone[..], &[drawn]].concat(), 1).unwrap();
-            assert!(!drawn.names_others());
+            let free_port = ("listeners", "PLAINTEXT://:0,CONTROLLER://127.0.0.1:0");
+            let free_port = of(&[&alone[..], &[free_port]].concat(), 1).unwrap();
+            assert!(!free_port.names_others());
             let closed = [&alone[..], &[("listeners", "PLAINTEXT://:9092")]].concat();
             assert_eq!(of(&closed, 1), Ok(Quorum::default()));
         }
     }
 
     #[test]
-    fn who_names_others_joins_them() {
+    fn node_with_bootstrap_servers_joins_their_cluster() {
         let others = (SERVERS, "localhost:9093,b:9093");
         let joins = of(&[others], 1).unwrap();
         assert_eq!(joins.settings.bootstrap_servers.len(), 2);
@@ -301,10 +322,11 @@ mod tests {
         let broker = of(&[THREE, ("process.roles", "broker")], 9).unwrap();
         assert!(!broker.listens && !broker.settings.controller);
         assert_eq!(broker.settings.voters, first.settings.voters);
+        assert_eq!(broker.founders.unwrap(), "1@a:9093,2@b:9093,3@c:9093");
     }
 
     #[test]
-    fn who_is_looked_for_where_he_does_not_listen_is_warned() {
+    fn voter_listed_at_another_port_gets_a_warning() {
         let warned = |listeners: &str, advertised: &str| {
             let mut settings = Settings::default();
             for (key, value) in [
@@ -316,7 +338,7 @@ mod tests {
             }
             let listeners = crate::listeners::read(&settings).unwrap();
             let quorum = read(&settings, 1, &listeners).unwrap();
-            warn_of_place(&settings, &quorum, (1, &listeners))
+            warn_of_port_mismatch(&settings, &quorum, (1, &listeners))
         };
         let clients = "PLAINTEXT://a:9092";
         let there = format!("{clients},CONTROLLER://a:9093");
@@ -324,20 +346,20 @@ mod tests {
         assert_eq!(warned(&there, clients), None);
         assert_eq!(warned(&elsewhere, &there), None);
         let warning = warned(&elsewhere, clients).unwrap();
-        assert!(warning.contains("look for node 1 at a:9093"), "{warning}");
-        assert!(warning.contains("CONTROLLER is at port 9193"), "{warning}");
+        assert!(warning.contains("node 1 is listed at a:9093"), "{warning}");
+        assert!(warning.contains("CONTROLLER uses port 9193"), "{warning}");
     }
 
     #[test]
-    fn what_does_not_fit_together_is_refused_in_a_sentence() {
+    fn inconsistent_settings_are_rejected() {
         for (pairs, node, word) in [
-            (vec![THREE], 9, "is not among them"),
+            (vec![THREE], 9, "is not a voter"),
             (
                 vec![THREE, ("process.roles", "broker")],
                 1,
-                "no controller by process.roles",
+                "lacks the controller role",
             ),
-            (vec![(VOTERS, "1@a:9093,1@b:9093")], 1, "named twice"),
+            (vec![(VOTERS, "1@a:9093,1@b:9093")], 1, "listed twice"),
             (vec![(VOTERS, "1@a:9093,b:9093")], 1, "is not ID@HOST:PORT"),
             (
                 vec![("process.roles", "broker")],

@@ -1,7 +1,7 @@
 //! Finds the settings that request TLS, SASL or ACLs, which Ottla does not support. Their values
 //! may be secrets and are never reported.
 //!
-//! Y1: a security setting is never ignored silently. Either startup fails, or the operator has
+//! A security setting is never ignored silently. Either startup fails, or the operator has
 //! passed an empty `authorizer.class.name` and a warning lists the ignored settings.
 
 use ottla_metadata::config::{Scope, lookup};
@@ -39,8 +39,8 @@ pub fn listener_key(key: &str) -> Option<&str> {
 /// Whether the operator has explicitly disabled security.
 pub fn is_given_up(settings: &Settings) -> bool {
     let on_purpose = |source: &Source| matches!(source, Source::Override | Source::Program);
-    let said = |setting: &Setting| on_purpose(&setting.source) && setting.value.is_empty();
-    settings.find(AUTHORIZER).is_some_and(said)
+    let disables = |setting: &Setting| on_purpose(&setting.source) && setting.value.is_empty();
+    settings.find(AUTHORIZER).is_some_and(disables)
 }
 
 /// Every setting that requests security, with its source.
@@ -61,7 +61,7 @@ mod tests {
     use super::asks;
 
     #[test]
-    fn keys_that_protect_are_known_everywhere_they_can_stand() {
+    fn security_keys_are_recognized_with_and_without_listener_prefix() {
         for key in [
             "authorizer.class.name",
             "super.users",
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_says_what_holds_anyway_asks_for_nothing() {
+    fn default_values_do_not_request_security() {
         assert!(!asks("authorizer.class.name", ""));
         assert!(!asks("ssl.client.auth", "none"));
         assert!(!asks("num.partitions", "3"));

@@ -1,0 +1,24 @@
+//! Runs one Ottla node: validates its settings, binds its listeners, locks its data directories
+//! and starts the broker on a thread. Both `ottla serve` and the embedding crate `ottla` use it.
+//!
+//! | Step | Modules |
+//! |---|---|
+//! | Collect raw settings | [`settings`] |
+//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`] |
+//! | Acquire resources | [`binding`], [`directory`] |
+//! | Start and stop the broker | [`node`] |
+//!
+//! This crate has no process-wide state, so many nodes can run in one process.
+#![forbid(unsafe_code)]
+
+pub mod address;
+pub mod binding;
+pub mod configuration;
+pub mod directory;
+pub mod listeners;
+pub mod node;
+pub mod paths;
+pub mod quorum;
+mod roles;
+pub mod security;
+pub mod settings;
