@@ -1,5 +1,4 @@
-//! Reads the repository's own sources as text, for the rules that neither the compiler nor clippy can see. The rules are in
-//! `tests/tidy.rs`; here is only what they share: which files there are, and what is a function.
+//! Finds and reads the repository's source files. The rules that check them are in `tests/tidy`.
 #![forbid(unsafe_code)]
 
 use std::fs;
@@ -8,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// One source file.
 #[derive(Clone, Debug)]
 pub struct Source {
-    /// Its path below the repository's root, with `/`.
+    /// Its path relative to the repository root.
     pub path: String,
     /// Its text.
     pub text: String,
@@ -27,17 +26,17 @@ impl Source {
             || self.path.contains("_test.rs")
     }
 
-    /// The text up to the tests inside it.
+    /// The text before the inline test module.
     pub fn without_tests(&self) -> &str {
-        // A module of tests that stands in a file of its own ends nothing here.
-        let begins = |(at, attribute): &(usize, &str)| {
+        // `#[cfg(test)] mod tests;` declares another file, so production code may follow it.
+        let is_inline = |(at, attribute): &(usize, &str)| {
             let next = self.text[at + attribute.len()..]
                 .trim_start()
                 .lines()
                 .next();
             next.is_some_and(|line| line.ends_with('{'))
         };
-        let end = self.text.match_indices("#[cfg(test)]").find(begins);
+        let end = self.text.match_indices("#[cfg(test)]").find(is_inline);
         &self.text[..end.map_or(self.text.len(), |(at, _)| at)]
     }
 
@@ -49,7 +48,8 @@ impl Source {
             .map(|(at, line)| (at + 1, line.split("//").next().unwrap_or_default()))
     }
 
-    /// The functions: name, first line, number of lines. Trusts rustfmt: a function ends with a brace at its own indent.
+    /// Each function's name, first line and length. This relies on rustfmt: a function ends with a
+    /// brace at its own indentation.
     pub fn functions(&self) -> Vec<(String, usize, usize)> {
         let lines: Vec<&str> = self.text.lines().collect();
         let mut found = Vec::new();
@@ -88,24 +88,24 @@ fn function_name(line: &str) -> Option<String> {
 
 /// The repository's root.
 pub fn root() -> PathBuf {
-    // Asked when it runs: a `target` that was copied from another checkout would judge that one.
+    // Prefer the run-time value: a `target` copied from another checkout would check that one.
     let here = std::env::var("CARGO_MANIFEST_DIR");
     Path::new(here.as_deref().unwrap_or(env!("CARGO_MANIFEST_DIR")))
         .join("../..")
         .canonicalize()
-        .expect("the repository is there")
+        .expect("the repository root exists")
 }
 
-/// All files below `folder` that end in `ending`, in order.
-pub fn sources(folder: &str, ending: &str) -> Vec<Source> {
+/// All files under `directory` whose names end in `suffix`, sorted by path.
+pub fn sources(directory: &str, suffix: &str) -> Vec<Source> {
     let root = root();
     let mut found = Vec::new();
-    walk(&root.join(folder), ending, &mut |path| {
+    walk(&root.join(directory), suffix, &mut |path| {
         let text =
             fs::read_to_string(path).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
         let path = path
             .strip_prefix(&root)
-            .expect("below the root")
+            .expect("the file is in the repository")
             .to_string_lossy()
             .replace('\\', "/");
         found.push(Source { path, text });
@@ -113,8 +113,8 @@ pub fn sources(folder: &str, ending: &str) -> Vec<Source> {
     found
 }
 
-fn walk(folder: &Path, ending: &str, found: &mut dyn FnMut(&Path)) {
-    let Ok(entries) = fs::read_dir(folder) else {
+fn walk(directory: &Path, suffix: &str, found: &mut dyn FnMut(&Path)) {
+    let Ok(entries) = fs::read_dir(directory) else {
         return;
     };
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
@@ -123,29 +123,10 @@ fn walk(folder: &Path, ending: &str, found: &mut dyn FnMut(&Path)) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if path.is_dir() {
             if !["target", "node_modules", ".git", ".cache", ".venv"].contains(&&*name) {
-                walk(&path, ending, found);
+                walk(&path, suffix, found);
             }
-        } else if name.ends_with(ending) {
+        } else if name.ends_with(suffix) {
             found(&path);
         }
     }
-}
-
-/// The crates of the workspace: folder and the manifest's text.
-pub fn manifests() -> Vec<Source> {
-    sources("", "Cargo.toml")
-        .into_iter()
-        .filter(|m| m.path != "Cargo.toml")
-        .collect()
-}
-
-/// The lines of one table of a manifest.
-pub fn table<'a>(manifest: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    let header = format!("[{name}]");
-    manifest
-        .lines()
-        .skip_while(move |line| line.trim() != header)
-        .skip(1)
-        .take_while(|line| !line.trim_start().starts_with('['))
-        .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
 }

@@ -1,0 +1,246 @@
+//! Rules for every `Cargo.toml` in the repository, including those outside the workspace.
+
+use std::path::Path;
+
+use ottla_tidy::{Source, root, sources};
+use toml::de::{DeTable, DeValue};
+
+use crate::report;
+
+/// The layers of the product, as ARCHITECTURE.md draws them.
+const LAYERS: &[(&str, u32)] = &[
+    ("core/machine", 1),
+    ("core/protocol", 1),
+    ("core/record", 1),
+    ("core/media", 1),
+    ("core/log", 2),
+    ("core/metadata", 2),
+    ("core/replicated", 2),
+    ("core/driver", 2),
+    ("core/channel", 2),
+    ("core/quorum", 3),
+    ("core/replica", 3),
+    ("core/controller", 3),
+    ("core/coordinator", 3),
+    ("core/shard", 4),
+    ("io", 4),
+    ("core/broker", 5),
+    ("runtime", 6),
+    ("bindings/rust", 7),
+    ("server", 7),
+    ("bindings/c", 8),
+    ("bindings/node", 8),
+    ("bindings/python", 8),
+];
+
+/// The layers of the crates that are not shipped. Product crates may use them only in tests.
+const SUPPORT_LAYERS: &[(&str, u32)] = &[
+    ("tools/generator", 9),
+    ("tools/tidy", 9),
+    ("tests/conformance", 9),
+    ("tests/testdisk", 9),
+    ("io/madsim", 9),
+    ("io/turmoil", 9),
+    ("bench", 10),
+    ("sim", 10),
+    ("tests/codec-comparison", 10),
+    ("tests/fuzz-targets", 10),
+    ("tests/kafka-replay", 10),
+    ("fuzz", 11),
+];
+
+/// The external crates that `core/` may use. They do no I/O and are deterministic.
+const PURE: &[&str] = &[
+    "arrayvec",
+    "base64",
+    "bytes",
+    "crc-fast",
+    "crc32c",
+    "flate2",
+    "hashbrown",
+    "hex",
+    "imbl",
+    "lz4_flex",
+    "rand_chacha",
+    "regex-lite",
+    "rpds",
+    "serde",
+    "serde_json",
+    "slab",
+    "slotmap",
+    "snap",
+    "strsim",
+    "twox-hash",
+    "zstd",
+];
+
+/// One entry of a dependency table.
+#[derive(Debug)]
+struct Dependency {
+    name: String,
+    /// The crate's directory relative to the repository root, if it is a path dependency.
+    directory: Option<String>,
+    is_dev: bool,
+    has_comment: bool,
+}
+
+/// The manifests of all crates, with their directories.
+fn crates() -> Vec<(String, Source)> {
+    let manifests = sources("", "Cargo.toml").into_iter();
+    manifests
+        .filter_map(|file| Some((file.path.strip_suffix("/Cargo.toml")?.to_owned(), file)))
+        .collect()
+}
+
+fn parse(manifest: &Source) -> DeValue<'_> {
+    let table = DeTable::parse(&manifest.text);
+    let table = table.unwrap_or_else(|error| panic!("{}: {error}", manifest.path));
+    DeValue::Table(table.into_inner())
+}
+
+/// All dependencies of a manifest, including those of `[target.*]` tables.
+fn dependencies(manifest: &Source) -> Vec<Dependency> {
+    let document = parse(manifest);
+    let targets = document
+        .get("target")
+        .and_then(|it| it.get_ref().as_table());
+    let targets = targets.into_iter().flat_map(|table| table.values());
+    let mut found = Vec::new();
+    for scope in targets.map(|it| it.get_ref()).chain([&document]) {
+        for kind in ["dependencies", "build-dependencies", "dev-dependencies"] {
+            let table = scope.get(kind).and_then(|it| it.get_ref().as_table());
+            for (name, value) in table.into_iter().flatten() {
+                let field = |key: &str| value.get_ref().get(key)?.get_ref().as_str();
+                let rest_of_line = manifest.text[value.span().end..].lines().next();
+                found.push(Dependency {
+                    name: field("package").unwrap_or(name.get_ref()).to_owned(),
+                    directory: field("path").map(|path| resolve(manifest, path)),
+                    is_dev: kind == "dev-dependencies",
+                    has_comment: rest_of_line.is_some_and(|rest| rest.contains('#')),
+                });
+            }
+        }
+    }
+    found
+}
+
+fn resolve(manifest: &Source, path: &str) -> String {
+    let relative = Path::new(&manifest.path).with_file_name(path);
+    let absolute = root().join(relative).canonicalize();
+    let absolute = absolute.unwrap_or_else(|error| panic!("{}: {path}: {error}", manifest.path));
+    let directory = absolute.strip_prefix(root()).unwrap_or(&absolute);
+    directory.display().to_string()
+}
+
+fn layer(directory: &str) -> Option<u32> {
+    let mut layers = LAYERS.iter().chain(SUPPORT_LAYERS);
+    layers.find_map(|(name, layer)| (*name == directory).then_some(*layer))
+}
+
+fn layer_violations(directory: &str, manifest: &Source) -> Vec<String> {
+    let Some(own) = layer(directory) else {
+        return vec![format!("{directory} has no layer: add it to {}", file!())];
+    };
+    let used = dependencies(manifest).into_iter().filter(|it| !it.is_dev);
+    used.filter_map(|it| it.directory)
+        .filter(|used| layer(used).is_none_or(|layer| layer >= own))
+        .map(|used| format!("{directory} -> {used}"))
+        .collect()
+}
+
+#[test]
+fn dependencies_point_down() {
+    let violations = crates()
+        .iter()
+        .flat_map(|(directory, manifest)| layer_violations(directory, manifest))
+        .collect();
+    report("a crate may depend only on lower layers", violations);
+}
+
+#[test]
+fn upward_dependency_is_found_in_every_kind_of_table() {
+    let violations = |text: &str| {
+        let (path, text) = ("server/Cargo.toml".to_owned(), text.to_owned());
+        layer_violations("server", &Source { path, text })
+    };
+    for text in [
+        "[dependencies]\nottla = { path = '../bindings/rust' }",
+        "[build-dependencies.renamed]\npath = '../bindings/rust'",
+        "[target.'cfg(unix)'.dependencies]\nottla.path = '../bindings/rust'",
+    ] {
+        assert_eq!(violations(text), ["server -> bindings/rust"], "{text}");
+    }
+    assert!(violations("[dev-dependencies]\nottla.path = '../bindings/rust'").is_empty());
+}
+
+#[test]
+fn architecture_shows_the_same_layers() {
+    let page = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
+    let diagram = page.split("```").nth(1).expect("the layer diagram");
+    let mut drawn = Vec::new();
+    for (layer, directories) in diagram.lines().filter_map(|row| row.split_once(' ')) {
+        let layer: u32 = layer.parse().expect("a layer number");
+        drawn.extend(directories.split_whitespace().map(|name| (name, layer)));
+    }
+    let mut expected = LAYERS.to_vec();
+    drawn.sort_unstable();
+    expected.sort_unstable();
+    assert_eq!(drawn, expected);
+}
+
+#[test]
+fn core_and_io_use_only_approved_crates() {
+    let generic = ["core/machine", "core/driver", "core/media"];
+    let mut violations = Vec::new();
+    for (directory, manifest) in crates() {
+        for used in dependencies(&manifest).iter().filter(|it| !it.is_dev) {
+            let name = used.name.as_str();
+            match used.directory.as_deref() {
+                None if directory.starts_with("core/") && !PURE.contains(&name) => {
+                    violations.push(format!("{directory} -> {name}: not listed in PURE"));
+                }
+                Some(used) if directory == "io" && !generic.contains(&used) => {
+                    violations.push(format!("io -> {used}: io may use only {generic:?}"));
+                }
+                _ => {}
+            }
+        }
+    }
+    report("core/ and io/ use only approved crates", violations);
+}
+
+#[test]
+fn every_external_dependency_has_a_comment() {
+    let mut violations = Vec::new();
+    for (_, manifest) in crates() {
+        for used in dependencies(&manifest) {
+            if used.directory.is_none() && !used.has_comment {
+                violations.push(format!("{}: {}", manifest.path, used.name));
+            }
+        }
+    }
+    report(
+        "a comment after each dependency gives its reason",
+        violations,
+    );
+}
+
+/// Whether a string anywhere in `value` names the feature `planted`.
+fn enables_planted(value: &DeValue) -> bool {
+    match value {
+        DeValue::String(text) => text.rsplit('/').next() == Some("planted"),
+        DeValue::Array(items) => items.iter().any(|item| enables_planted(item.get_ref())),
+        DeValue::Table(table) => table.values().any(|item| enables_planted(item.get_ref())),
+        _ => false,
+    }
+}
+
+#[test]
+fn only_the_simulator_enables_planted_bugs() {
+    let violations = crates()
+        .into_iter()
+        .filter(|(directory, manifest)| directory != "sim" && enables_planted(&parse(manifest)))
+        .map(|(_, manifest)| manifest.path)
+        .collect();
+    report("only sim/ may enable the feature `planted`", violations);
+}

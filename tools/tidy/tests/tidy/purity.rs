@@ -1,0 +1,126 @@
+//! `core/` is deterministic, `io/` knows nothing about Kafka, and only the server has process-wide
+//! state.
+
+use ottla_tidy::sources;
+
+use crate::report;
+
+#[test]
+fn io_contains_no_kafka_terms() {
+    let words = [
+        "topic",
+        "offset",
+        "epoch",
+        "partition",
+        "broker",
+        "kafka",
+        "produce",
+        "consume",
+        "fetch",
+        "replica",
+        "segment",
+        "leader",
+        "api",
+    ];
+    let mut violations = Vec::new();
+    for source in sources("io/src", ".rs") {
+        for (at, line) in source.text.lines().enumerate() {
+            // The Unix epoch is not a Kafka term.
+            let low = line.replace("UNIX_EPOCH", "").to_lowercase();
+            let found = low
+                .split(|c: char| !c.is_alphabetic())
+                .find(|w| words.iter().any(|word| w.trim_end_matches('s') == *word));
+            if let Some(word) = found {
+                violations.push(format!("{}:{}: {word}", source.path, at + 1));
+            }
+        }
+    }
+    report("io/ must not use Kafka's terms", violations);
+}
+
+#[test]
+fn core_is_pure() {
+    let banned = [
+        "std::fs",
+        "std::net",
+        "std::thread",
+        "std::env",
+        "std::process",
+        "std::io::std",
+        "std::sync::Mutex",
+        "std::sync::mpsc",
+        "SystemTime",
+        "Instant",
+        "tokio",
+        "tracing::",
+        "println!",
+        "eprintln!",
+        "thread_local!",
+        "static mut",
+        "OnceLock",
+        "LazyLock",
+        "OnceCell",
+        "RefCell",
+        "HashMap",
+        "HashSet",
+        "RandomState",
+        "getrandom",
+        "rand::rng",
+        "unsafe ",
+        "async fn",
+        ".await",
+    ];
+    let mut violations = Vec::new();
+    for source in sources("core", ".rs").into_iter().filter(|s| !s.is_test()) {
+        for (at, line) in source.code() {
+            if let Some(word) = banned
+                .iter()
+                .find(|word| line.contains(**word) && !line.contains("forbid(unsafe"))
+            {
+                violations.push(format!("{}:{at}: {word}", source.path));
+            }
+        }
+        if source.path.ends_with("/src/lib.rs") && !source.text.contains("#![forbid(unsafe_code)]")
+        {
+            violations.push(format!("{}: no forbid(unsafe_code)", source.path));
+        }
+    }
+    report("core/ must be deterministic and free of I/O", violations);
+}
+
+#[test]
+fn nothing_is_process_wide_outside_the_server() {
+    let banned = [
+        "set_hook",
+        "tokio::signal",
+        "signal_hook",
+        "set_global_default",
+        "set_logger",
+        "static mut",
+        "thread_local!",
+        "OnceLock",
+        "LazyLock",
+        "lazy_static",
+    ];
+    let mut violations = Vec::new();
+    for source in sources("core", ".rs")
+        .into_iter()
+        .chain(sources("io", ".rs"))
+        .chain(sources("runtime", ".rs"))
+        .chain(sources("bindings", ".rs"))
+        .filter(|s| !s.is_test())
+    {
+        for (at, line) in source.code() {
+            let word = banned.iter().find(|word| line.contains(**word)).copied();
+            let shared = (line.trim_start().starts_with("static ") || line.contains("pub static "))
+                && (line.contains("Mutex") || line.contains("Atomic"));
+            if let Some(word) = word.or(shared.then_some("a shared static")) {
+                violations.push(format!("{}:{at}: {word}", source.path));
+            }
+        }
+    }
+    report(
+        "many brokers run in one process, so only server/ may have process-wide state",
+        violations,
+    );
+}
