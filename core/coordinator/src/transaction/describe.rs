@@ -1,61 +1,56 @@
 //! DescribeTransactions and ListTransactions. Long lists are scanned in slices.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket};
+use ottla_machine::{Emit, Release, Ticket};
 use ottla_protocol::ErrorCode;
 
 use super::limits;
-use super::messages::{Request, Response, TransactionFilter};
-use super::soft::TransactionSoftState;
+use super::messages::{Response, TransactionFilter};
 use super::state::Transaction;
-use super::turn::Turn;
+use super::turn::{Disposition, Turn};
 use super::view::Timer;
 
 /// A list in the making.
 #[derive(Clone, Debug)]
-pub(super) struct Listing {
+pub(super) struct TransactionListing {
     filter: TransactionFilter,
     after: Option<Arc<str>>,
     found: Vec<(Arc<str>, Arc<Transaction>)>,
 }
 
-pub(super) fn describe<E: Emit>(turn: &mut Turn<'_, E>, ticket: Ticket, id: &str) {
-    match turn.hard.all().get(id) {
-        Some(transaction) => {
-            let described = Response::Described(Arc::clone(transaction));
-            turn.answer_after(ticket, transaction.at, described);
-        }
-        None => turn.refuse(ticket, ErrorCode::TransactionalIdNotFound),
-    }
+pub(super) fn describe<E>(turn: &Turn<'_, E>, id: &str) -> Result<Disposition, ErrorCode> {
+    let transaction = turn.hard.all().get(id);
+    let transaction = transaction.ok_or(ErrorCode::TransactionalIdNotFound)?;
+    let response = Response::Described(Arc::clone(transaction));
+    let release = Release::After(transaction.at);
+    Ok(Disposition::Respond(response, release))
 }
 
 pub(super) fn list<E: Emit>(
-    soft: &mut TransactionSoftState,
+    listings: &mut BTreeMap<Ticket, TransactionListing>,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
-    request: Request,
+    filter: TransactionFilter,
 ) {
-    let Request::List(filter) = request else {
-        return;
-    };
-    let listing = Listing {
+    let listing = TransactionListing {
         filter,
         after: None,
         found: Vec::new(),
     };
-    soft.listings.insert(ticket, listing);
-    list_on(soft, turn, ticket);
+    listings.insert(ticket, listing);
+    continue_listing(listings, turn, ticket);
 }
 
-/// Looks at some more of them.
-pub(super) fn list_on<E: Emit>(
-    soft: &mut TransactionSoftState,
+/// Scans the next slice of transactional ids.
+pub(super) fn continue_listing<E: Emit>(
+    listings: &mut BTreeMap<Ticket, TransactionListing>,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
 ) {
-    let Some(mut listing) = soft.listings.remove(&ticket) else {
+    let Some(mut listing) = listings.remove(&ticket) else {
         return;
     };
     let most = limits::LISTED.of(turn.view.switch);
@@ -73,22 +68,26 @@ pub(super) fn list_on<E: Emit>(
     {
         seen += 1;
         listing.after = Some(Arc::clone(id));
-        if listing.filter.wants(transaction, turn.wall()) {
+        if listing.filter.matches(transaction, turn.wall()) {
             listing
                 .found
                 .push((Arc::clone(id), Arc::clone(transaction)));
         }
     }
     if seen == most {
-        soft.listings.insert(ticket, listing);
-        return turn.go_on(Timer::List(ticket));
+        listings.insert(ticket, listing);
+        return turn.continue_next_turn(Timer::List(ticket));
     }
     // All that they say is to be committed.
-    turn.answer(ticket, Response::Listed(listing.found));
+    turn.respond(
+        ticket,
+        Response::Listed(listing.found),
+        Release::WithRecords,
+    );
 }
 
 impl TransactionFilter {
-    fn wants(&self, transaction: &Transaction, now_ms: i64) -> bool {
+    fn matches(&self, transaction: &Transaction, now_ms: i64) -> bool {
         let state = self.states.is_empty()
             || self
                 .states
@@ -96,9 +95,9 @@ impl TransactionFilter {
                 .any(|state| state == transaction.status.name());
         let producer =
             self.producers.is_empty() || self.producers.contains(&transaction.producer_id);
-        let lasts = now_ms.saturating_sub(transaction.started_ms);
+        let age_ms = now_ms.saturating_sub(transaction.started_ms);
         let duration =
-            self.duration_ms < 0 || transaction.started_ms >= 0 && lasts > self.duration_ms;
+            self.duration_ms < 0 || transaction.started_ms >= 0 && age_ms > self.duration_ms;
         state && producer && duration
     }
 }

@@ -1,81 +1,127 @@
-//! The end of a transaction: EndTxn, a time that is up, a producer that is fenced; the markers that are written; and that it is over.
+//! Ends a transaction, on EndTxn, on a timeout or to fence its producer, and completes it once the
+//! markers are written.
 //!
-//! | a client of `transaction.version` 2 | commits | aborts |
+//! From `transaction.version` 2, EndTxn bumps the producer epoch and is handled as follows:
+//!
+//! | Transaction | Commit | Abort |
 //! |---|---|---|
-//! | Ongoing | decided | decided |
-//! | Empty | INVALID_TXN_STATE | gets the next epoch |
-//! | ended, and it asks again | what it was told, if it committed | what it was told, if it aborted |
-//! | ended, and it has not written since | INVALID_TXN_STATE | gets the next epoch, once all markers of the last one are there |
+//! | Ongoing | prepared | prepared |
+//! | Empty | INVALID_TXN_STATE | bumps the epoch |
+//! | ended; the request is a retry | succeeds if it committed | succeeds if it aborted |
+//! | ended; nothing written since | INVALID_TXN_STATE | bumps the epoch after the markers |
 //!
-//! Older clients keep their epoch: whether they ask again cannot be seen, so whoever asks for what it was is told that.
+//! Older clients keep their epoch, so the coordinator cannot recognize their retries. It accepts
+//! any request that matches the last outcome.
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Now, Offset, Ticket, planted, sometimes};
+use ottla_machine::{Emit, Now, ProducerId, Release, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::limits;
-use super::messages::{Markers, Producer, Request, Response};
+use super::messages::{Markers, Producer, Response};
 use super::soft::TransactionSoftState;
 use super::state::{LAST_EPOCH, NO_PRODUCER, Transaction, TransactionStatus};
-use super::turn::Turn;
+use super::turn::{Disposition, Turn};
 use super::view::Timer;
 
-/// From this `transaction.version` on every transaction has an epoch of its own.
+/// The `transaction.version` from which every transaction has its own producer epoch.
 const EPOCH_PER_TRANSACTION: i16 = 2;
 
-pub(super) fn end<E: Emit>(
+/// The fields of [`Request::End`](super::Request::End).
+pub(super) struct EndTxn<'a> {
+    pub id: &'a Arc<str>,
+    pub producer: Producer,
+    pub commit: bool,
+    pub version: i16,
+    pub fresh: Option<ProducerId>,
+}
+
+impl EndTxn<'_> {
+    fn bumps_epoch(&self) -> bool {
+        self.version >= EPOCH_PER_TRANSACTION
+    }
+
+    /// Whether the request repeats the one that ended `transaction`. A client that bumps its epoch
+    /// never retries an older client's transaction: it would get the epoch of the producer that
+    /// fenced it.
+    fn is_retry_of(&self, transaction: &Transaction) -> bool {
+        let (producer_id, epoch) = self.producer;
+        let same_id = producer_id == transaction.producer_id;
+        if !transaction.status.has_outcome() {
+            return false;
+        }
+        if !self.bumps_epoch() {
+            return same_id && epoch == transaction.epoch;
+        }
+        let bumped = same_id && i32::from(epoch) + 1 == i32::from(transaction.epoch);
+        let rotated = transaction.was_rotated_from(self.producer) && transaction.epoch == 0;
+        transaction.version >= EPOCH_PER_TRANSACTION && (bumped || rotated)
+    }
+
+    /// The error for a producer id that does not belong to the transactional id.
+    fn wrong_id_error(&self, transaction: &Transaction) -> ErrorCode {
+        match self.bumps_epoch() && transaction.was_rotated_from(self.producer) {
+            true => ErrorCode::ProducerFenced,
+            false => ErrorCode::InvalidProducerIdMapping,
+        }
+    }
+}
+
+pub(super) fn end_txn<E: Emit>(
     soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
-    ticket: Ticket,
-    request: Request,
-) {
-    let Request::End {
-        ref id,
-        producer,
-        commit,
-        version,
-        fresh,
-    } = request
-    else {
-        return;
-    };
-    let Some(transaction) = turn.hard.get(id) else {
-        return turn.refuse(ticket, ErrorCode::InvalidProducerIdMapping);
-    };
-    let bumps = version >= EPOCH_PER_TRANSACTION;
-    if is_again(transaction, producer, bumps) {
-        return confirm(soft, turn, ticket, transaction, request);
+    request: &EndTxn<'_>,
+) -> Result<Disposition, ErrorCode> {
+    let transaction = turn.hard.get(request.id);
+    let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
+    if request.is_retry_of(transaction) {
+        return confirm_outcome(turn, transaction, request);
     }
-    if transaction.is_rotating_to(producer.0) {
-        return after_markers(soft, turn, ticket, request);
+    let (producer_id, epoch) = request.producer;
+    let is_next_id = transaction.is_rotating_to(producer_id);
+    plant!(turn.fx, "next-producer-id-rejected-during-rotation" => let is_next_id = false);
+    if is_next_id {
+        return Ok(await_markers(turn));
     }
-    if producer.0 != transaction.producer_id {
-        return turn.refuse(ticket, wrong_id_error(transaction, producer, bumps));
+    if producer_id != transaction.producer_id {
+        return Err(request.wrong_id_error(transaction));
     }
-    if producer.1 != transaction.epoch && !planted!(turn.fx, "end-of-an-old-epoch-taken") {
-        return turn.refuse(ticket, ErrorCode::ProducerFenced);
+    plant!(turn.fx, "end-of-an-old-epoch-taken" => let epoch = transaction.epoch);
+    if epoch != transaction.epoch {
+        return Err(ErrorCode::ProducerFenced);
     }
-    if transaction.status.is_prepared() && !planted!(turn.fx, "markers-forgotten-for-an-abort") {
-        return after_markers(soft, turn, ticket, request);
+    let has_pending_markers = transaction.status.is_prepared();
+    plant!(turn.fx, "markers-forgotten-for-an-abort" => let has_pending_markers = false);
+    if has_pending_markers {
+        return Ok(await_markers(turn));
     }
-    let is_open = transaction.status == TransactionStatus::Ongoing;
-    if !is_open && (commit || !bumps) {
-        return turn.refuse(ticket, ErrorCode::InvalidTxnState);
+    prepare(soft, turn, transaction, request)
+}
+
+/// Writes the outcome that the producer requested.
+fn prepare<E: Emit>(
+    soft: &mut TransactionSoftState,
+    turn: &mut Turn<'_, E>,
+    transaction: &Transaction,
+    request: &EndTxn<'_>,
+) -> Result<Disposition, ErrorCode> {
+    let bumps = request.bumps_epoch();
+    let is_ongoing = transaction.status == TransactionStatus::Ongoing;
+    if !is_ongoing && (request.commit || !bumps) {
+        return Err(ErrorCode::InvalidTxnState);
     }
-    let next = match fresh {
-        Some(fresh) if bumps && transaction.is_exhausted() => fresh,
-        None if bumps && transaction.is_exhausted() => {
-            return turn.refuse(ticket, ErrorCode::CoordinatorLoadInProgress);
-        }
-        _ => NO_PRODUCER,
+    let next_id = match bumps && transaction.is_exhausted() {
+        true => request.fresh.ok_or(ErrorCode::CoordinatorLoadInProgress)?,
+        false => NO_PRODUCER,
     };
     let now = turn.wall();
-    let mut ended = transaction.prepared(commit, bumps, next, now);
-    ended.version = version;
-    let answer = Response::Producer(ended.next_producer());
-    if !is_open {
-        // It has no partition that would have to know.
+    let mut ended = transaction.prepared(request.commit, bumps, next_id, now);
+    plant!(turn.fx, "epoch-overflows-after-timeout" => ended.epoch = transaction.epoch.wrapping_add(bumps.into()));
+    ended.version = request.version;
+    let response = Response::Producer(ended.next_producer());
+    if !is_ongoing {
+        // No partition needs a marker.
         sometimes!(
             turn.fx,
             "a transaction was aborted that had written nothing"
@@ -84,116 +130,63 @@ pub(super) fn end<E: Emit>(
         ended = ended.completed(now);
     }
     if bumps {
-        soft.set_last_producer(id, Some(producer));
+        soft.set_last_producer(request.id, Some(request.producer));
     }
-    turn.store(id, ended);
-    if planted!(turn.fx, "end-answered-before-durable") {
-        return turn.answer_after(ticket, Offset(-1), answer);
-    }
-    turn.answer(ticket, answer);
+    turn.store(request.id, ended);
+    plant!(turn.fx, "end-answered-before-durable" => return Ok(Disposition::Respond(response, Release::Now)));
+    Ok(Disposition::Respond(response, Release::WithRecords))
 }
 
-/// The error for a producer id that the transactional id does not have.
-fn wrong_id_error(transaction: &Transaction, producer: Producer, bumps: bool) -> ErrorCode {
-    match bumps && transaction.was_rotated_from(producer) {
-        true => ErrorCode::ProducerFenced,
-        false => ErrorCode::InvalidProducerIdMapping,
-    }
-}
-
-/// What ended last is not over yet.
-fn after_markers<E: Emit>(
-    soft: &mut TransactionSoftState,
-    turn: &mut Turn<'_, E>,
-    ticket: Ticket,
-    request: Request,
-) {
-    let Request::End { ref id, .. } = request else {
-        return;
-    };
+fn await_markers<E: Emit>(turn: &mut Turn<'_, E>) -> Disposition {
     sometimes!(
         turn.fx,
         "a transaction without records ended before all markers of the last one were there"
     );
-    let id = Arc::clone(id);
-    turn.wait(soft, &id, ticket, request);
+    Disposition::AwaitMarkers
 }
 
-/// A client that asks again is told what it was told, if it asks for the same.
-fn confirm<E: Emit>(
-    soft: &mut TransactionSoftState,
+/// Repeats the original response to a retry that requests the same outcome.
+fn confirm_outcome<E: Emit>(
     turn: &mut Turn<'_, E>,
-    ticket: Ticket,
     transaction: &Transaction,
-    request: Request,
-) {
-    let Request::End {
-        ref id,
-        commit,
-        version,
-        fresh,
-        ..
-    } = request
-    else {
-        return;
-    };
-    let was_so = matches!(
-        (transaction.status, commit),
-        (
-            TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit,
-            true
-        ) | (
-            TransactionStatus::PrepareAbort | TransactionStatus::CompleteAbort,
-            false
-        )
+    request: &EndTxn<'_>,
+) -> Result<Disposition, ErrorCode> {
+    let committed = matches!(
+        transaction.status,
+        TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
     );
-    if !was_so && !planted!(turn.fx, "end-of-a-timed-out-transaction-confirmed") {
-        return turn.refuse(ticket, ErrorCode::InvalidTxnState);
+    plant!(turn.fx, "end-of-a-timed-out-transaction-confirmed" => let committed = request.commit);
+    if committed != request.commit {
+        return Err(ErrorCode::InvalidTxnState);
     }
     let next = transaction.next_producer();
-    if next.1 <= LAST_EPOCH || version < EPOCH_PER_TRANSACTION {
-        return turn.answer_after(ticket, transaction.at, Response::Producer(next));
+    let needs_new_id = next.1 > LAST_EPOCH && request.bumps_epoch();
+    plant!(turn.fx, "epoch-overflows-after-timeout" => let needs_new_id = false);
+    if !needs_new_id {
+        let release = Release::After(transaction.at);
+        return Ok(Disposition::Respond(Response::Producer(next), release));
     }
-    // The coordinator fenced the producer at its last epoch, when it had no new id at hand (T5).
+    // The coordinator fenced the producer at its last epoch, when it had no new id at hand.
     if transaction.status.is_prepared() {
-        return after_markers(soft, turn, ticket, request);
+        return Ok(await_markers(turn));
     }
-    let Some(fresh) = fresh else {
-        return turn.refuse(ticket, ErrorCode::CoordinatorLoadInProgress);
-    };
-    turn.store(id, transaction.rotated(fresh, turn.wall()));
-    turn.answer(ticket, Response::Producer((fresh, 0)));
+    let fresh = request.fresh.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+    turn.store(request.id, transaction.rotated(fresh, turn.wall()));
+    let response = Response::Producer((fresh, 0));
+    Ok(Disposition::Respond(response, Release::WithRecords))
 }
 
-/// Whether a client asks again for what was decided already. Of an older client's transaction no newer one does: it would be given the epoch
-/// of the producer that has fenced it.
-fn is_again(transaction: &Transaction, (producer_id, epoch): Producer, bumps: bool) -> bool {
-    let is_ended = !matches!(
-        transaction.status,
-        TransactionStatus::Empty | TransactionStatus::Ongoing
-    ) && (!bumps || transaction.version >= EPOCH_PER_TRANSACTION);
-    let is_its = producer_id == transaction.producer_id;
-    let rotated = transaction.was_rotated_from((producer_id, epoch)) && transaction.epoch == 0;
-    is_ended
-        && match bumps {
-            true => is_its && i32::from(epoch) + 1 == i32::from(transaction.epoch) || rotated,
-            false => is_its && epoch == transaction.epoch,
-        }
-}
-
-/// What a producer has open is aborted, and it may not go on.
+/// Aborts an ongoing transaction and bumps the epoch, which fences its producer.
 pub(super) fn fence<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>, transaction: &Transaction) {
-    let fenced = !planted!(turn.fx, "timed-out-producer-goes-on");
-    let mut aborted = transaction.prepared(false, fenced, NO_PRODUCER, turn.wall());
-    if fenced {
-        // The markers have a new epoch whatever the client's version is, so partitions can reject
-        // a late copy.
-        aborted.version = aborted.version.max(turn.view.transaction_version());
-    }
+    let mut aborted = transaction.prepared(false, true, NO_PRODUCER, turn.wall());
+    // The markers have a new epoch whatever the client's version is, so partitions can reject a
+    // late duplicate.
+    aborted.version = aborted.version.max(turn.view.transaction_version());
+    plant!(turn.fx, "timed-out-producer-goes-on" => let aborted = transaction.prepared(false, false, NO_PRODUCER, turn.wall()));
     turn.store(id, aborted);
 }
 
-/// How long a transaction may go on, milliseconds.
+/// The milliseconds until the transaction times out.
 pub(super) fn time_left(transaction: &Transaction, now: Now) -> i64 {
     let end = transaction
         .started_ms
@@ -202,58 +195,60 @@ pub(super) fn time_left(transaction: &Transaction, now: Now) -> i64 {
         .clamp(0, transaction.timeout_ms.into())
 }
 
-/// A transaction has lasted for too long: its timer was set when it began, or by the leader term that found it. The date is not asked again, for it
-/// may have been put back.
-pub(super) fn timed_out<E: Emit>(
+/// Aborts a transaction whose timer has expired. The wall clock is not checked again, because it
+/// may have been set back since the timer was started.
+pub(super) fn on_timeout<E: Emit>(
     soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     id: &Arc<str>,
 ) {
-    let lasts = |it: &&Transaction| {
-        let decided = it.status.is_prepared() && planted!(turn.fx, "decided-transaction-timed-out");
-        it.status == TransactionStatus::Ongoing || decided
-    };
-    let Some(transaction) = turn.hard.get(id).filter(lasts) else {
+    let Some(transaction) = turn.hard.get(id) else {
         return;
     };
+    let is_ongoing = transaction.status == TransactionStatus::Ongoing;
+    plant!(turn.fx, "decided-transaction-timed-out" => let is_ongoing = is_ongoing || transaction.status.is_prepared());
+    if !is_ongoing {
+        return;
+    }
     sometimes!(turn.fx, "a transaction was aborted because its time was up");
     // As in Kafka, the producer may resume with InitProducerId only from `transaction.version` 2.
     let may_resume = turn.view.transaction_version() >= EPOCH_PER_TRANSACTION;
+    plant!(turn.fx, "init-after-timeout-fenced" => let may_resume = false);
     let producer = (transaction.producer_id, transaction.epoch);
     soft.set_last_producer(id, may_resume.then_some(producer));
     fence(turn, id, transaction);
-    turn.set(Timer::Timeout(Arc::clone(id)), limits::AGAIN_MS);
+    turn.schedule(Timer::Timeout(Arc::clone(id)), limits::RETRY_MS);
 }
 
-/// Every partition has its marker.
-pub(super) fn marked<E: Emit>(
+/// Completes a transaction, now that every partition has its marker.
+pub(super) fn on_markers_written<E: Emit>(
     soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     markers: &Markers,
 ) {
-    soft.marked.insert(Arc::clone(&markers.id), markers.at);
+    soft.markers_written
+        .insert(Arc::clone(&markers.id), markers.at);
     complete(soft, turn, &markers.id);
 }
 
-/// Says that a transaction is over, if it is not said already.
+/// Writes CompleteCommit or CompleteAbort, unless the log already has it.
 pub(super) fn complete<E: Emit>(
     soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
     id: &Arc<str>,
 ) {
-    let decided: Option<Offset> = soft.marked.get(id).copied();
-    let transaction = turn.hard.get(id);
-    let any = decided.is_some() && planted!(turn.fx, "markers-of-the-one-before-counted");
-    let is_it = |it: &&Transaction| it.status.is_prepared() && (any || Some(it.at) == decided);
-    let Some(transaction) = transaction.filter(is_it) else {
-        soft.marked.remove(id);
+    let prepared = turn.hard.get(id).filter(|it| it.status.is_prepared());
+    let written = soft.markers_written.get(id).copied();
+    plant!(turn.fx, "markers-of-the-one-before-counted" => let written = written.and(prepared.map(|it| it.at)));
+    let Some(transaction) = prepared.filter(|it| Some(it.at) == written) else {
+        soft.markers_written.remove(id);
         return;
     };
     let completed = transaction.completed(turn.wall());
     turn.store(id, completed);
-    // Should it not get written.
-    turn.set(Timer::Completion(Arc::clone(id)), limits::AGAIN_MS);
+    // Tries again if the append is rejected.
+    turn.schedule(Timer::Completion(Arc::clone(id)), limits::RETRY_MS);
     if soft.waiting.contains_key(id) {
-        turn.go_on(Timer::Resume(Arc::clone(id)));
+        turn.continue_next_turn(Timer::Resume(Arc::clone(id)));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::Bound;
 
-use ottla_machine::{Emit, planted, sometimes};
+use ottla_machine::{Emit, plant, sometimes};
 
 use super::end;
 use super::limits;
@@ -15,7 +15,7 @@ use super::view::Timer;
 /// Looks at some of them, and comes back for the others.
 pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'_, E>) {
     let from = soft
-        .expiring
+        .expiry_cursor
         .take()
         .map_or(Bound::Unbounded, Bound::Excluded);
     let most = limits::EXPIRY.of(turn.view.switch);
@@ -30,27 +30,27 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
         .take(most)
     {
         seen += 1;
-        soft.expiring = Some(id.clone());
+        soft.expiry_cursor = Some(id.clone());
         if transaction.status == TransactionStatus::Ongoing
             && end::time_left(transaction, turn.now) == 0
         {
-            end::timed_out(soft, turn, id);
+            end::on_timeout(soft, turn, id);
             continue;
         }
-        let is_used = transaction.status.is_prepared()
-            || transaction.status == TransactionStatus::Ongoing
-                && !planted!(turn.fx, "open-transaction-forgotten");
+        let is_ongoing = transaction.status == TransactionStatus::Ongoing;
+        plant!(turn.fx, "open-transaction-forgotten" => let is_ongoing = false);
+        let is_used = is_ongoing || transaction.status.is_prepared();
         if !is_used && transaction.updated_ms <= oldest {
             sometimes!(turn.fx, "a transactional id was forgotten");
             soft.last_producers.remove(id);
-            turn.forget(id);
+            turn.delete(id);
         }
     }
     turn.decision.atomic = false;
     if seen == most {
-        turn.go_on(Timer::Expiry);
+        turn.continue_next_turn(Timer::Expiry);
     } else {
-        soft.expiring = None;
-        turn.set(Timer::Expiry, turn.view.settings.expiry_interval_ms);
+        soft.expiry_cursor = None;
+        turn.schedule(Timer::Expiry, turn.view.settings.expiry_interval_ms);
     }
 }

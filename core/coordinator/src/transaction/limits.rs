@@ -4,10 +4,10 @@ use ottla_machine::Limit;
 
 /// How long a request waits for a prepared transaction to complete, in milliseconds. Markers take
 /// as long as a flush, and a client retries after CONCURRENT_TRANSACTIONS.
-pub const PATIENCE_MS: i64 = 1_000;
+pub const MARKER_WAIT_MS: i64 = 1_000;
 
 /// When something is written again that could not be written: the disk was full.
-pub const AGAIN_MS: i64 = 1_000;
+pub const RETRY_MS: i64 = 1_000;
 
 /// Transactional ids of one list that are looked at in one go.
 pub const LISTED: Limit = Limit::new("transactions listed in one go", 256, 1);

@@ -1,9 +1,10 @@
 //! The transaction coordinator: atomic writes to multiple partitions (KIP-98, KIP-360, KIP-890).
 //!
-//! `transactions` is the replicated state and dispatches requests. `state` holds one transactional
-//! id and its transitions, and `record` its log format. Each kind of request has its own file:
-//! `init_producer_id`, `partitions`, `end`, `describe`. `expiry` removes unused ids.
+//! `state` holds one transactional id and its transitions, `record` its log format, and
+//! `transactions` all ids of a partition. `coordinator` dispatches each kind of request to its own
+//! file: `init_producer_id`, `partitions`, `end`, `describe`. `expiry` removes unused ids.
 
+mod coordinator;
 mod describe;
 mod end;
 mod expiry;

@@ -2,116 +2,97 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, planted, sometimes};
+use ottla_machine::{Emit, Release, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::end::time_left;
-use super::messages::{Producer, Request, Response};
-use super::soft::TransactionSoftState;
-use super::state::{Transaction, TransactionStatus};
-use super::turn::Turn;
+use super::messages::{Producer, Response};
+use super::state::{Partitions, Transaction, TransactionStatus};
+use super::turn::{Disposition, Turn};
 use super::view::Timer;
 
 pub(super) fn add<E: Emit>(
-    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
-    ticket: Ticket,
-    request: Request,
-) {
-    let Request::AddPartitions {
-        id,
-        producer,
-        partitions,
-        version,
-    } = &request
-    else {
-        return;
-    };
-    let transaction = match of_producer(turn, id, *producer) {
-        Ok(transaction) => transaction,
-        Err(error) => return turn.refuse(ticket, error),
-    };
-    if transaction.status.is_prepared()
-        && !planted!(turn.fx, "partition-added-to-a-decided-transaction")
-    {
+    id: &Arc<str>,
+    producer: Producer,
+    partitions: &Partitions,
+    version: i16,
+) -> Result<Disposition, ErrorCode> {
+    let transaction = owned_transaction(turn, id, producer)?;
+    let is_prepared = transaction.status.is_prepared();
+    plant!(turn.fx, "partition-added-to-a-decided-transaction" => let is_prepared = false);
+    if is_prepared {
         sometimes!(
             turn.fx,
             "a transaction began before all markers of the last one were there"
         );
-        let id = id.clone();
-        return turn.wait(soft, &id, ticket, request);
+        return Ok(Disposition::AwaitMarkers);
     }
-    if transaction.status == TransactionStatus::Ongoing && transaction.holds(partitions) {
-        return turn.answer_after(ticket, transaction.at, Response::Added);
+    let is_ongoing = transaction.status == TransactionStatus::Ongoing;
+    if is_ongoing && transaction.contains_all(partitions) {
+        let release = Release::After(transaction.at);
+        return Ok(Disposition::Respond(Response::Added, release));
     }
-    if transaction.status != TransactionStatus::Ongoing && !transaction.has_usable_epoch() {
-        return turn.refuse(ticket, ErrorCode::ProducerFenced);
+    let may_start = transaction.has_usable_epoch();
+    plant!(turn.fx, "epoch-overflows-after-timeout" => let may_start = true);
+    if !is_ongoing && !may_start {
+        return Err(ErrorCode::ProducerFenced);
     }
-    let now = turn.wall();
-    let mut grown = transaction.grown(partitions, *version, now);
-    if planted!(turn.fx, "only-newest-partitions-remembered") {
-        grown.partitions.clone_from(partitions);
+    let next = transaction.with_partitions(partitions, version, turn.wall());
+    plant!(turn.fx, "only-newest-partitions-remembered" => let next = Transaction { partitions: partitions.clone(), ..next });
+    if !is_ongoing {
+        turn.schedule(Timer::Timeout(Arc::clone(id)), time_left(&next, turn.now));
     }
-    if transaction.status != TransactionStatus::Ongoing {
-        turn.set(Timer::Timeout(Arc::clone(id)), time_left(&grown, turn.now));
-    }
-    turn.store(id, grown);
-    turn.answer(ticket, Response::Added);
+    turn.store(id, next);
+    Ok(Disposition::Respond(Response::Added, Release::WithRecords))
 }
 
 pub(super) fn verify<E: Emit>(
-    soft: &mut TransactionSoftState,
     turn: &mut Turn<'_, E>,
-    ticket: Ticket,
-    request: Request,
-) {
-    let Request::Verify {
-        id,
-        producer,
-        partitions,
-    } = &request
-    else {
-        return;
-    };
-    let transaction = match of_producer(turn, id, *producer) {
-        Ok(transaction) => transaction,
-        Err(error) => return turn.refuse(ticket, error),
-    };
+    id: &str,
+    producer: Producer,
+    partitions: &Partitions,
+) -> Result<Disposition, ErrorCode> {
+    let transaction = owned_transaction(turn, id, producer)?;
     if transaction.status.is_prepared() {
         sometimes!(
             turn.fx,
             "a partition was asked for while its transaction ended"
         );
-        let id = id.clone();
-        return turn.wait(soft, &id, ticket, request);
+        return Ok(Disposition::AwaitMarkers);
     }
-    let of_topic = |topic: &Arc<str>, index: i32| {
-        let known = transaction.partitions.get(topic);
-        known.is_some_and(|known| known.contains(&index))
+    let contains = |topic: &Arc<str>, index: i32| {
+        let added = transaction.partitions.get(topic);
+        added.is_some_and(|added| added.contains(&index))
     };
-    let verified = partitions.iter().flat_map(|(topic, indexes)| {
+    let results = partitions.iter().flat_map(|(topic, indexes)| {
         let indexes = indexes.iter();
-        indexes.map(|index| (Arc::clone(topic), *index, of_topic(topic, *index)))
+        indexes.map(|index| (Arc::clone(topic), *index, contains(topic, *index)))
     });
-    let verified = Response::Verified(verified.collect());
-    turn.answer_after(ticket, transaction.at, verified);
+    let response = Response::Verified(results.collect());
+    let release = Release::After(transaction.at);
+    Ok(Disposition::Respond(response, release))
 }
 
 /// The transaction of a producer that still owns the transactional id. While the id rotates, the
 /// new producer id owns it too; the status is then prepared, so the request waits for the markers.
-pub(super) fn of_producer<'a, E: Emit>(
+fn owned_transaction<'a, E: Emit>(
     turn: &Turn<'a, E>,
     id: &str,
     (producer_id, epoch): Producer,
 ) -> Result<&'a Transaction, ErrorCode> {
     let transaction = turn.hard.get(id);
-    if let Some(rotating) = transaction.filter(|it| it.is_rotating_to(producer_id)) {
-        return Ok(rotating);
-    }
-    let transaction = transaction.filter(|it| it.producer_id == producer_id);
     let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
-    match transaction.epoch == epoch {
-        true => Ok(transaction),
-        false => Err(ErrorCode::ProducerFenced),
+    let is_next_id = transaction.is_rotating_to(producer_id);
+    plant!(turn.fx, "next-producer-id-rejected-during-rotation" => let is_next_id = false);
+    if is_next_id {
+        return Ok(transaction);
     }
+    if producer_id != transaction.producer_id {
+        return Err(ErrorCode::InvalidProducerIdMapping);
+    }
+    if epoch != transaction.epoch {
+        return Err(ErrorCode::ProducerFenced);
+    }
+    Ok(transaction)
 }

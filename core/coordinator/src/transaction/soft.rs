@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_machine::{LeaderEpoch, Offset, Ticket};
 
-use super::describe::Listing;
+use super::describe::TransactionListing;
 use super::messages::{Producer, Request};
 
 /// A leader term's state that is not in the log.
@@ -14,29 +14,29 @@ pub struct TransactionSoftState {
     /// The epoch of this leader term.
     pub(super) epoch: LeaderEpoch,
     /// Of whatever was decided before, the markers were asked for.
-    pub(super) called_to: Offset,
+    pub(super) markers_from: Offset,
     /// Whose markers are all there, and where the decision was; until it is written that they are.
-    pub(super) marked: BTreeMap<Arc<str>, Offset>,
+    pub(super) markers_written: BTreeMap<Arc<str>, Offset>,
     /// Who waits for a transaction that is decided.
     pub(super) waiting: BTreeMap<Arc<str>, VecDeque<(Ticket, Request)>>,
     /// The producer id and epoch before the last bump, unless a new producer caused it. The client
     /// may not know of the bump, so InitProducerId accepts them (KIP-360).
     pub(super) last_producers: BTreeMap<Arc<str>, Producer>,
     /// Where the search for ids that nobody uses goes on.
-    pub(super) expiring: Option<Arc<str>>,
+    pub(super) expiry_cursor: Option<Arc<str>>,
     /// Lists that are longer than one look.
-    pub(super) listings: BTreeMap<Ticket, Listing>,
+    pub(super) listings: BTreeMap<Ticket, TransactionListing>,
 }
 
 impl TransactionSoftState {
-    pub(super) fn new(epoch: LeaderEpoch) -> TransactionSoftState {
+    pub(super) fn new(epoch: LeaderEpoch, markers_from: Offset) -> TransactionSoftState {
         TransactionSoftState {
             epoch,
-            called_to: Offset(0),
-            marked: BTreeMap::new(),
+            markers_from,
+            markers_written: BTreeMap::new(),
             waiting: BTreeMap::new(),
             last_producers: BTreeMap::new(),
-            expiring: None,
+            expiry_cursor: None,
             listings: BTreeMap::new(),
         }
     }

@@ -78,6 +78,11 @@ impl TransactionStatus {
         )
     }
 
+    /// Whether the transaction was committed or aborted, with or without its markers.
+    pub(super) fn has_outcome(self) -> bool {
+        !matches!(self, TransactionStatus::Empty | TransactionStatus::Ongoing)
+    }
+
     /// Decided so.
     pub(super) fn prepare(commit: bool) -> TransactionStatus {
         match commit {
@@ -179,7 +184,7 @@ impl Transaction {
     }
 
     /// Whether all of these are in it.
-    pub(super) fn holds(&self, partitions: &Partitions) -> bool {
+    pub(super) fn contains_all(&self, partitions: &Partitions) -> bool {
         partitions.iter().all(|(topic, indexes)| {
             let known = self.partitions.get(topic);
             known.is_some_and(|known| indexes.is_subset(known))
@@ -197,30 +202,35 @@ impl Transaction {
     }
 
     /// These partitions are in it from now on.
-    pub(super) fn grown(&self, partitions: &Partitions, version: i16, now_ms: i64) -> Transaction {
-        let mut grown = self.clone();
+    pub(super) fn with_partitions(
+        &self,
+        partitions: &Partitions,
+        version: i16,
+        now_ms: i64,
+    ) -> Transaction {
+        let mut next = self.clone();
         if self.status != TransactionStatus::Ongoing {
-            grown.partitions.clear();
-            grown.started_ms = now_ms;
+            next.partitions.clear();
+            next.started_ms = now_ms;
         }
         for (topic, indexes) in partitions {
-            let known = grown.partitions.entry(Arc::clone(topic)).or_default();
+            let known = next.partitions.entry(Arc::clone(topic)).or_default();
             known.extend(indexes);
         }
         Transaction {
             status: TransactionStatus::Ongoing,
             updated_ms: now_ms,
             version,
-            ..grown
+            ..next
         }
     }
 
-    /// It is decided. With `fenced` the producer may not go on: from `transaction.version` 2 on every transaction has an epoch of its own,
+    /// It is decided. With `bump_epoch` the producer may not go on: from `transaction.version` 2 on every transaction has an epoch of its own,
     /// before that only one that is taken from its producer.
     pub(super) fn prepared(
         &self,
         commit: bool,
-        fenced: bool,
+        bump_epoch: bool,
         next_producer_id: ProducerId,
         now_ms: i64,
     ) -> Transaction {
@@ -228,7 +238,7 @@ impl Transaction {
             status: TransactionStatus::prepare(commit),
             // Kafka and earlier releases could start a transaction at epoch 32767. Partitions
             // accept its marker at the same epoch.
-            epoch: self.epoch.saturating_add(i16::from(fenced)),
+            epoch: self.epoch.saturating_add(i16::from(bump_epoch)),
             next_producer_id,
             updated_ms: now_ms,
             ..self.clone()

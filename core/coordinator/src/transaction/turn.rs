@@ -2,16 +2,22 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Decision, Now, Offset, Release, Ticket, Time};
+use ottla_machine::{Decision, Now, Release, Ticket, Time};
 use ottla_protocol::ErrorCode;
 
-use super::limits;
-use super::messages::{Request, Response};
+use super::messages::Response;
 use super::record::Record;
-use super::soft::TransactionSoftState;
 use super::state::{NO_PRODUCER, Transaction};
 use super::transactions::Transactions;
 use super::view::{Timer, TransactionView};
+
+/// The next step for a valid request.
+pub(super) enum Disposition {
+    /// Send the response once the condition is met.
+    Respond(Response, Release),
+    /// Handle the request again once the prepared transaction is complete.
+    AwaitMarkers,
+}
 
 /// One decision in the making.
 pub(super) struct Turn<'a, E> {
@@ -50,7 +56,7 @@ impl<E> Turn<'_, E> {
     }
 
     /// Nothing is known of it any more.
-    pub fn forget(&mut self, id: &Arc<str>) {
+    pub fn delete(&mut self, id: &Arc<str>) {
         self.append(id, None, 0);
     }
 
@@ -62,49 +68,27 @@ impl<E> Turn<'_, E> {
         });
     }
 
-    /// Responds once this decision's records are committed.
-    pub fn answer(&mut self, ticket: Ticket, response: Response) {
-        self.decision
-            .replies
-            .push((ticket, response, Release::WithRecords));
-    }
-
-    /// Responds once the record at `at` is committed.
-    pub fn answer_after(&mut self, ticket: Ticket, at: Offset, response: Response) {
-        self.decision
-            .replies
-            .push((ticket, response, Release::After(at)));
+    pub fn respond(&mut self, ticket: Ticket, response: Response, release: Release) {
+        self.decision.replies.push((ticket, response, release));
     }
 
     /// Rejects the request immediately, which exposes no uncommitted state.
-    pub fn refuse(&mut self, ticket: Ticket, error: ErrorCode) {
-        let response = Response::Refused(error);
-        self.decision.replies.push((ticket, response, Release::Now));
+    pub fn reject(&mut self, ticket: Ticket, error: ErrorCode) {
+        self.respond(ticket, Response::Refused(error), Release::Now);
     }
 
-    pub fn set(&mut self, timer: Timer, after_ms: i64) {
+    pub fn schedule(&mut self, timer: Timer, after_ms: i64) {
         let at = self.now.mono.after_ms(after_ms);
         self.decision.timers.push((timer, Some(at)));
     }
 
     /// Continues the work in the next turn.
-    pub fn go_on(&mut self, timer: Timer) {
+    pub fn continue_next_turn(&mut self, timer: Timer) {
         let at = Time(self.now.mono.0 + 1);
         self.decision.timers.push((timer, Some(at)));
     }
 
-    /// Parks a request until the prepared transaction completes.
-    pub fn wait(
-        &mut self,
-        soft: &mut TransactionSoftState,
-        id: &Arc<str>,
-        ticket: Ticket,
-        request: Request,
-    ) {
-        let waiting = soft.waiting.entry(Arc::clone(id)).or_default();
-        if waiting.is_empty() {
-            self.set(Timer::Patience(Arc::clone(id)), limits::PATIENCE_MS);
-        }
-        waiting.push_back((ticket, request));
+    pub fn cancel(&mut self, timer: Timer) {
+        self.decision.timers.push((timer, None));
     }
 }

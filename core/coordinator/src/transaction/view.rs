@@ -61,7 +61,7 @@ pub enum Timer {
     /// Resumes requests that waited for a transaction to complete.
     Resume(Arc<str>),
     /// Times out requests that wait for a transaction to complete.
-    Patience(Arc<str>),
+    MarkerWait(Arc<str>),
     /// The next check for unused ids.
     Expiry,
     /// Continues a long listing.
