@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{NodeId, planted};
+use ottla_machine::{NodeId, plant};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, ProducerIdsRecord};
 
@@ -20,18 +20,16 @@ pub(crate) fn decide(
 ) -> Result<Range<i64>, ApiError> {
     let broker = registered(draft.image(), broker, epoch)?;
     let first = draft.image().next_producer_id();
-    let Some(next) = first.checked_add(limits::PRODUCER_IDS) else {
+    let Some(next_producer_id) = first.checked_add(limits::PRODUCER_IDS) else {
         let why = "all producer ids are leased".to_owned();
         return Err((ErrorCode::UnknownServerError, why));
     };
+    let block = first..next_producer_id;
+    plant!(at.view.switch, "producer-id-block-leased-twice" => let next_producer_id = first + 1);
     draft.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
-        next_producer_id: if planted!(at.view.switch, "producer-id-block-leased-twice") {
-            first + 1
-        } else {
-            next
-        },
+        next_producer_id,
     }));
-    Ok(first..next)
+    Ok(block)
 }

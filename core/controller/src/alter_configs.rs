@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_machine::plant;
 use ottla_metadata::config::{
     BadConfig, ConfigType, Layers, Scope, check_broker, check_client_metrics, check_group,
     check_topic, entries, lookup, normalize,
@@ -46,8 +47,9 @@ fn alter(draft: &mut Draft, at: &At<'_>, wanted: &ConfigAlteration) -> Result<()
     let mut changed = Vec::new();
     let mut values = before.clone();
     for (name, change) in &wanted.changes {
-        let value = changed_value(scope, name, before.get(name), change)?;
-        let value = value.map(|value| normalize(scope, name, &value));
+        let raw = changed_value(scope, name, before.get(name), change)?;
+        let value = raw.as_ref().map(|raw| normalize(scope, name, raw));
+        plant!(at.view.switch, "config-stored-unnormalized" => let value = raw);
         match &value {
             Some(value) => values.insert(name.clone(), value.clone()),
             None => values.remove(name),

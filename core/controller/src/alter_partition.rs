@@ -6,7 +6,7 @@
 //!   (KIP-841, KIP-903). A leader that is shutting down may still add a successor, and then gives
 //!   up leadership.
 
-use ottla_machine::{LeaderEpoch, NodeId, planted};
+use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
@@ -45,11 +45,7 @@ fn alter(
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
     let partition = image.partition(topic.id, wanted.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    match judge(&image, partition, broker, wanted) {
-        Err(ErrorCode::InvalidUpdateVersion)
-            if planted!(at.view.switch, "outdated-isr-accepted") => {}
-        judged => judged?,
-    }
+    judge(&image, partition, broker, wanted, at.view.switch)?;
     let isr: Vec<NodeId> = wanted.isr.iter().map(|(node, _)| *node).collect();
     let rules = Rules {
         may_lead: &|node| is_online(&image, partition, node),
@@ -83,6 +79,7 @@ fn judge(
     partition: &Partition,
     broker: NodeId,
     wanted: &IsrChange,
+    switch: Switch,
 ) -> Result<(), ErrorCode> {
     // Who knows more than this controller has heard of another one.
     if wanted.leader_epoch > partition.leader_epoch
@@ -97,6 +94,7 @@ fn judge(
         return Err(ErrorCode::InvalidRequest);
     }
     if wanted.partition_epoch < partition.partition_epoch {
+        plant!(switch, "outdated-isr-accepted" => return Ok(()));
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     let members = || wanted.isr.iter().map(|(node, _)| node);
@@ -108,8 +106,9 @@ fn judge(
     let fits = |(node, epoch): &(NodeId, i64)| {
         let known = image.broker(*node);
         let leads_on = *node == broker && known.is_some_and(|it| !it.fenced);
-        (leads_on || is_online(image, partition, *node))
-            && known.is_some_and(|it| *epoch < 0 || it.epoch == *epoch)
+        let same_epoch = known.is_some_and(|it| *epoch < 0 || it.epoch == *epoch);
+        plant!(switch, "stale-broker-epoch-joins-isr" => let same_epoch = true);
+        (leads_on || is_online(image, partition, *node)) && same_epoch
     };
     match wanted.isr.iter().all(fits) {
         true => Ok(()),

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 use ottla_machine::{
-    Cause, Decision, Emit, Entry, LeaderEpoch, NoJob, Now, Offset, Release, Replicated, planted,
+    Cause, Decision, Emit, Entry, LeaderEpoch, NoJob, Now, Offset, Release, Replicated, plant,
 };
 use ottla_metadata::levels::METADATA_VERSION;
 use ottla_metadata::{Image, ImageBuilder, ReplayError};
@@ -148,7 +148,7 @@ impl Controller {
                 Response::DeleteTopics(delete_topics::decide(draft, topics))
             }
             Request::CreatePartitions { topics, .. } => {
-                let results = create_partitions::decide(draft, soft, &topics);
+                let results = create_partitions::decide(draft, soft, at, &topics);
                 Response::CreatePartitions(results)
             }
             Request::AlterConfigs { resources, .. } => {
@@ -207,8 +207,8 @@ impl Replicated for Controller {
         let mut sessions = Sessions::default();
         let mut deadlines = Vec::new();
         // Whoever was here yesterday is taken to be here still, until its session says otherwise.
-        let expects = !planted!(view.switch, "new-controller-expects-nobody");
-        for broker in self.image().brokers().filter(|it| !it.fenced && expects) {
+        for broker in self.image().brokers().filter(|it| !it.fenced) {
+            plant!(view.switch, "new-controller-expects-nobody" => break);
             sessions.touch(broker.id, &At { now, view }, &mut deadlines);
         }
         let mut soft = ControllerSoftState {

@@ -13,12 +13,14 @@ use crate::draft::Draft;
 use crate::internal_topics::is_internal;
 use crate::placement::{judge, new_partition, spread};
 use crate::soft::ControllerSoftState;
+use crate::view::At;
 use crate::{ApiError, NewPartitions, limits};
 
 /// What became of each.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
+    at: &At<'_>,
     topics: &[NewPartitions],
 ) -> Vec<(String, Result<(), ApiError>)> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
@@ -29,7 +31,7 @@ pub(crate) fn decide(
     let mut results = Vec::new();
     for topic in topics {
         let result = match times.remove(topic.name.as_str()) {
-            Some(1) => add(draft, &mut soft.rng, topic, &mut room),
+            Some(1) => add(draft, &mut soft.rng, at, topic, &mut room),
             Some(_) => Err((
                 ErrorCode::InvalidRequest,
                 "Duplicate topic name.".to_owned(),
@@ -44,6 +46,7 @@ pub(crate) fn decide(
 fn add(
     draft: &mut Draft,
     rng: &mut Rng,
+    at: &At<'_>,
     wanted: &NewPartitions,
     room: &mut usize,
 ) -> Result<(), ApiError> {
@@ -67,7 +70,14 @@ fn add(
     let first = topic.partitions.len() as i32;
     let factor = topic.partitions.first().map_or(1, |it| it.replicas.len());
     let placed = match &wanted.assignments {
-        None => spread(draft.image(), &topic.partitions, more, factor as i16, rng)?,
+        None => spread(
+            draft.image(),
+            &topic.partitions,
+            more,
+            factor as i16,
+            rng,
+            at.view.switch,
+        )?,
         Some(given) if given.len() != more => {
             let why = format!(
                 "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",

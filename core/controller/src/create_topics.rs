@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{NodeId, Rng, planted};
+use ottla_machine::{NodeId, Rng, plant};
 use ottla_metadata::config::{BadConfig, Layers, check_topic, given};
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
@@ -72,11 +72,7 @@ fn create(
     let placed = place(draft.image(), rng, at, topic, *room)?;
     *room -= placed.len();
     let created = CreatedTopic {
-        id: if planted!(at.view.switch, "topic-recreated-keeps-id") {
-            unused_id(draft.image(), &mut at.view.rng.clone())
-        } else {
-            unused_id(draft.image(), rng)
-        },
+        id: unused_id(draft.image(), rng),
         partitions: placed.len() as i32,
         replication_factor: placed.first().map_or(0, Vec::len) as i16,
     };
@@ -85,12 +81,15 @@ fn create(
         topic_id: created.id,
     }));
     // In the order in which the client gave them.
-    for (name, _) in &topic.configs {
+    for config in &topic.configs {
+        let name = &config.0;
+        let value = configs.get(name);
+        plant!(at.view.switch, "config-stored-unnormalized" => let value = config.1.as_ref());
         draft.push(MetadataRecord::Config(ConfigRecord {
             resource_type: resource_type::TOPIC,
             resource_name: topic.name.as_str().into(),
             name: name.as_str().into(),
-            value: configs.get(name).map(|value| value.as_str().into()),
+            value: value.map(|value| value.as_str().into()),
         }));
     }
     let elr = draft.image().feature(ELR_VERSION) > 0;
@@ -175,7 +174,7 @@ fn place(
     if partitions as usize > room {
         return Err(too_many);
     }
-    spread(image, &[], partitions as usize, factor, rng)
+    spread(image, &[], partitions as usize, factor, rng, at.view.switch)
 }
 
 fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {

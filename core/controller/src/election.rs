@@ -15,7 +15,7 @@
 //!   sync to the end.
 //! - L4: removing a replica starts a new leader epoch, so its earlier promises no longer count.
 
-use ottla_machine::{NodeId, Switch, planted};
+use ottla_machine::{NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
@@ -222,9 +222,9 @@ impl Next<'_> {
 
     /// The ELR after the change.
     fn eligible(&self, partition: &Partition, rules: &Rules<'_>) -> Vec<NodeId> {
-        let kept = !partition.elr.is_empty()
-            && planted!(rules.switch, "eligible-kept-while-enough-are-in-sync");
-        match self.elected_uncleanly || (self.isr.len() >= self.enough && !kept) {
+        let meets_min_isr = self.isr.len() >= self.enough;
+        plant!(rules.switch, "eligible-kept-while-enough-are-in-sync" => let meets_min_isr = meets_min_isr && partition.elr.is_empty());
+        match self.elected_uncleanly || meets_min_isr {
             true => Vec::new(),
             false => self.still_have_all(partition, rules),
         }

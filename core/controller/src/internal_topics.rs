@@ -4,7 +4,7 @@
 //! to three. No node knows how many brokers will come, so the topic starts on the registered ones
 //! and the controller extends it when the second and the third register.
 
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, plant};
 use ottla_metadata::config::{INTERNAL_TOPIC_REPLICAS, StaticConfig};
 use ottla_metadata::{Image, Partition, Resource, Topic};
 
@@ -111,7 +111,11 @@ pub(crate) fn choose_replication(image: &Image, at: &At<'_>, request: &mut NewTo
     let Some(topic) = TOPICS.into_iter().find(|it| it.name == request.name) else {
         return;
     };
-    if request.replication_factor != AUTOMATIC || !request.assignments.is_empty() {
+    if !request.assignments.is_empty() {
+        return;
+    }
+    plant!(at.view.switch, "internal-topic-under-replicated" => request.replication_factor = topic.replicas(&at.view.statics.for_cluster_size(1)));
+    if request.replication_factor != AUTOMATIC {
         return;
     }
     let statics = at.view.statics.for_cluster_size(image.brokers().count());
@@ -129,6 +133,7 @@ pub(crate) fn choose_replication(image: &Image, at: &At<'_>, request: &mut NewTo
 /// Adds a newly registered broker to the internal partitions that had too few brokers to choose
 /// from. A partition that is missing from an older broker was limited on purpose and is left alone.
 pub(crate) fn extend_to(draft: &mut Draft, at: &At<'_>, new: NodeId) -> Result<(), ApiError> {
+    plant!(at.view.switch, "internal-topic-under-replicated" => return Ok(()));
     let image = draft.image();
     let older = image.brokers().map(|broker| broker.id);
     let older: Vec<NodeId> = older.filter(|id| *id != new).collect();

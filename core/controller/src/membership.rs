@@ -1,6 +1,6 @@
 //! Fences and unfences brokers, and updates the affected partitions.
 
-use ottla_machine::{NodeId, planted};
+use ottla_machine::{NodeId, plant};
 use ottla_metadata::{Broker, Image, Partition, Topic};
 use ottla_protocol::messages::{
     BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord,
@@ -62,8 +62,9 @@ pub(crate) fn unfence(draft: &mut Draft, at: &At<'_>, broker: &Broker) {
     };
     draft.push(MetadataRecord::BrokerRegistrationChange(cordoned));
     each_partition(draft, at, None, |partition, rules| {
-        let stays = planted!(at.view.switch, "leaderless-although-a-replica-is-back");
-        let mut record = match partition.has_leader() || stays {
+        let has_leader = partition.has_leader();
+        plant!(at.view.switch, "leaderless-although-a-replica-is-back" => let has_leader = true);
+        let mut record = match has_leader {
             true => None,
             false => change(partition, &partition.isr, rules),
         };
@@ -166,11 +167,12 @@ fn each_partition(
 /// What holds for the partitions of a topic.
 pub(crate) fn rules<'a>(image: &'a Image, at: &At<'_>, topic: &Topic) -> Rules<'a> {
     let layers = image.layers(Some(&topic.name), at.view.node, &at.view.statics);
+    let unclean = layers.is("unclean.leader.election.enable");
+    plant!(at.view.switch, "any-replica-elected" => let unclean = true);
     Rules {
         min_isr: usize::try_from(layers.integer("min.insync.replicas")).unwrap_or(1),
         elr: image.feature(ELR_VERSION) > 0,
-        unclean: layers.is("unclean.leader.election.enable")
-            || planted!(at.view.switch, "any-replica-elected"),
+        unclean,
         may_lead: &|_| false,
         stopped_uncleanly: None,
         image,

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{NodeId, Rng};
+use ottla_machine::{NodeId, Rng, Switch, plant};
 use ottla_metadata::{Broker, Image, Partition};
 use ottla_protocol::messages::PartitionRecord;
 use ottla_protocol::{ErrorCode, Uuid};
@@ -24,6 +24,7 @@ pub(crate) fn spread(
     count: usize,
     replication_factor: i16,
     rng: &mut Rng,
+    switch: Switch,
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let refused = |why: String| {
         let why = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
@@ -39,7 +40,7 @@ pub(crate) fn spread(
     if !image.brokers().any(|broker| broker.is_active()) {
         return refused("All brokers are currently fenced or in controlled shutdown.".to_owned());
     }
-    let mut placer = Placer::new(image, rng);
+    let mut placer = Placer::new(image, rng, switch);
     for partition in existing {
         placer.count(&partition.replicas);
     }
@@ -57,15 +58,18 @@ struct Placer<'a> {
     racks_are_even: bool,
     leaders: BTreeMap<NodeId, usize>,
     followers: BTreeMap<NodeId, usize>,
+    switch: Switch,
 }
 
 impl<'a> Placer<'a> {
-    fn new(image: &'a Image, rng: &mut Rng) -> Placer<'a> {
+    fn new(image: &'a Image, rng: &mut Rng, switch: Switch) -> Placer<'a> {
         let mut racks: BTreeMap<&str, Vec<&Broker>> = BTreeMap::new();
         let mut fenced: Vec<&Broker> = Vec::new();
         for broker in image.brokers() {
+            let rack = rack(broker);
+            plant!(switch, "placement-ignores-racks" => let rack = "");
             match broker.is_active() {
-                true => racks.entry(rack(broker)).or_default().push(broker),
+                true => racks.entry(rack).or_default().push(broker),
                 false => fenced.push(broker),
             }
         }
@@ -84,6 +88,7 @@ impl<'a> Placer<'a> {
             racks_are_even: racks.values().all(|brokers| brokers.len() == largest),
             leaders: BTreeMap::new(),
             followers: BTreeMap::new(),
+            switch,
         }
     }
 
@@ -110,6 +115,7 @@ impl<'a> Placer<'a> {
             let cost = |at: &usize| {
                 let broker = candidates[*at];
                 let in_rack = in_rack.get(rack(broker));
+                plant!(self.switch, "placement-ignores-racks" => let in_rack = None);
                 let load = self.followers.get(&broker.id);
                 let load = load.filter(|_| !self.racks_are_even && broker.is_active());
                 (in_rack.is_some(), !broker.is_active(), in_rack, load)

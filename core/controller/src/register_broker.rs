@@ -6,7 +6,7 @@
 //! last known leader. An incarnation that was never unfenced has promised nothing, so the shutdown
 //! of the one before it counts. (Kafka treats a broker that is killed during restart as unclean.)
 
-use ottla_machine::planted;
+use ottla_machine::plant;
 use ottla_metadata::Broker;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataRecord;
@@ -119,7 +119,8 @@ fn retire(
         fence(draft, old.id, old.epoch);
     }
     let clean = [old.epoch, old.served_epoch].contains(&new.previous_epoch);
-    if !clean && !planted!(at.view.switch, "unclean-broker-stays-eligible") {
+    plant!(at.view.switch, "unclean-broker-stays-eligible" => let clean = true);
+    if !clean {
         leave(draft, at, old.id, true);
     }
     Ok(())

@@ -10,7 +10,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{NodeId, Switch, planted};
+use ottla_machine::{NodeId, Switch, plant};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
@@ -105,9 +105,8 @@ impl SnapshotRecords {
             Part::Topics => self.step_topic(records),
             Part::Configs => self.step_config(records),
             Part::ProducerIds => {
-                if !planted!(self.switch, "snapshot-without-producer-ids") {
-                    self.image.print_producer_ids(records);
-                }
+                plant!(self.switch, "snapshot-without-producer-ids" => return false);
+                self.image.print_producer_ids(records);
                 false
             }
             Part::Kept(record) => self.step_kept(record, records),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, planted};
+use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use super::messages::{ClassicGroupState, Response};
@@ -33,9 +33,7 @@ pub(super) fn delete<E: Emit>(
 
 fn forget<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGroup) {
     for (topic, partition) in turn.hard.committed_of(group) {
-        if planted!(turn.fx, "deleted-group-keeps-its-offsets") {
-            break;
-        }
+        plant!(turn.fx, "deleted-group-keeps-its-offsets" => break);
         turn.append(Record::Commit {
             group: Arc::clone(group),
             topic,

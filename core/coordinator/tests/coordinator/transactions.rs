@@ -452,7 +452,7 @@ fn whoever_waits_for_an_end_waits_for_a_moment_only() {
     world.say(add(FIRST));
     world.say(end(FIRST, true, 2));
     let ticket = world.ask(add(SECOND));
-    world.pass(ottla_coordinator::transaction::limits::PATIENCE_MS);
+    world.pass(ottla_coordinator::transaction::limits::MARKER_WAIT_MS);
     let later = Response::Refused(ErrorCode::ConcurrentTransactions);
     assert_eq!(world.told[&ticket], later);
 }

@@ -1,6 +1,6 @@
 //! Heartbeat: keeps a member's session alive and tells it whether to rejoin. Never waits.
 
-use ottla_machine::{Emit, Ticket, planted};
+use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use super::revival::take_up;
@@ -32,18 +32,12 @@ fn hear<E: Emit>(
     if who.generation != membership.generation {
         return Err(ErrorCode::IllegalGeneration);
     }
-    if !planted!(turn.fx, "heartbeat-does-not-prolong-the-session") {
-        membership.touch(turn, &who.member);
-    }
-    match membership.state(turn.metadata(&who.group)) {
+    let result = match membership.state(turn.metadata(&who.group)) {
         ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
-        ClassicGroupState::PreparingRebalance
-            if !planted!(turn.fx, "heartbeat-hides-the-rebalance") =>
-        {
-            Err(ErrorCode::RebalanceInProgress)
-        }
-        ClassicGroupState::PreparingRebalance
-        | ClassicGroupState::CompletingRebalance
-        | ClassicGroupState::Stable => Ok(()),
-    }
+        ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+        ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
+    };
+    plant!(turn.fx, "heartbeat-does-not-prolong-the-session" => return result);
+    membership.touch(turn, &who.member);
+    result
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, planted, sometimes};
+use ottla_machine::{Emit, Ticket, plant, sometimes};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::members::{Member, Membership, Phase};
@@ -101,8 +101,8 @@ impl Membership {
                 known.is_some_and(|it| it.joining.is_some()) || joined.count() < most
             }
             Phase::Joined => {
-                let room = self.members.len() < most;
-                known.is_some() || room || planted!(turn.fx, "group-grows-beyond-its-size")
+                plant!(turn.fx, "group-grows-beyond-its-size" => return true);
+                known.is_some() || self.members.len() < most
             }
         };
         sometimes!(turn.fx, "a group was full", if !accepts);
@@ -135,9 +135,8 @@ impl Membership {
         }
         let instance = join.instance.as_ref();
         let earlier = instance.and_then(|it| self.instances.get(it)).cloned();
-        let stable = self.state(turn.metadata(&self.group)) == ClassicGroupState::Stable;
-        let fences = stable || !planted!(turn.fx, "static-member-fenced-when-stable-only");
-        if let Some(earlier) = earlier.filter(|_| fences) {
+        plant!(turn.fx, "static-member-fenced-when-stable-only" => let earlier = earlier.filter(|_| self.state(turn.metadata(&self.group)) == ClassicGroupState::Stable));
+        if let Some(earlier) = earlier {
             return self.join_in_place_of(turn, ticket, join, &earlier, id);
         }
         if instance.is_some() || !join.requires_member_id {
@@ -182,11 +181,7 @@ impl Membership {
                 let answer = self.current(id, self.is_leader(id));
                 self.tell_current(turn, ticket, id, answer);
             }
-            ClassicGroupState::Stable
-                if same
-                    && (!self.is_leader(id)
-                        || planted!(turn.fx, "leaders-join-does-not-rebalance")) =>
-            {
+            ClassicGroupState::Stable if same && !self.is_leader(id) => {
                 let answer = self.current(id, false);
                 self.tell_current(turn, ticket, id, answer);
             }
@@ -311,9 +306,8 @@ impl Membership {
             member.map(|it| it.assignment.clone()).unwrap_or_default()
         };
         let metadata = self.metadata(assignment);
-        if !planted!(turn.fx, "static-members-new-id-not-stored") {
-            turn.store(&Arc::clone(&self.group), metadata);
-        }
+        turn.store(&Arc::clone(&self.group), metadata);
+        plant!(turn.fx, "static-members-new-id-not-stored" => turn.decision.records.pop());
         if let Some(member) = self.members.get_mut(&id) {
             member.joining = None;
             member.is_new = false;

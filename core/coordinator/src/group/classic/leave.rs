@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, planted};
+use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use super::members::{Membership, Phase};
@@ -32,9 +32,10 @@ pub(in crate::group) fn leave<E: Emit>(
             left.err().unwrap_or(ErrorCode::None)
         })
         .collect();
-    if said.contains(&ErrorCode::None) {
+    let has_left = said.contains(&ErrorCode::None);
+    plant!(turn.fx, "leave-does-not-rebalance" => let has_left = has_left && membership.phase != Phase::Joined);
+    if has_left {
         match membership.phase {
-            Phase::Joined if planted!(turn.fx, "leave-does-not-rebalance") => {}
             Phase::Joined => membership.prepare(turn),
             Phase::Preparing { .. } => membership.complete_if_all_joined(turn),
             Phase::Empty => {}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, planted, quoted, sometimes};
+use ottla_machine::{Emit, Level, quoted, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::members::{Initial, Membership, Phase};
@@ -40,8 +40,7 @@ impl Membership {
         }
         turn.cancel(Timer::Sync(Arc::clone(&self.group)));
         let delay = turn.view.settings.initial_rebalance_delay_ms;
-        let waits = !planted!(turn.fx, "initial-delay-skipped");
-        let initial = (self.phase == Phase::Empty && waits).then(|| Initial {
+        let initial = (self.phase == Phase::Empty).then(|| Initial {
             delay,
             remaining: (self.rebalance_timeout_ms() - delay).max(0),
             added: false,
@@ -186,7 +185,7 @@ impl Membership {
         if raised || renamed {
             turn.store(&Arc::clone(&self.group), metadata);
         }
-        self.generation += i32::from(!planted!(turn.fx, "rebalance-keeps-the-generation"));
+        self.generation += 1;
         raised || renamed
     }
 

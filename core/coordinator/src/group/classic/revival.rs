@@ -4,7 +4,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, planted, sometimes};
+use ottla_machine::{Emit, plant, sometimes};
 
 use super::members::Membership;
 use crate::group::groups::is_foreign;
@@ -27,9 +27,7 @@ pub(in crate::group) fn take_up<'s, E: Emit>(
         }
         let mut membership = Membership::stored(group, stored.metadata.as_deref());
         for id in membership.members.keys().cloned().collect::<Vec<_>>() {
-            if planted!(turn.fx, "loaded-members-have-no-session") {
-                break;
-            }
+            plant!(turn.fx, "loaded-members-have-no-session" => break);
             membership.touch(turn, &id);
         }
         let unassigned = stored

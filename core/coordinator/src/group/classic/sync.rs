@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, Ticket, planted, sometimes};
+use ottla_machine::{Emit, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::members::Membership;
@@ -125,9 +125,8 @@ impl Membership {
         turn.store(&Arc::clone(&self.group), metadata);
         let mut late = false;
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            let old = turn.metadata(&self.group).and_then(|it| it.member(&id));
-            let old = old.filter(|_| planted!(turn.fx, "sync-answers-the-old-assignment"));
-            let given = old.map_or_else(|| assignment(&id), |it| it.assignment.clone());
+            let given = assignment(&id);
+            plant!(turn.fx, "sync-answers-the-old-assignment" => let given = turn.metadata(&self.group).and_then(|it| it.member(&id)).map_or(given, |it| it.assignment.clone()));
             let synced = self.synced(given);
             let Some(member) = self.members.get_mut(&id) else {
                 continue;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, planted, sometimes};
+use ottla_machine::{Emit, plant, sometimes};
 
 use super::members::{Membership, Phase};
 use crate::group::soft::GroupSoftState;
@@ -54,8 +54,8 @@ pub(in crate::group) fn sync_expired<E: Emit>(
     };
     let late = membership.members.iter().filter(|(_, it)| it.owes_sync);
     let late: Vec<Arc<str>> = late.map(|(id, _)| Arc::clone(id)).collect();
-    let gives_up = !planted!(turn.fx, "missing-sync-waited-for-forever");
-    if membership.phase == Phase::Joined && !late.is_empty() && gives_up {
+    plant!(turn.fx, "missing-sync-waited-for-forever" => return);
+    if membership.phase == Phase::Joined && !late.is_empty() {
         sometimes!(turn.fx, "a member never asked for its assignment");
         for id in &late {
             membership.note_member(turn, id, "was removed: it never asked for its assignment");
@@ -94,9 +94,6 @@ impl Membership {
     }
 
     fn expire_pending<E: Emit>(&mut self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
-        if planted!(turn.fx, "pending-member-never-expires") {
-            return;
-        }
         sometimes!(turn.fx, "a member did not come again with its id");
         self.remove(turn, id);
         self.complete_if_all_joined(turn);

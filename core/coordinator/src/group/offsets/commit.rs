@@ -1,7 +1,7 @@
 //! OffsetCommit: accepts offsets from a member of the current generation, or from any client while
 //! the group is empty.
 
-use ottla_machine::{Emit, Offset, Ticket, planted};
+use ottla_machine::{Emit, Offset, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::group::classic::take_up;
@@ -26,8 +26,7 @@ pub(in crate::group) fn commit<E: Emit>(
         retention => now.saturating_add(retention),
     };
     let transaction = commit.transaction.as_ref();
-    let transaction =
-        transaction.filter(|_| !planted!(turn.fx, "offset-counts-before-its-transaction"));
+    plant!(turn.fx, "offset-counts-before-its-transaction" => let transaction = None);
     turn.decision.producer = transaction.map(|(_, producer)| *producer);
     let most = turn.view.settings.offset_metadata_max_bytes;
     let mut said = Vec::with_capacity(commit.commits.len());
@@ -61,9 +60,7 @@ pub(in crate::group) fn commit<E: Emit>(
             }),
         });
     }
-    if planted!(turn.fx, "commit-answered-before-durable") {
-        return turn.answer(ticket, Response::Committed(Ok(said)));
-    }
+    plant!(turn.fx, "commit-answered-before-durable" => return turn.answer(ticket, Response::Committed(Ok(said))));
     turn.answer_with_own_records(ticket, Response::Committed(Ok(said)));
 }
 
@@ -94,11 +91,10 @@ fn judge<E: Emit>(
         return Err(ErrorCode::UnknownMemberId);
     }
     let membership = take_up(soft, turn, &who.group).ok_or(ErrorCode::UnknownMemberId)?;
-    if !planted!(turn.fx, "commit-of-anybody-taken") {
-        membership.validate(&who.member, who.instance.as_deref())?;
-    }
-    let current = who.generation == membership.generation;
-    if !current && !planted!(turn.fx, "commit-of-an-old-generation-taken") {
+    membership.validate(&who.member, who.instance.as_deref())?;
+    let generation = who.generation;
+    plant!(turn.fx, "commit-of-an-old-generation-taken" => let generation = membership.generation);
+    if generation != membership.generation {
         return Err(ErrorCode::IllegalGeneration);
     }
     if state == ClassicGroupState::CompletingRebalance && !transactional {

@@ -13,7 +13,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, planted, sometimes};
+use ottla_machine::{Emit, plant, sometimes};
 
 use super::fetch::is_current;
 use super::reads;
@@ -45,9 +45,8 @@ pub(in crate::group) fn expire<E: Emit>(soft: &mut GroupSoftState, turn: &mut Tu
         }
         None => {
             let check = turn.view.settings.offsets_retention_check_interval_ms;
-            if !planted!(turn.fx, "expired-offsets-looked-for-once") {
-                turn.set(Timer::Expiry, check);
-            }
+            plant!(turn.fx, "expired-offsets-looked-for-once" => return);
+            turn.set(Timer::Expiry, check);
         }
     }
 }
@@ -180,7 +179,6 @@ impl Here<'_> {
         if !is_current(turn.view, topic, commit) {
             return true;
         }
-        let read = read && !planted!(turn.fx, "offsets-expire-while-they-are-read");
         self.quest == Quest::Expired && !read && has_expired(turn, self.state, self.stored, commit)
     }
 }
@@ -233,9 +231,9 @@ fn has_expired<E: Emit>(
     let now = turn.wall();
     match commit.expire_timestamp {
         -1 => {
-            let early = planted!(turn.fx, "offsets-expire-early");
-            let kept = turn.view.settings.offsets_retention_ms / if early { 4 } else { 1 };
-            now.saturating_sub(since) >= kept
+            let retention_ms = turn.view.settings.offsets_retention_ms;
+            plant!(turn.fx, "offsets-expire-early" => let retention_ms = retention_ms / 4);
+            now.saturating_sub(since) >= retention_ms
         }
         at => now >= at,
     }

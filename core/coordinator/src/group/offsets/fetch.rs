@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, planted};
+use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
@@ -19,7 +19,7 @@ pub(in crate::group) fn fetch<E: Emit>(
     require_stable: bool,
 ) {
     let stored = turn.stored(group);
-    let require_stable = require_stable && !planted!(turn.fx, "unstable-offset-shown");
+    plant!(turn.fx, "unstable-offset-shown" => let require_stable = false);
     let open =
         |topic: &str, partition| require_stable && turn.hard.has_pending(group, topic, partition);
     let say = |topic: &str, partition, commit: Option<&CommittedOffset>| {
@@ -52,9 +52,7 @@ pub(in crate::group) fn fetch<E: Emit>(
             })
             .collect(),
     };
-    if planted!(turn.fx, "uncommitted-offset-shown") {
-        return turn.answer(ticket, Response::Offsets(all));
-    }
+    plant!(turn.fx, "uncommitted-offset-shown" => return turn.answer(ticket, Response::Offsets(all)));
     turn.answer_of(group, ticket, Response::Offsets(all));
 }
 
