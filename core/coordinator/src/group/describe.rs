@@ -5,23 +5,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_machine::{Emit, Ticket};
 
-use super::classic::Membership;
-use super::groups::is_foreign;
+use super::classic::{ClassicGroups, Membership};
 use super::messages::{
     ClassicGroupDescription, ClassicGroupState, DescribeError, DescribedMember, Response,
 };
 use super::record::ClassicGroupMetadata;
-use super::soft::{GroupSoftState, state_of};
+use super::status::state_of;
+use super::stored::StoredGroup;
 use super::turn::Turn;
 
 pub(super) fn describe<E: Emit>(
-    soft: &GroupSoftState,
+    classic: &ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
 ) {
-    let foreign = is_foreign(turn.stored(group));
-    let described = look(soft, turn, group).map(Box::new);
+    let foreign = turn.stored(group).is_some_and(StoredGroup::is_modern);
+    let described = look(classic, turn, group).map(Box::new);
     let described = described.ok_or(match foreign {
         true => DescribeError::OtherKind,
         false => DescribeError::NotFound,
@@ -30,17 +30,17 @@ pub(super) fn describe<E: Emit>(
 }
 
 fn look<E>(
-    soft: &GroupSoftState,
+    classic: &ClassicGroups,
     turn: &Turn<'_, E>,
     group: &str,
 ) -> Option<ClassicGroupDescription> {
     let stored = turn.hard.group(group);
-    if is_foreign(stored) {
+    if stored.is_some_and(StoredGroup::is_modern) {
         return None;
     }
-    let state = state_of(soft, turn, group)?;
+    let state = state_of(classic, turn, group)?;
     let metadata = stored.and_then(|it| it.metadata.as_deref());
-    let membership = soft.memberships.get(group);
+    let membership = classic.by_id.get(group);
     let none = ClassicGroupDescription {
         state,
         protocol_type: Arc::default(),

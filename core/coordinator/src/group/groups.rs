@@ -1,26 +1,17 @@
-//! The groups of one `__consumer_offsets` partition as replicated state: log replay and request
-//! dispatch.
+//! The hard state of the group coordinator: the replay of one `__consumer_offsets` partition.
 //!
-//! - G1: hard state comes only from records. A transactional commit takes effect at its marker.
-//! - G2: of two commits for one partition, the one written later wins, transactional or not.
-//! - G3: a commit creates a classic group, even in an open transaction. The group remains, without
+//! - State comes only from records. A transactional commit takes effect at its marker.
+//! - Of two commits for one partition, the one written later wins, transactional or not.
+//! - A commit creates a classic group, even in an open transaction. The group remains, without
 //!   members, after its last commit is removed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 
-use ottla_machine::{
-    Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, ProducerId, Replicated, Ticket,
-};
+use ottla_machine::{Offset, ProducerId};
 
-use super::messages::{Request, Response};
 use super::record::Record;
-use super::soft::{GroupSoftState, Place};
 use super::stored::{self, StoredGroup, Topics};
-use super::turn::Turn;
-use super::view::{GroupView, Timer};
-use super::{classic, consumers, delete, describe, list, offsets};
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -95,7 +86,7 @@ impl Groups {
         })
     }
 
-    fn apply(&mut self, offset: Offset, producer: Option<ProducerId>, record: &Record) {
+    pub(super) fn apply(&mut self, offset: Offset, producer: Option<ProducerId>, record: &Record) {
         let Some(group) = record.group() else {
             return;
         };
@@ -171,7 +162,7 @@ impl Groups {
         }
     }
 
-    fn end_transaction(&mut self, offset: Offset, producer: ProducerId, commit: bool) {
+    pub(super) fn end_transaction(&mut self, offset: Offset, producer: ProducerId, commit: bool) {
         let groups = self.pending.remove(&producer).unwrap_or_default();
         if !commit {
             return;
@@ -189,107 +180,4 @@ impl Groups {
             }
         }
     }
-
-    fn on_request<E: Emit>(
-        soft: &mut GroupSoftState,
-        turn: &mut Turn<'_, E>,
-        ticket: Ticket,
-        request: Request,
-    ) {
-        match request {
-            Request::Join(join) => classic::join(soft, turn, ticket, *join),
-            Request::Sync(sync) => classic::sync(soft, turn, ticket, *sync),
-            Request::Heartbeat(identity) => classic::heartbeat(soft, turn, ticket, &identity),
-            Request::Leave { group, members } => {
-                classic::leave(soft, turn, ticket, &group, &members);
-            }
-            Request::Commit(commit) => offsets::commit(soft, turn, ticket, *commit),
-            Request::FetchOffsets {
-                group,
-                topics,
-                require_stable,
-            } => offsets::fetch(turn, ticket, &group, topics, require_stable),
-            Request::DeleteOffsets { group, topics } => {
-                offsets::delete(soft, turn, ticket, &group, &topics);
-            }
-            Request::Describe(group) => describe::describe(soft, turn, ticket, &group),
-            Request::DescribeConsumers(group) => consumers::describe(turn, ticket, &group),
-            Request::List { states, kinds } => list::list(soft, turn, ticket, states, kinds),
-            Request::Delete(group) => delete::delete(soft, turn, ticket, &group),
-        }
-    }
-}
-
-impl Replicated for Groups {
-    type Request = Request;
-    type Response = Response;
-    type Record = Record;
-    type View = GroupView;
-    type Soft = GroupSoftState;
-    type Call = Infallible;
-    type Timer = Timer;
-    type Job = NoJob;
-
-    fn begin(&self, now: Now, view: &GroupView) -> (GroupSoftState, Deadlines<Groups>) {
-        let check = view.settings.offsets_retention_check_interval_ms;
-        let deadlines = vec![
-            (Timer::Revival, Some(now.mono)),
-            (Timer::Expiry, Some(now.mono.after_ms(check))),
-        ];
-        (GroupSoftState::new(view.rng.clone()), deadlines)
-    }
-
-    fn decide(
-        &self,
-        soft: &mut GroupSoftState,
-        now: Now,
-        view: &GroupView,
-        cause: Cause<Groups>,
-        fx: &mut impl Emit,
-    ) -> Decision<Groups> {
-        let mut turn = Turn::new(now, view, self, fx);
-        match cause {
-            Cause::Request(ticket, request) => Groups::on_request(soft, &mut turn, ticket, request),
-            Cause::Expired(Timer::Member(group, member)) => {
-                classic::member_expired(soft, &mut turn, &group, &member);
-            }
-            Cause::Expired(Timer::Join(group)) => classic::join_expired(soft, &mut turn, &group),
-            Cause::Expired(Timer::Sync(group)) => classic::sync_expired(soft, &mut turn, &group),
-            Cause::Expired(Timer::Expiry) => offsets::expire(soft, &mut turn),
-            Cause::Expired(Timer::Deletion) => offsets::forget_deleted(soft, &mut turn),
-            Cause::Expired(Timer::Revival) => classic::revive(soft, &mut turn),
-            Cause::Expired(Timer::Absent(group)) => delete::forget_members(&mut turn, &group),
-            Cause::Expired(Timer::List(ticket)) => list::list_on(soft, &mut turn, ticket),
-            // A topic is gone: so are its commits.
-            Cause::ViewChanged => {
-                soft.forgetting = Place::default();
-                turn.go_on(Timer::Deletion);
-            }
-            Cause::Returned(never) => match never {},
-            Cause::Computed(never) => match never {},
-        }
-        turn.decision
-    }
-
-    fn replay(&mut self, offset: Offset, entry: Entry<&Record>) {
-        match entry {
-            Entry::Record { producer, record } => {
-                self.apply(offset, producer.map(|(id, _)| id), record);
-            }
-            Entry::Marker { producer, commit } => {
-                self.end_transaction(offset, producer.0, commit);
-            }
-        }
-    }
-
-    fn committed(&self, _: &mut GroupSoftState, _: Offset, _: &mut Vec<Infallible>) {}
-
-    fn waiting(soft: &GroupSoftState) -> Vec<Ticket> {
-        soft.waiting()
-    }
-}
-
-/// Why a request finds no answer with a group of another kind.
-pub(super) fn is_foreign(stored: Option<&StoredGroup>) -> bool {
-    stored.is_some_and(|stored| stored.kept.is_some())
 }

@@ -1,17 +1,18 @@
 //! ListGroups: lists groups of every type in bounded slices. A group that exists throughout the
 //! listing appears exactly once.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_machine::{Emit, Ticket, sometimes};
 
-use super::classic::Membership;
-use super::consumers;
+use super::classic::{ClassicGroups, Membership};
+use super::consumer;
 use super::limits;
 use super::messages::{GroupListing, Response};
 use super::record::GroupType;
-use super::soft::{GroupSoftState, state};
+use super::status::state;
 use super::stored::StoredGroup;
 use super::turn::Turn;
 use super::view::Timer;
@@ -27,7 +28,8 @@ pub(super) struct Listing {
 }
 
 pub(super) fn list<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &ClassicGroups,
+    listings: &mut BTreeMap<Ticket, Listing>,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     states: Vec<String>,
@@ -39,19 +41,25 @@ pub(super) fn list<E: Emit>(
         after: None,
         found: Vec::new(),
     };
-    go_on(soft, turn, ticket, listing);
+    scan_slice(classic, listings, turn, ticket, listing);
 }
 
 /// The next groups of a list.
-pub(super) fn list_on<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, ticket: Ticket) {
-    if let Some(listing) = soft.listings.remove(&ticket) {
+pub(super) fn list_on<E: Emit>(
+    classic: &ClassicGroups,
+    listings: &mut BTreeMap<Ticket, Listing>,
+    turn: &mut Turn<'_, E>,
+    ticket: Ticket,
+) {
+    if let Some(listing) = listings.remove(&ticket) {
         sometimes!(turn.fx, "a list of groups took several looks");
-        go_on(soft, turn, ticket, listing);
+        scan_slice(classic, listings, turn, ticket, listing);
     }
 }
 
-fn go_on<E: Emit>(
-    soft: &mut GroupSoftState,
+fn scan_slice<E: Emit>(
+    classic: &ClassicGroups,
+    listings: &mut BTreeMap<Ticket, Listing>,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     mut listing: Listing,
@@ -60,7 +68,7 @@ fn go_on<E: Emit>(
     let after = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
     let range = (after, Bound::Unbounded);
     let mut known = turn.hard.groups().range::<str, _>(range).peekable();
-    let mut here = soft.memberships.range::<str, _>(range).peekable();
+    let mut here = classic.by_id.range::<str, _>(range).peekable();
     for _ in 0..limits::LISTED.of(turn.view.switch) {
         let first = known.peek().map(|(group, _)| *group);
         let first = first
@@ -79,7 +87,7 @@ fn go_on<E: Emit>(
         // Of all groups at once: it waits for all that is not committed.
         return turn.answer_with_records(ticket, Response::Listed(listing.found));
     }
-    soft.listings.insert(ticket, listing);
+    listings.insert(ticket, listing);
     turn.go_on(Timer::List(ticket));
 }
 
@@ -94,7 +102,7 @@ impl Listing {
         if !self.kinds.is_empty() && !self.kinds.iter().any(|it| it == kind.name()) {
             return;
         }
-        let state = match stored.and_then(consumers::progress_of) {
+        let state = match stored.and_then(consumer::progress_of) {
             Some(progress) => Some(progress.name()),
             None => state(stored, membership).map(|it| it.name()),
         };

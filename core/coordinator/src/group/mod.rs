@@ -1,20 +1,36 @@
 //! The group coordinator: membership and committed offsets.
 //!
-//! `groups` is the replicated state and dispatches requests. `stored` is a group's state in the
-//! log, `classic` handles live membership and rebalances, `consumers` describes KIP-848 groups from
-//! their records, and `offsets` handles commits. Each request type has its own file.
+//! The modules form layers, and each imports only from the rows below it:
+//!
+//! | Layer | Modules |
+//! |---|---|
+//! | Dispatch | `coordinator`, and `soft`, which combines the soft state of the modules below |
+//! | Operations on groups of any type | `offsets`, `describe`, `list`, `delete`, `restore` |
+//! | Queries across protocols | `status` |
+//! | Protocols | `classic`, `consumer` |
+//! | Shared by consumer, share and streams groups | `modern` |
+//! | The context of one decision | `turn` |
+//! | Hard state | `groups`, `stored` |
+//! | Data | `record`, `messages`, `view`, `limits` |
+//!
+//! A new group protocol is a directory beside `classic`. It owns its soft state and its handlers,
+//! and is wired into `coordinator`, `restore` and `status`.
 
 mod classic;
-mod consumers;
+mod consumer;
+mod coordinator;
 mod delete;
 mod describe;
 mod groups;
 pub mod limits;
 mod list;
 mod messages;
+mod modern;
 mod offsets;
 mod record;
+mod restore;
 mod soft;
+mod status;
 mod stored;
 mod turn;
 mod view;

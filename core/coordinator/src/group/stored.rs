@@ -68,6 +68,11 @@ impl StoredGroup {
             .map_or(GroupType::Classic, |kept| kept.kind)
     }
 
+    /// Whether this is a consumer, share or streams group.
+    pub(super) fn is_modern(&self) -> bool {
+        self.kept.is_some()
+    }
+
     /// The commit of a partition.
     pub fn commit(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.topics.get(topic)?.get(&partition)

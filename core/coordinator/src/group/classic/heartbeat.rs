@@ -3,31 +3,32 @@
 use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
-use super::revival::take_up;
+use super::groups::ClassicGroups;
 use crate::group::messages::{ClassicGroupState, MemberIdentity, Response};
-use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn heartbeat<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     who: &MemberIdentity,
 ) {
-    let heard = hear(soft, turn, who);
+    let heard = hear(classic, turn, who);
     turn.answer(ticket, Response::Heartbeat(heard));
-    soft.drop_if_idle(turn, &who.group);
+    classic.drop_if_idle(turn, &who.group);
 }
 
 fn hear<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     who: &MemberIdentity,
 ) -> Result<(), ErrorCode> {
     if who.group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let membership = take_up(soft, turn, &who.group).ok_or(ErrorCode::UnknownMemberId)?;
+    let membership = classic
+        .get_or_restore(turn, &who.group)
+        .ok_or(ErrorCode::UnknownMemberId)?;
     membership.validate(&who.member, who.instance.as_deref())?;
     if who.generation != membership.generation {
         return Err(ErrorCode::IllegalGeneration);

@@ -5,18 +5,16 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, plant, sometimes};
 use ottla_protocol::{ErrorCode, Uuid};
 
+use super::groups::ClassicGroups;
 use super::members::{Member, Membership, Phase};
-use super::revival::take_up;
-use crate::group::delete::forget_kept;
-use crate::group::limits;
 use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult, Response};
 use crate::group::record::ClassicGroupMetadata;
-use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
+use crate::group::{limits, modern};
 
 pub(in crate::group) fn join<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     join: JoinGroup,
@@ -29,15 +27,15 @@ pub(in crate::group) fn join<E: Emit>(
         let error = ErrorCode::InconsistentGroupProtocol;
         return turn.joined(ticket, JoinGroupResult::refused(error, ""));
     }
-    let new_id = new_member_id(soft, &join);
-    let is_known = take_up(soft, turn, &join.group).is_some();
+    let new_id = new_member_id(classic, &join);
+    let is_known = classic.get_or_restore(turn, &join.group).is_some();
     if !is_known && !join.member.is_empty() {
         let error = ErrorCode::UnknownMemberId;
         return turn.joined(ticket, JoinGroupResult::refused(error, &join.member));
     }
     let group = Arc::clone(&join.group);
-    let membership = soft
-        .memberships
+    let membership = classic
+        .by_id
         .entry(Arc::clone(&group))
         .or_insert_with(|| Membership::stored(&group, None));
     if !membership.accepts(turn, &join.member) {
@@ -51,7 +49,7 @@ pub(in crate::group) fn join<E: Emit>(
         membership.join_again(turn, ticket, &join);
     }
     membership.check();
-    soft.drop_if_idle(turn, &group);
+    classic.drop_if_idle(turn, &group);
 }
 
 fn judge<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCode> {
@@ -67,12 +65,12 @@ fn judge<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCode> {
 }
 
 /// `client-uuid`, or `instance-uuid`.
-fn new_member_id(soft: &mut GroupSoftState, join: &JoinGroup) -> Arc<str> {
+fn new_member_id(classic: &mut ClassicGroups, join: &JoinGroup) -> Arc<str> {
     if !join.member.is_empty() {
         return Arc::clone(&join.member);
     }
     let prefix = join.instance.as_ref().unwrap_or(&join.client_id);
-    let id = Uuid::from_random(soft.rng.next_16());
+    let id = Uuid::from_random(classic.rng.next_16());
     format!("{prefix}-{}", hyphenated(id)).into()
 }
 
@@ -124,7 +122,7 @@ impl Membership {
         let gives_way = stored.filter(|it| it.kept.is_some());
         let is_new = stored.is_none() || gives_way.is_some();
         if let Some(stored) = gives_way {
-            forget_kept(turn, &self.group, stored, |_| true);
+            modern::write_tombstones(turn, &self.group, stored, |_| true);
         }
         if is_new {
             let metadata = ClassicGroupMetadata {

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
+use super::groups::ClassicGroups;
 use super::members::{Membership, Phase};
-use super::revival::take_up;
 use crate::group::messages::Response;
-use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn leave<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
@@ -21,7 +20,7 @@ pub(in crate::group) fn leave<E: Emit>(
     if group.is_empty() {
         return turn.answer(ticket, Response::Refused(ErrorCode::InvalidGroupId));
     }
-    let Some(membership) = take_up(soft, turn, group) else {
+    let Some(membership) = classic.get_or_restore(turn, group) else {
         let unknown = vec![ErrorCode::UnknownMemberId; members.len()];
         return turn.answer(ticket, Response::Left(unknown));
     };
@@ -43,7 +42,7 @@ pub(in crate::group) fn leave<E: Emit>(
     }
     membership.check();
     turn.answer_with_own_records(ticket, Response::Left(said));
-    soft.drop_if_idle(turn, group);
+    classic.drop_if_idle(turn, group);
 }
 
 impl Membership {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_machine::{Emit, Level, Ticket, quoted};
 use ottla_protocol::ErrorCode;
 
-use super::reads::Reads;
+use super::subscriptions::Reads;
 use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult};
 use crate::group::record::{CONSUMER, ClassicGroupMetadata, StoredMember};
 use crate::group::turn::Turn;

@@ -17,21 +17,21 @@
 //! - M3: a group instance id maps to one member. Its previous holder is fenced immediately.
 //! - M4: the leader is a member.
 
+mod groups;
 mod heartbeat;
 mod join;
 mod leave;
 mod members;
-mod reads;
 mod rebalance;
-mod revival;
+mod subscriptions;
 mod sync;
 mod timeouts;
 
+pub(super) use groups::ClassicGroups;
 pub(super) use heartbeat::heartbeat;
 pub(super) use join::join;
 pub(super) use leave::leave;
 pub(super) use members::Membership;
-pub(super) use reads::Reads;
-pub(super) use revival::{revive, take_up};
+pub(super) use subscriptions::Reads;
 pub(super) use sync::sync;
 pub(super) use timeouts::{join_expired, member_expired, sync_expired};

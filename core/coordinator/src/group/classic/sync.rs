@@ -8,15 +8,14 @@ use bytes::Bytes;
 use ottla_machine::{Emit, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
+use super::groups::ClassicGroups;
 use super::members::Membership;
-use super::revival::take_up;
 use crate::group::messages::{ClassicGroupState, Response, SyncGroup, SyncGroupResult};
-use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
 pub(in crate::group) fn sync<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     sync: SyncGroup,
@@ -25,14 +24,14 @@ pub(in crate::group) fn sync<E: Emit>(
     if group.is_empty() {
         return turn.synced(ticket, Err(ErrorCode::InvalidGroupId));
     }
-    let Some(membership) = take_up(soft, turn, &group) else {
+    let Some(membership) = classic.get_or_restore(turn, &group) else {
         return turn.synced(ticket, Err(ErrorCode::UnknownMemberId));
     };
     if let Err(error) = membership.sync(turn, ticket, &sync) {
         turn.synced(ticket, Err(error));
     }
     membership.check();
-    soft.drop_if_idle(turn, &group);
+    classic.drop_if_idle(turn, &group);
 }
 
 impl Membership {

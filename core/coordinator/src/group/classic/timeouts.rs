@@ -4,32 +4,32 @@ use std::sync::Arc;
 
 use ottla_machine::{Emit, plant, sometimes};
 
+use super::groups::ClassicGroups;
 use super::members::{Membership, Phase};
-use crate::group::soft::GroupSoftState;
 use crate::group::turn::Turn;
 
 /// A member has been silent for its session, or has not come again with its id.
 pub(in crate::group) fn member_expired<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
     id: &Arc<str>,
 ) {
-    let Some(membership) = soft.memberships.get_mut(group) else {
+    let Some(membership) = classic.by_id.get_mut(group) else {
         return;
     };
     membership.expire(turn, id);
     membership.check();
-    soft.drop_if_idle(turn, group);
+    classic.drop_if_idle(turn, group);
 }
 
 /// The members of a group have had time enough to join.
 pub(in crate::group) fn join_expired<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) {
-    let Some(membership) = soft.memberships.get_mut(group) else {
+    let Some(membership) = classic.by_id.get_mut(group) else {
         return;
     };
     match membership.phase {
@@ -40,16 +40,16 @@ pub(in crate::group) fn join_expired<E: Emit>(
         Phase::Empty | Phase::Joined => {}
     }
     membership.check();
-    soft.drop_if_idle(turn, group);
+    classic.drop_if_idle(turn, group);
 }
 
 /// The members of a generation have had time enough to ask for their assignments.
 pub(in crate::group) fn sync_expired<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) {
-    let Some(membership) = soft.memberships.get_mut(group) else {
+    let Some(membership) = classic.by_id.get_mut(group) else {
         return;
     };
     let late = membership.members.iter().filter(|(_, it)| it.owes_sync);
@@ -64,7 +64,7 @@ pub(in crate::group) fn sync_expired<E: Emit>(
         membership.prepare(turn);
     }
     membership.check();
-    soft.drop_if_idle(turn, group);
+    classic.drop_if_idle(turn, group);
 }
 
 impl Membership {

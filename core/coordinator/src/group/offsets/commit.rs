@@ -4,20 +4,20 @@
 use ottla_machine::{Emit, Offset, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
-use crate::group::classic::take_up;
-use crate::group::groups::is_foreign;
+use crate::group::classic::ClassicGroups;
 use crate::group::messages::{ClassicGroupState, CommitOffsets, OffsetResult, Response};
 use crate::group::record::{CommittedOffset, Record};
-use crate::group::soft::{GroupSoftState, state_of};
+use crate::group::status::state_of;
+use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn commit<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     commit: CommitOffsets,
 ) {
-    if let Err(error) = judge(soft, turn, &commit) {
+    if let Err(error) = judge(classic, turn, &commit) {
         return turn.answer(ticket, Response::Committed(Err(error)));
     }
     let now = turn.wall();
@@ -65,13 +65,13 @@ pub(in crate::group) fn commit<E: Emit>(
 }
 
 fn judge<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     commit: &CommitOffsets,
 ) -> Result<(), ErrorCode> {
     let who = &commit.identity;
     let by_nobody = who.generation < 0;
-    let Some(state) = state_of(soft, turn, &who.group) else {
+    let Some(state) = state_of(classic, turn, &who.group) else {
         return match by_nobody {
             true => Ok(()),
             false if commit.knows_group_not_found => Err(ErrorCode::GroupIdNotFound),
@@ -87,10 +87,12 @@ fn judge<E: Emit>(
         // Whoever commits with a transaction was fenced by its producer's epoch before there were members in this request (KIP-447).
         return Ok(());
     }
-    if is_foreign(turn.stored(&who.group)) {
+    if turn.stored(&who.group).is_some_and(StoredGroup::is_modern) {
         return Err(ErrorCode::UnknownMemberId);
     }
-    let membership = take_up(soft, turn, &who.group).ok_or(ErrorCode::UnknownMemberId)?;
+    let membership = classic
+        .get_or_restore(turn, &who.group)
+        .ok_or(ErrorCode::UnknownMemberId)?;
     membership.validate(&who.member, who.instance.as_deref())?;
     let generation = who.generation;
     plant!(turn.fx, "commit-of-an-old-generation-taken" => let generation = membership.generation);

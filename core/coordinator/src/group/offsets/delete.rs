@@ -5,24 +5,24 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket};
 use ottla_protocol::{ErrorCode, Uuid};
 
-use super::reads;
+use crate::group::classic::ClassicGroups;
 use crate::group::messages::{ClassicGroupState, OffsetResult, Response};
 use crate::group::record::{CONSUMER, Record};
-use crate::group::soft::{GroupSoftState, state_of};
+use crate::group::status::{reads, state_of};
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn delete<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
     topics: &[(Arc<str>, Vec<i32>)],
 ) {
-    if let Err(error) = judge(soft, turn, group) {
+    if let Err(error) = judge(classic, turn, group) {
         return turn.answer_gone(group, ticket, Response::OffsetsDeleted(Err(error)));
     }
     let mut said = Vec::new();
-    let reads = reads(soft.memberships.get(group), turn.stored(group));
+    let reads = reads(classic.by_id.get(group), turn.stored(group));
     for (topic, partitions) in topics {
         let read = reads.has(topic);
         for partition in partitions {
@@ -53,13 +53,13 @@ pub(in crate::group) fn delete<E: Emit>(
     turn.answer_gone(group, ticket, Response::OffsetsDeleted(Ok(said)));
 }
 
-fn judge<E>(soft: &GroupSoftState, turn: &Turn<'_, E>, group: &str) -> Result<(), ErrorCode> {
+fn judge<E>(classic: &ClassicGroups, turn: &Turn<'_, E>, group: &str) -> Result<(), ErrorCode> {
     if group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let state = state_of(soft, turn, group).ok_or(ErrorCode::GroupIdNotFound)?;
+    let state = state_of(classic, turn, group).ok_or(ErrorCode::GroupIdNotFound)?;
     let stored = turn.stored(group);
-    let consumes = match soft.memberships.get(group) {
+    let consumes = match classic.by_id.get(group) {
         Some(membership) => &*membership.protocol_type == CONSUMER,
         None => {
             let metadata = stored.and_then(|it| it.metadata.as_ref());

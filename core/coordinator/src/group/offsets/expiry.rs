@@ -16,15 +16,23 @@ use std::sync::Arc;
 use ottla_machine::{Emit, plant, sometimes};
 
 use super::fetch::is_current;
-use super::reads;
-use crate::group::classic::Reads;
+use crate::group::classic::{ClassicGroups, Reads};
 use crate::group::limits;
 use crate::group::messages::ClassicGroupState;
 use crate::group::record::{CONSUMER, CommittedOffset, Record};
-use crate::group::soft::{GroupSoftState, Place, state};
+use crate::group::status::{reads, state};
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
+
+/// A position in the scan over all committed offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::group) struct ScanCursor {
+    /// The group to continue with; `None` starts at the first.
+    group: Option<Arc<str>>,
+    /// The last topic and partition that was checked in that group.
+    after: Option<(Arc<str>, i32)>,
+}
 
 /// What a walk is after.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,11 +44,15 @@ enum Quest {
 }
 
 /// Goes on with the walk; at its end the next one is due after `offsets.retention.check.interval.ms`.
-pub(in crate::group) fn expire<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
-    let place = std::mem::take(&mut soft.expiring);
-    match walk(soft, turn, place, Quest::Expired) {
+pub(in crate::group) fn expire<E: Emit>(
+    classic: &mut ClassicGroups,
+    cursor: &mut ScanCursor,
+    turn: &mut Turn<'_, E>,
+) {
+    let place = std::mem::take(cursor);
+    match walk(classic, turn, place, Quest::Expired) {
         Some(place) => {
-            soft.expiring = place;
+            *cursor = place;
             turn.go_on(Timer::Expiry);
         }
         None => {
@@ -52,21 +64,25 @@ pub(in crate::group) fn expire<E: Emit>(soft: &mut GroupSoftState, turn: &mut Tu
 }
 
 /// Goes on with the walk that the deletion of a topic has begun.
-pub(in crate::group) fn forget_deleted<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
-    let place = std::mem::take(&mut soft.forgetting);
-    if let Some(place) = walk(soft, turn, place, Quest::Deleted) {
-        soft.forgetting = place;
+pub(in crate::group) fn forget_deleted<E: Emit>(
+    classic: &mut ClassicGroups,
+    cursor: &mut ScanCursor,
+    turn: &mut Turn<'_, E>,
+) {
+    let place = std::mem::take(cursor);
+    if let Some(place) = walk(classic, turn, place, Quest::Deleted) {
+        *cursor = place;
         turn.go_on(Timer::Deletion);
     }
 }
 
 /// Goes on from a place for as long as it may; where the next one goes on, if this was not all.
 fn walk<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
-    mut place: Place,
+    mut place: ScanCursor,
     quest: Quest,
-) -> Option<Place> {
+) -> Option<ScanCursor> {
     turn.decision.atomic = false;
     let mut left = limits::EXPIRY_COMMITS.of(turn.view.switch);
     let mut groups = limits::EXPIRY_GROUPS.of(turn.view.switch);
@@ -78,7 +94,7 @@ fn walk<E: Emit>(
         .range::<str, _>((first, Bound::Unbounded))
     {
         if place.group.as_ref() != Some(group) {
-            place = Place {
+            place = ScanCursor {
                 group: Some(Arc::clone(group)),
                 after: None,
             };
@@ -87,7 +103,7 @@ fn walk<E: Emit>(
             return Some(place);
         }
         groups -= 1;
-        let Some(state) = state(Some(stored), soft.memberships.get(group)) else {
+        let Some(state) = state(Some(stored), classic.by_id.get(group)) else {
             continue;
         };
         let here = Here {
@@ -96,7 +112,7 @@ fn walk<E: Emit>(
             state,
             quest,
             reads: match quest {
-                Quest::Expired => reads(soft.memberships.get(group), Some(stored)),
+                Quest::Expired => reads(classic.by_id.get(group), Some(stored)),
                 Quest::Deleted => Reads::Nothing,
             },
         };
@@ -105,7 +121,7 @@ fn walk<E: Emit>(
             return Some(place);
         }
         if quest == Quest::Expired {
-            forget_group(soft, turn, group, stored, state, holds);
+            forget_group(classic, turn, group, stored, state, holds);
         }
     }
     None
@@ -185,22 +201,22 @@ impl Here<'_> {
 
 /// The group itself goes when nobody is there and nothing is left.
 fn forget_group<E: Emit>(
-    soft: &mut GroupSoftState,
+    classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
     stored: &StoredGroup,
     state: ClassicGroupState,
     holds: bool,
 ) {
-    soft.drop_if_idle(turn, group);
-    let here = soft.memberships.get(group);
+    classic.drop_if_idle(turn, group);
+    let here = classic.by_id.get(group);
     let expects = here.is_some_and(|it| it.expects_members());
     let open = turn.hard.has_open_transaction(group);
     let keeps = holds || expects || open || stored.kept.is_some();
     // A group that had commits alone goes by a record, too, as when it is deleted.
     if state == ClassicGroupState::Empty && !keeps {
         sometimes!(turn.fx, "a group expired");
-        soft.memberships.remove(group);
+        classic.by_id.remove(group);
         turn.append(Record::Group {
             group: Arc::clone(group),
             metadata: None,

@@ -1,5 +1,5 @@
 //! ConsumerGroupDescribe: describes a KIP-848 consumer group from records that another broker
-//! wrote. Members cannot join such a group here, and its sessions do not expire.
+//! wrote.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,14 +9,18 @@ use ottla_protocol::messages::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, GroupRecord,
 };
 
-use super::messages::{
+use crate::group::messages::{
     ConsumerGroupDescription, ConsumerGroupMember, ConsumerGroupState, DescribeError, Response,
 };
-use super::record::GroupType;
-use super::stored::{Kept, StoredGroup};
-use super::turn::Turn;
+use crate::group::record::GroupType;
+use crate::group::stored::{Kept, StoredGroup};
+use crate::group::turn::Turn;
 
-pub(super) fn describe<E: Emit>(turn: &mut Turn<'_, E>, ticket: Ticket, group: &Arc<str>) {
+pub(in crate::group) fn describe<E: Emit>(
+    turn: &mut Turn<'_, E>,
+    ticket: Ticket,
+    group: &Arc<str>,
+) {
     let described = match turn.stored(group) {
         None => Err(DescribeError::NotFound),
         Some(stored) => match of(stored) {
@@ -28,7 +32,7 @@ pub(super) fn describe<E: Emit>(turn: &mut Turn<'_, E>, ticket: Ticket, group: &
 }
 
 /// Where a group is, if it is one of consumers.
-pub(super) fn progress_of(stored: &StoredGroup) -> Option<ConsumerGroupState> {
+pub(in crate::group) fn progress_of(stored: &StoredGroup) -> Option<ConsumerGroupState> {
     Some(Records::read(of(stored)?).progress())
 }
 

@@ -1,0 +1,72 @@
+//! The live classic groups of a leader term. A group is restored from the log when it is first
+//! needed, and its stored members count as alive until their sessions expire.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_machine::{Emit, Rng, Ticket, plant, sometimes};
+
+use super::members::Membership;
+use crate::group::turn::Turn;
+
+/// The soft state of the classic protocol.
+#[derive(Clone, Debug)]
+pub(in crate::group) struct ClassicGroups {
+    /// The groups that have members, pending members, or a generation that the log lacks.
+    pub(in crate::group) by_id: BTreeMap<Arc<str>, Membership>,
+    /// Generates member ids.
+    pub(super) rng: Rng,
+}
+
+impl ClassicGroups {
+    pub(in crate::group) fn new(rng: Rng) -> ClassicGroups {
+        ClassicGroups {
+            by_id: BTreeMap::new(),
+            rng,
+        }
+    }
+
+    /// The live group, restored from the log if necessary. `None` if the group does not exist or
+    /// has another type.
+    pub(in crate::group) fn get_or_restore<E: Emit>(
+        &mut self,
+        turn: &mut Turn<'_, E>,
+        group: &Arc<str>,
+    ) -> Option<&mut Membership> {
+        if !self.by_id.contains_key(group) {
+            let stored = turn.stored(group)?;
+            if stored.is_modern() {
+                return None;
+            }
+            let mut membership = Membership::stored(group, stored.metadata.as_deref());
+            for id in membership.members.keys().cloned().collect::<Vec<_>>() {
+                plant!(turn.fx, "loaded-members-have-no-session" => break);
+                membership.touch(turn, &id);
+            }
+            let unassigned = stored
+                .metadata
+                .as_ref()
+                .is_some_and(|it| it.is_unassigned());
+            sometimes!(turn.fx, "a generation that nobody had assigned was loaded", if unassigned);
+            let too_large = membership.members.len() > turn.view.settings.max_size;
+            if too_large || unassigned {
+                membership.prepare(turn);
+            }
+            self.by_id.insert(Arc::clone(group), membership);
+        }
+        self.by_id.get_mut(group)
+    }
+
+    /// Drops a live group whose state equals its record.
+    pub(in crate::group) fn drop_if_idle<E>(&mut self, turn: &Turn<'_, E>, group: &str) {
+        let stored = turn.metadata(group);
+        if self.by_id.get(group).is_some_and(|it| it.is_idle(stored)) {
+            self.by_id.remove(group);
+        }
+    }
+
+    /// The parked JoinGroup and SyncGroup requests.
+    pub(in crate::group) fn tickets(&self) -> impl Iterator<Item = Ticket> + '_ {
+        self.by_id.values().flat_map(Membership::tickets)
+    }
+}

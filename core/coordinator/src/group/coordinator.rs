@@ -1,0 +1,123 @@
+//! Implements [`Replicated`] for [`Groups`]: dispatches each request and timer to its handler,
+//! together with the part of the soft state that the handler needs.
+
+use std::convert::Infallible;
+
+use ottla_machine::{
+    Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, Replicated, Ticket,
+};
+
+use super::groups::Groups;
+use super::messages::{Request, Response};
+use super::offsets::ScanCursor;
+use super::record::Record;
+use super::soft::GroupSoftState;
+use super::turn::Turn;
+use super::view::{GroupView, Timer};
+use super::{classic, consumer, delete, describe, list, offsets, restore};
+
+impl Replicated for Groups {
+    type Request = Request;
+    type Response = Response;
+    type Record = Record;
+    type View = GroupView;
+    type Soft = GroupSoftState;
+    type Call = Infallible;
+    type Timer = Timer;
+    type Job = NoJob;
+
+    fn begin(&self, now: Now, view: &GroupView) -> (GroupSoftState, Deadlines<Groups>) {
+        let check = view.settings.offsets_retention_check_interval_ms;
+        let deadlines = vec![
+            (Timer::Revival, Some(now.mono)),
+            (Timer::Expiry, Some(now.mono.after_ms(check))),
+        ];
+        (GroupSoftState::new(view.rng.clone()), deadlines)
+    }
+
+    fn decide(
+        &self,
+        soft: &mut GroupSoftState,
+        now: Now,
+        view: &GroupView,
+        cause: Cause<Groups>,
+        fx: &mut impl Emit,
+    ) -> Decision<Groups> {
+        let mut turn = Turn::new(now, view, self, fx);
+        match cause {
+            Cause::Request(ticket, request) => on_request(soft, &mut turn, ticket, request),
+            Cause::Expired(timer) => on_timer(soft, &mut turn, timer),
+            // A topic is gone: so are its commits.
+            Cause::ViewChanged => {
+                soft.deletion_cursor = ScanCursor::default();
+                turn.go_on(Timer::Deletion);
+            }
+            Cause::Returned(never) => match never {},
+            Cause::Computed(never) => match never {},
+        }
+        turn.decision
+    }
+
+    fn replay(&mut self, offset: Offset, entry: Entry<&Record>) {
+        match entry {
+            Entry::Record { producer, record } => {
+                self.apply(offset, producer.map(|(id, _)| id), record);
+            }
+            Entry::Marker { producer, commit } => {
+                self.end_transaction(offset, producer.0, commit);
+            }
+        }
+    }
+
+    fn committed(&self, _: &mut GroupSoftState, _: Offset, _: &mut Vec<Infallible>) {}
+
+    fn waiting(soft: &GroupSoftState) -> Vec<Ticket> {
+        soft.waiting()
+    }
+}
+
+fn on_request<E: Emit>(
+    soft: &mut GroupSoftState,
+    turn: &mut Turn<'_, E>,
+    ticket: Ticket,
+    request: Request,
+) {
+    let classic = &mut soft.classic;
+    match request {
+        Request::Join(join) => classic::join(classic, turn, ticket, *join),
+        Request::Sync(sync) => classic::sync(classic, turn, ticket, *sync),
+        Request::Heartbeat(identity) => classic::heartbeat(classic, turn, ticket, &identity),
+        Request::Leave { group, members } => {
+            classic::leave(classic, turn, ticket, &group, &members);
+        }
+        Request::Commit(commit) => offsets::commit(classic, turn, ticket, *commit),
+        Request::FetchOffsets {
+            group,
+            topics,
+            require_stable,
+        } => offsets::fetch(turn, ticket, &group, topics, require_stable),
+        Request::DeleteOffsets { group, topics } => {
+            offsets::delete(classic, turn, ticket, &group, &topics);
+        }
+        Request::Describe(group) => describe::describe(classic, turn, ticket, &group),
+        Request::DescribeConsumers(group) => consumer::describe(turn, ticket, &group),
+        Request::List { states, kinds } => {
+            list::list(classic, &mut soft.listings, turn, ticket, states, kinds)
+        }
+        Request::Delete(group) => delete::delete(classic, turn, ticket, &group),
+    }
+}
+
+fn on_timer<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, timer: Timer) {
+    let classic = &mut soft.classic;
+    match timer {
+        Timer::Member(group, member) => classic::member_expired(classic, turn, &group, &member),
+        Timer::Join(group) => classic::join_expired(classic, turn, &group),
+        Timer::Sync(group) => classic::sync_expired(classic, turn, &group),
+        Timer::Absent(group) => consumer::remove_members(turn, &group),
+        Timer::Expiry => offsets::expire(classic, &mut soft.expiry_cursor, turn),
+        Timer::Deletion => offsets::forget_deleted(classic, &mut soft.deletion_cursor, turn),
+        Timer::Revival => restore::restore_slice(classic, &mut soft.restore_cursor, turn),
+        Timer::List(ticket) => list::list_on(classic, &mut soft.listings, turn, ticket),
+    }
+}
