@@ -8,36 +8,9 @@ use std::collections::BTreeMap;
 
 use super::check::printed;
 use super::{
-    Definition, Layers, Scope, StaticConfig, UpdateMode, broker_names, definitions, lookup,
-    topic_synonyms,
+    ConfigSource, Definition, Layers, Scope, StaticConfig, UpdateMode, broker_names, definitions,
+    lookup, topic_synonyms,
 };
-
-/// The source of a value, numbered as in DescribeConfigs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(i8)]
-pub enum ConfigSource {
-    /// Set on the topic.
-    Topic = 1,
-    /// A per-broker dynamic config.
-    DynamicBroker = 2,
-    /// A cluster-wide dynamic config.
-    DynamicDefaultBroker = 3,
-    /// A static setting.
-    StaticBroker = 4,
-    /// The default.
-    Default = 5,
-    /// Set on the client metrics subscription.
-    ClientMetrics = 7,
-    /// Set on the group.
-    Group = 8,
-}
-
-impl ConfigSource {
-    /// The number in DescribeConfigs and CreateTopics.
-    pub const fn code(self) -> i8 {
-        self as i8
-    }
-}
 
 /// The value that one layer gives a config.
 #[derive(Clone, Debug, PartialEq, Eq)]

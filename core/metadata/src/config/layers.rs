@@ -5,7 +5,34 @@ use std::collections::BTreeMap;
 
 use super::check::{parse_boolean, parse_whole, printed};
 use super::statics::converted;
-use super::{ConfigSource, Definition, Scope, StaticConfig, lookup, topic_synonyms};
+use super::{Definition, Scope, StaticConfig, UpdateMode, broker_names, lookup, topic_synonyms};
+
+/// The source of a value, numbered as in DescribeConfigs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub enum ConfigSource {
+    /// Set on the topic.
+    Topic = 1,
+    /// A per-broker dynamic config.
+    DynamicBroker = 2,
+    /// A cluster-wide dynamic config.
+    DynamicDefaultBroker = 3,
+    /// A static setting.
+    StaticBroker = 4,
+    /// The default.
+    Default = 5,
+    /// Set on the client metrics subscription.
+    ClientMetrics = 7,
+    /// Set on the group.
+    Group = 8,
+}
+
+impl ConfigSource {
+    /// The number in DescribeConfigs and CreateTopics.
+    pub const fn code(self) -> i8 {
+        self as i8
+    }
+}
 
 /// The sources of values, in descending order of precedence.
 #[derive(Clone, Copy)]
@@ -113,5 +140,28 @@ impl<'a> Layers<'a> {
         let key = lookup(Scope::Topic, name);
         assert!(key.is_some(), "C1: {name} is not a topic's key");
         key.and_then(|key| self.usable(key))
+    }
+}
+
+impl StaticConfig {
+    /// These settings with the dynamic broker configs applied. Invalid dynamic values are skipped.
+    pub fn running(&self, layers: &Layers<'_>) -> StaticConfig {
+        let mut running = self.clone();
+        for (name, value) in [layers.cluster, layers.broker]
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            if let Some(key) = lookup(Scope::Broker, name)
+                && key.mode != UpdateMode::ReadOnly
+                && key.check(value).is_ok()
+            {
+                for synonym in broker_names(key.name) {
+                    running.unset(synonym);
+                }
+                running.set.insert(name.clone(), key.normalize(value));
+            }
+        }
+        running
     }
 }

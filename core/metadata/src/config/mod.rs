@@ -26,11 +26,11 @@ mod validate;
 pub use check::{BadValue, entries};
 pub use definition::{ConfigType, Definition, Importance, Preset, Scope, UpdateMode, Valid};
 pub use describe::{
-    ConfigEntry, ConfigSource, Synonym, describe_broker, describe_client_metrics, describe_cluster,
+    ConfigEntry, Synonym, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
 pub use keys::{definitions, lookup};
-pub use layers::{Layers, Resolved};
+pub use layers::{ConfigSource, Layers, Resolved};
 pub use nearest::nearest;
 pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};

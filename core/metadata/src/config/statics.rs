@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::check::{entries, parse_boolean, parse_whole};
-use super::{BadValue, Definition, Layers, Scope, Unit, UpdateMode, broker_names, lookup, nearest};
+use super::{BadValue, Definition, Scope, Unit, lookup, nearest};
 
 /// The defaults of a single node that differ from Kafka's. DescribeConfigs reports them as static
 /// settings. [`StaticConfig::for_cluster_size`] scales them for a cluster.
@@ -58,7 +58,7 @@ impl std::error::Error for BadSetting {}
 /// The static settings of one node: the operator's, and Ottla's own defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaticConfig {
-    set: BTreeMap<String, String>,
+    pub(super) set: BTreeMap<String, String>,
     /// The keys of `set` that the operator chose, as opposed to Ottla's own defaults.
     explicit: BTreeSet<String>,
 }
@@ -142,27 +142,6 @@ impl StaticConfig {
     /// Everything that is set, by name.
     pub fn all(&self) -> &BTreeMap<String, String> {
         &self.set
-    }
-
-    /// These settings with the dynamic broker configs applied. Invalid dynamic values are skipped.
-    pub fn running(&self, layers: &Layers<'_>) -> StaticConfig {
-        let mut running = self.clone();
-        for (name, value) in [layers.cluster, layers.broker]
-            .into_iter()
-            .flatten()
-            .flatten()
-        {
-            if let Some(key) = lookup(Scope::Broker, name)
-                && key.mode != UpdateMode::ReadOnly
-                && key.check(value).is_ok()
-            {
-                for synonym in broker_names(key.name) {
-                    running.unset(synonym);
-                }
-                running.set.insert(name.clone(), key.normalize(value));
-            }
-        }
-        running
     }
 
     /// The settings that the operator chose and that have no effect. Security settings are left
