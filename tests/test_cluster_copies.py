@@ -60,7 +60,7 @@ def test_what_is_damaged_or_gone_is_fetched_anew(cluster: Cluster, writer: Write
     writer.write(100)
     cluster.start(leader)
     wait_until(lambda: cluster.whole("letters"), "the damaged copy to be whole", seconds=60)
-    assert "letters-0: segment 0 is damaged" in broker.log(1000)
+    assert "letters-0: segment 0 is corrupt" in broker.log(1000)
     assert len(list(broker.data.glob("letters-0.*-stray"))) == 1
     # Another one comes back with a new disk.
     other = cluster.nodes[leader % 3 + 1]

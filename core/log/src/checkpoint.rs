@@ -3,12 +3,16 @@
 //! reads the files and [`crate::Rewrite`] replaces them.
 //!
 //! Invariants:
-//! - C1: parsing printed output returns the original value.
-//! - C2: a parser's allocations are at most proportional to the length of its input.
+//! - Round trip: parsing printed output returns the original value.
+//! - Bounded allocation: a parser's allocations are at most proportional to the length of its
+//!   input.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
+use base64::Engine;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use ottla_machine::{LeaderEpoch, Offset};
 
 /// A human-readable description of why a checkpoint file is invalid.
@@ -46,7 +50,7 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, BadCheckpoint> {
         let index = number(words.next())?;
         let topic = words
             .next()
-            .ok_or_else(|| bad(format!("the line {line:?} has no three words")))?;
+            .ok_or_else(|| bad(format!("line {line:?} does not have three fields")))?;
         offsets.insert((topic.to_owned(), index), offset);
     }
     Ok(offsets)
@@ -56,7 +60,7 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, BadCheckpoint> {
 pub fn print_offsets(offsets: &Offsets) -> Vec<u8> {
     let mut out = format!("0\n{}\n", offsets.len());
     for ((topic, index), offset) in offsets {
-        writeln!(out, "{topic} {index} {offset}").expect("a String takes everything");
+        writeln!(out, "{topic} {index} {offset}").expect("writing to a String cannot fail");
     }
     out.into_bytes()
 }
@@ -67,7 +71,7 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>, BadCheck
     for line in entries(bytes)? {
         let (epoch, start) = line
             .split_once(' ')
-            .ok_or_else(|| bad(format!("the line {line:?} has no two words")))?;
+            .ok_or_else(|| bad(format!("line {line:?} does not have two fields")))?;
         epochs.push((
             LeaderEpoch(number(Some(epoch))?),
             Offset(number(Some(start))?),
@@ -80,7 +84,7 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>, BadCheck
 pub fn print_epochs(epochs: &[(LeaderEpoch, Offset)]) -> Vec<u8> {
     let mut out = format!("0\n{}\n", epochs.len());
     for (epoch, start) in epochs {
-        writeln!(out, "{epoch} {start}").expect("a String takes everything");
+        writeln!(out, "{epoch} {start}").expect("writing to a String cannot fail");
     }
     out.into_bytes()
 }
@@ -92,11 +96,11 @@ fn entries(bytes: &[u8]) -> Result<Vec<&str>, BadCheckpoint> {
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
-    let text = std::str::from_utf8(bytes).map_err(|_| bad("it is not text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| bad("the file is not valid UTF-8"))?;
     let mut lines = text.lines();
     match lines.next() {
         Some("0") => {}
-        other => return Err(bad(format!("its version is {other:?} and not 0"))),
+        other => return Err(unsupported_version(other)),
     }
     let count: usize = number(lines.next())?;
     let entries: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
@@ -104,35 +108,45 @@ fn entries(bytes: &[u8]) -> Result<Vec<&str>, BadCheckpoint> {
         Ok(entries)
     } else {
         Err(bad(format!(
-            "it announces {count} entries and has {}",
+            "the header declares {count} entries, but the file has {}",
             entries.len()
         )))
     }
 }
 
+fn unsupported_version(version: Option<&str>) -> BadCheckpoint {
+    bad(format!(
+        "unsupported version {:?}, expected 0",
+        version.unwrap_or_default()
+    ))
+}
+
 fn number<N: std::str::FromStr>(word: Option<&str>) -> Result<N, BadCheckpoint> {
     word.and_then(|word| word.trim().parse().ok())
-        .ok_or_else(|| bad(format!("{word:?} is not a number that fits")))
+        .ok_or_else(|| bad(format!("invalid number {:?}", word.unwrap_or_default())))
 }
 
 /// Parses the topic ID from `partition.metadata`.
 pub fn parse_partition_metadata(bytes: &[u8]) -> Result<[u8; 16], BadCheckpoint> {
-    let text = std::str::from_utf8(bytes).map_err(|_| bad("it is not text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| bad("the file is not valid UTF-8"))?;
     let mut version = None;
     let mut topic_id = None;
     for line in text.lines() {
         match line.split_once(':') {
             Some(("version", value)) => version = Some(value.trim()),
             Some(("topic_id", value)) => topic_id = Some(value.trim()),
-            _ => return Err(bad(format!("the line {line:?} means nothing"))),
+            _ => return Err(bad(format!("unrecognized line {line:?}"))),
         }
     }
     if version != Some("0") {
-        return Err(bad(format!("its version is {version:?} and not 0")));
+        return Err(unsupported_version(version));
     }
-    topic_id
-        .and_then(parse_id)
-        .ok_or_else(|| bad(format!("{topic_id:?} is not a topic id")))
+    topic_id.and_then(parse_id).ok_or_else(|| {
+        bad(format!(
+            "invalid topic ID {:?}",
+            topic_id.unwrap_or_default()
+        ))
+    })
 }
 
 /// Serializes `partition.metadata`.
@@ -140,39 +154,17 @@ pub fn print_partition_metadata(topic_id: &[u8; 16]) -> Vec<u8> {
     format!("version: 0\ntopic_id: {}", print_id(topic_id)).into_bytes()
 }
 
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// URL-safe base64 without padding. Like Java's decoder, it ignores the last digit's unused bits.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
-/// Formats an ID as Kafka does: 22 characters of URL-safe base64, without padding.
+/// Formats an ID as Kafka does.
 fn print_id(id: &[u8; 16]) -> String {
-    let number = u128::from_be_bytes(*id);
-    // 132 bits make 22 digits; the lowest four of them are zero.
-    (0..22)
-        .map(|i| {
-            let shift = 128 - 6 * (i + 1);
-            let digit = if shift >= 0 {
-                number >> shift
-            } else {
-                number << -shift
-            };
-            char::from(DIGITS[(digit & 63) as usize])
-        })
-        .collect()
+    BASE64.encode(id)
 }
 
 fn parse_id(text: &str) -> Option<[u8; 16]> {
-    let mut number: u128 = 0;
-    if text.len() != 22 {
-        return None;
-    }
-    for (i, byte) in text.bytes().enumerate() {
-        let digit = DIGITS.iter().position(|&d| d == byte)? as u128;
-        if i < 21 {
-            number = number << 6 | digit;
-        } else {
-            number = number << 2 | digit >> 4;
-        }
-    }
-    Some(number.to_be_bytes())
+    BASE64.decode(text).ok()?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -191,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn junk_is_refused_and_an_empty_file_is_like_none() {
+    fn malformed_files_are_rejected_and_empty_checkpoints_have_no_entries() {
         for junk in ["1\n0\n", "0\n2\na 0 1\n", "0\n1\na b c\n", "0\nx\n", "0"] {
             assert!(parse_offsets(junk.as_bytes()).is_err(), "{junk:?}");
         }
@@ -204,24 +196,24 @@ mod tests {
 
     proptest! {
         #[test]
-        fn offsets_come_back(offsets: BTreeMap<(u8, i32), i64>) {
+        fn offsets_round_trip(offsets: BTreeMap<(u8, i32), i64>) {
             let offsets: Offsets = offsets.into_iter().map(|((t, i), o)| ((format!("t-{t}"), i), o)).collect();
             prop_assert_eq!(parse_offsets(&print_offsets(&offsets)), Ok(offsets));
         }
 
         #[test]
-        fn epochs_come_back(epochs: Vec<(i32, i64)>) {
+        fn epochs_round_trip(epochs: Vec<(i32, i64)>) {
             let epochs: Vec<_> = epochs.into_iter().map(|(e, o)| (LeaderEpoch(e), Offset(o))).collect();
             prop_assert_eq!(parse_epochs(&print_epochs(&epochs)), Ok(epochs));
         }
 
         #[test]
-        fn topic_ids_come_back(id: [u8; 16]) {
+        fn topic_ids_round_trip(id: [u8; 16]) {
             prop_assert_eq!(parse_partition_metadata(&print_partition_metadata(&id)), Ok(id));
         }
 
         #[test]
-        fn nothing_panics(bytes: Vec<u8>) {
+        fn arbitrary_input_does_not_panic(bytes: Vec<u8>) {
             let _ = parse_offsets(&bytes);
             let _ = parse_epochs(&bytes);
             let _ = parse_partition_metadata(&bytes);

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_such_file_has_no_entries() {
+    fn malformed_files_yield_no_entries() {
         assert_eq!(offset_index(&[0, 0, 0, 9, 0, 0, 0, 70], 70), None);
         let entry = IndexEntry {
             relative: 9,

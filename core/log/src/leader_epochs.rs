@@ -1,7 +1,7 @@
 //! The leader epoch cache, which maps each leader epoch to its start offset.
 //!
 //! Invariants:
-//! - L1: epochs and their start offsets are strictly increasing.
+//! - Increasing epochs: epochs and their start offsets are strictly increasing.
 
 use ottla_machine::{LeaderEpoch, Offset};
 
@@ -36,7 +36,7 @@ impl LeaderEpochs {
         if epoch <= self.latest() {
             return false;
         }
-        // An epoch in which nothing was appended leaves no trace, as in Kafka.
+        // As in Kafka, an epoch without records is dropped.
         self.0.retain(|(_, old)| *old < start);
         self.0.push((epoch, start));
         true
@@ -48,8 +48,8 @@ impl LeaderEpochs {
         if self.at(base) == epoch {
             return false;
         }
-        // What is known of later offsets fits: a later epoch began there when the batch was there already. What is said of earlier ones may
-        // have been forgotten because the log's start had passed them.
+        // Later entries are consistent with this batch if their epochs are larger. The entry for
+        // this batch may have been trimmed when the log start offset passed it.
         let after = self.0.partition_point(|(_, start)| *start <= base);
         let before = after.checked_sub(1).map(|last| self.0[last]);
         let later = self.0.get(after).is_some_and(|(next, _)| epoch < *next);
@@ -106,7 +106,7 @@ impl LeaderEpochs {
         let higher = self.0.partition_point(|(known, _)| *known <= epoch);
         match (higher.checked_sub(1), self.0.get(higher)) {
             (_, None) => undefined,
-            // Asked about a time before all we know: its records, if any, ended where ours begin.
+            // The epoch precedes all known epochs, so it ended where the first one starts.
             (None, Some((_, start))) => (epoch, *start),
             (Some(floor), Some((_, start))) => (self.0[floor].0, *start),
         }
@@ -125,7 +125,7 @@ impl LeaderEpochs {
             self.0
                 .windows(2)
                 .all(|w| w[0].0 < w[1].0 && w[0].1 < w[1].1),
-            "L1: {:?}",
+            "increasing epochs: {:?}",
             self.0
         );
     }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_where_the_next_epoch_begins() {
+    fn epoch_ends_where_the_next_one_starts() {
         let e = epochs(&[(2, 5), (4, 10), (7, 20)]);
         let end = |epoch| {
             let (e, o) = e.end_of(LeaderEpoch(epoch), Offset(30));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_can_be_cut() {
+    fn cache_is_truncated_at_both_ends() {
         let mut e = epochs(&[(2, 5), (4, 10), (7, 20)]);
         assert!(e.truncate_start(Offset(12)));
         assert_eq!(e, epochs(&[(4, 12), (7, 20)]));
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_has_begun_survives_an_undo() {
+    fn latest_epoch_survives_an_undo() {
         let mut e = epochs(&[(2, 5), (4, 10), (7, 20)]);
         assert!(e.undo(Offset(15)));
         assert_eq!(e, epochs(&[(2, 5), (4, 10), (7, 15)]));
@@ -275,19 +275,19 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_below_what_is_known_takes_nothing_away() {
+    fn batch_below_known_epochs_preserves_later_entries() {
         let mut e = epochs(&[(18, 38), (20, 50)]);
         for (epoch, base) in [(6, 30), (6, 33), (7, 35), (18, 41)] {
             e.found(LeaderEpoch(epoch), Offset(base));
         }
         assert_eq!(e, epochs(&[(6, 30), (7, 35), (18, 38), (20, 50)]));
-        // Of an epoch that began when later offsets were of an older one nothing of those is left.
+        // A larger epoch at an earlier offset invalidates the entries after it.
         assert!(e.found(LeaderEpoch(21), Offset(45)));
         assert_eq!(e, epochs(&[(6, 30), (7, 35), (18, 38), (21, 45)]));
     }
 
     #[test]
-    fn contradictions_of_a_file_are_dropped() {
+    fn conflicting_checkpoint_entries_are_dropped() {
         assert_eq!(epochs(&[(3, 5), (2, 8), (4, 5)]), epochs(&[(4, 5)]));
         epochs(&[(3, 5), (4, 4), (9, 9), (8, 1)]).check();
     }

@@ -20,17 +20,17 @@
 //!
 //! ```text
 //! Opening --files read--> Open --stop, remove--> Closing --files released--> Closed
-//! Opening --durable data is corrupt--> Damaged --remove--> Closing
+//! Opening --durable data is corrupt--> Corrupt --remove--> Closing
 //! any phase --disk failure--> Offline
 //! ```
 //!
 //! Invariants:
-//! - A1: `assigned >= written >= flushed`, and `written >= high watermark >= start`.
-//! - A2: at most one write is outstanding, and it starts after all earlier writes. Its space was
-//!   preallocated, unless [`LogConfig::writes_without_preallocation`] is set.
-//! - A3: segment offsets are increasing, and only the last segment is written to.
-//! - A4: no write is issued until the directory and `partition.metadata` are durable. Data does not
-//!   count as flushed until its file's directory entry is durable.
+//! - Ordered offsets: `assigned >= written >= flushed`, and `written >= high watermark >= start`.
+//! - Single write: at most one write is outstanding, and it starts after all earlier writes. Its
+//!   space was preallocated, unless [`LogConfig::writes_without_preallocation`] is set.
+//! - Ordered segments: segment offsets are increasing, and only the last segment is written to.
+//! - Durable names: no write is issued until the directory and `partition.metadata` are durable.
+//!   Data does not count as flushed until its file's directory entry is durable.
 #![forbid(unsafe_code)]
 
 mod append;

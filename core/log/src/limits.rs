@@ -12,7 +12,7 @@ pub const CLEAN_BYTES: Limit = Limit::new("bytes of a compaction's chunk", 1 << 
 
 /// Compaction syncs its output in pieces of this size, because syncing 100 MiB at once would delay
 /// all other syncs.
-pub const EASE_BYTES: Limit = Limit::new("bytes of a compaction's sync", 1 << 20, 128);
+pub const CLEANER_SYNC_BYTES: Limit = Limit::new("bytes of a compaction's sync", 1 << 20, 128);
 
 /// How far repair searches past a corrupt batch: several times the default maximum batch size.
 pub const REPAIR_BYTES: u64 = 4 << 20;
@@ -25,10 +25,10 @@ pub const BLOCK_BYTES: u32 = 16 << 10;
 pub const WRITE_BYTES: Limit = Limit::new("bytes of a write to a log", 8 << 20, 1);
 
 /// The initial preallocation for a segment. It is small because most partitions stay small.
-pub const FIRST_GRANT: Limit = Limit::new("first room of a segment", 16 << 10, 1);
+pub const FIRST_ALLOCATION: Limit = Limit::new("first room of a segment", 16 << 10, 1);
 
 /// The maximum preallocation step: about one second of data for a busy partition.
-pub const GRANT_STEP: Limit = Limit::new("room of a segment", 8 << 20, 16 << 10);
+pub const MAX_ALLOCATION: Limit = Limit::new("room of a segment", 8 << 20, 16 << 10);
 
 /// The size of a log's cache of recent batches, unless the owner trims it further. It covers the
 /// lag of readers that keep up; slower readers are served from the page cache.
@@ -73,17 +73,17 @@ pub const BATCH_BYTES: usize = 256 << 20;
 /// The maximum ratio of decompressed size to batch size, which guards against decompression bombs.
 /// Rejecting a 1 MiB bomb costs at most 64 MiB: the output, half as much again while the buffer
 /// grows, and the codec's state.
-pub const UNPACK_RATIO: usize = 40;
+pub const DECOMPRESSION_RATIO: usize = 40;
 
 /// The decompression limit for small batches, to which the ratio does not apply.
-pub const UNPACKED_LEAST: usize = UNPACK_RATIO << 20;
+pub const MIN_DECOMPRESSION_LIMIT: usize = DECOMPRESSION_RATIO << 20;
 
 /// The maximum difference, in milliseconds, between a compressed batch's maximum timestamp and the
 /// broker's clock for the header to be trusted without decompression.
 ///
 /// It exceeds the normal delivery time of a batch, so few batches are decompressed. It is also
 /// small enough that a lookup by time is nearly accurate for a record that the header ignores.
-pub const BELIEVED_MS: u64 = 10_000;
+pub const TRUSTED_TIMESTAMP_MS: u64 = 10_000;
 
 /// The number of recent batches per producer used to detect duplicates. It matches Kafka and the
 /// clients' limit on in-flight requests.
@@ -93,17 +93,19 @@ pub const REMEMBERED_BATCHES: usize = 5;
 pub const RECORD_ERRORS: usize = 64;
 
 /// The maximum decompressed size of a batch of `packed` bytes.
-pub(crate) fn unpack_limit(packed: usize) -> usize {
-    packed.saturating_mul(UNPACK_RATIO).max(UNPACKED_LEAST)
+pub(crate) fn decompression_limit(packed: usize) -> usize {
+    packed
+        .saturating_mul(DECOMPRESSION_RATIO)
+        .max(MIN_DECOMPRESSION_LIMIT)
 }
 
 /// The memory needed to store `each` bytes per record of a batch. Fails with `TooLarge` if that
 /// exceeds `limit`.
 pub(crate) fn noted(header: &Header, limit: usize, each: usize) -> Result<usize, Malformed> {
     let count = usize::try_from(header.records_count).map_err(|_| Malformed::Count)?;
-    let room = count.saturating_mul(each);
-    match room > limit {
+    let capacity = count.saturating_mul(each);
+    match capacity > limit {
         true => Err(Malformed::TooLarge),
-        false => Ok(room),
+        false => Ok(capacity),
     }
 }

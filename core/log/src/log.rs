@@ -10,7 +10,7 @@ use ottla_machine::{
 use crate::append::writer::Writer;
 use crate::append::{AppendQueue, Tail};
 use crate::compaction::CompactionState;
-use crate::disk::ops::{Ops, Waiting};
+use crate::disk::ops::{Ops, PendingOp};
 use crate::disk::{Directory, DirectoryState};
 use crate::indexes::AbortedTransactions;
 use crate::leader_epochs::SavedEpochs;
@@ -199,24 +199,24 @@ impl Log {
         }
         match self.ops.take(seq) {
             None => {}
-            Some(Waiting::Warming(base)) => {
+            Some(PendingOp::Warming(base)) => {
                 if let Some(at) = self.sealed.loading.iter().position(|w| w.base() == base) {
                     self.on_warming(at, result, fx, out);
                 }
             }
-            Some(Waiting::AgeCheck) => self.on_age_check(now, result, fx, out),
-            Some(Waiting::Dropped(base)) => self.on_dropped(base, result, fx, out),
-            Some(Waiting::DroppedSynced(base)) => self.on_dropped_synced(base, result, fx, out),
-            Some(Waiting::CleanerOpened(file)) => {
+            Some(PendingOp::AgeCheck) => self.on_age_check(now, result, fx, out),
+            Some(PendingOp::Dropped(base)) => self.on_dropped(base, result, fx, out),
+            Some(PendingOp::DroppedSynced(base)) => self.on_dropped_synced(base, result, fx, out),
+            Some(PendingOp::CleanerOpened(file)) => {
                 self.on_cleaner_opened(now, file, result, fx, out)
             }
-            Some(Waiting::Cleaning) => self.on_compaction(now, result, fx, out),
-            Some(Waiting::Late(file)) => {
-                sometimes!(fx, "a file was opened that nobody wanted any more", if result.is_ok());
+            Some(PendingOp::Cleaning) => self.on_compaction(now, result, fx, out),
+            Some(PendingOp::Late(file)) => {
+                sometimes!(fx, "a file was opened after it had been abandoned", if result.is_ok());
                 result.into_iter().for_each(|_| self.close(file, fx));
             }
-            Some(Waiting::Shutdown) => self.on_shutdown(now, result, fx, out),
-            Some(Waiting::Aside(what)) => {
+            Some(PendingOp::Shutdown) => self.on_shutdown(now, result, fx, out),
+            Some(PendingOp::Background(what)) => {
                 if let Err(fault @ (Fault::Broken | Fault::Gone)) = result {
                     self.offline(fault, what, out);
                 }
@@ -258,7 +258,7 @@ impl Log {
                 if std::mem::take(&mut self.compaction.ended) {
                     out.push(LogEvent::Cleaned);
                 }
-                let again = self.sealed.ask_again.drain(..);
+                let again = self.sealed.retry_readers.drain(..);
                 out.extend(again.map(|base| LogEvent::Warm(Offset(base))));
                 out.extend(self.files_to_close.drain(..).map(LogEvent::FileToClose));
                 self.settle_shutdown(now, fx, out);
@@ -282,7 +282,7 @@ impl Log {
                     || self.can_shut_down()
                     || self.has_dirty()
                     || !self.files_to_close.is_empty()
-                    || !self.sealed.ask_again.is_empty()
+                    || !self.sealed.retry_readers.is_empty()
                     || self.compaction.ended
                     || self.can_compact()
                     || self.retention.producers_expired_to.is_some()
@@ -294,12 +294,13 @@ impl Log {
             let retries = self
                 .retry_at
                 .into_iter()
-                .chain(self.compaction_goes_on_at());
+                .chain(self.compaction_resumes_at());
             retries.min()
         }
     }
 
-    /// Takes the log offline because its disk can no longer be trusted.
+    /// Takes the log offline because its disk can no longer be trusted. `what` describes the failed
+    /// activity, such as "reading a segment".
     pub(crate) fn offline(&mut self, fault: Fault, what: &str, out: &mut Vec<LogEvent>) {
         if matches!(self.phase, LogPhase::Offline(_)) {
             return;
@@ -310,13 +311,13 @@ impl Log {
         self.sealed.loading.clear();
         out.push(LogEvent::Offline(
             fault,
-            format!("{}: {what}: {fault}", self.directory.name),
+            format!("{}: error while {what}: {fault}", self.directory.name),
         ));
     }
 
-    /// Marks the log as damaged: durable data is corrupt and must not be truncated like a torn
+    /// Marks the log as corrupt: durable data is invalid and must not be truncated like a torn
     /// write.
-    pub(crate) fn refuse(&mut self, what: &str, out: &mut Vec<LogEvent>) {
+    pub(crate) fn mark_corrupt(&mut self, what: &str, out: &mut Vec<LogEvent>) {
         self.phase = LogPhase::Corrupt;
         self.directory.state = DirectoryState::There;
         self.ops.clear();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, LeaderEpoch, Offset, Switch, planted};
+use ottla_machine::{Emit, LeaderEpoch, Offset, Switch};
 
 use crate::{Log, LogConfig, LogPhase, ProducerView};
 
@@ -34,8 +34,8 @@ impl Log {
         let active = self.active().filter(|_| self.phase == LogPhase::Open);
         let active = active.and_then(|active| self.aborted.first_from(Offset(active.base)));
         let saved = self.epochs.saved_to().min(self.flushed);
-        let untold = aborted.into_iter().chain(active);
-        untold.fold(saved, Offset::min)
+        let unindexed = aborted.into_iter().chain(active);
+        unindexed.fold(saved, Offset::min)
     }
 
     /// Whether `leader-epoch-checkpoint` needs rewriting.
@@ -52,14 +52,7 @@ impl Log {
     /// Whether a read may start at `from`, which must be between the log start offset and the log
     /// end offset, inclusive.
     pub fn reaches(&self, from: Offset) -> bool {
-        let deleted = from < self.start;
-        let lies = planted!(self.switch, "deleted-records-still-read")
-            && self
-                .segments
-                .keys()
-                .next()
-                .is_some_and(|base| *base <= from.0);
-        (!deleted || lies) && from <= self.queue.tail.offset
+        self.start <= from && from <= self.queue.tail.offset
     }
 
     /// The high watermark, as set by the owner.
@@ -168,7 +161,7 @@ impl Log {
                 && self.written >= self.flushed
                 && self.written >= self.high_watermark
                 && self.high_watermark >= self.start,
-            "A1: assigned {}, written {}, flushed {}, high watermark {}, start {}",
+            "ordered offsets: assigned {}, written {}, flushed {}, high watermark {}, start {}",
             self.queue.tail.offset,
             self.written,
             self.flushed,
@@ -178,13 +171,13 @@ impl Log {
         assert!(
             self.queue.written.offset == self.written
                 && (self.queue.batches.is_empty() == (self.queue.tail.offset == self.written)),
-            "A1: what is not written is pending"
+            "ordered offsets: all unwritten batches are queued"
         );
         let mut end = i64::MIN;
         for (base, segment) in &self.segments {
             assert!(
                 segment.base == *base && segment.end.0 >= *base && *base >= end,
-                "A3: {base}..{} after {end}",
+                "ordered segments: {base}..{} after {end}",
                 segment.end
             );
             end = segment.end.0;
@@ -194,7 +187,7 @@ impl Log {
             assert_eq!(
                 active,
                 Some((self.queue.written.base, self.queue.written.size)),
-                "A3: the tail is the last segment's end"
+                "ordered segments: the tail is the end of the last segment"
             );
         }
         self.epochs.known().check();

@@ -1,17 +1,21 @@
-//! What is remembered of idempotent producers, so that a batch sent twice is appended once; and its snapshot file:
-//! version i16 = 1, CRC-32C of the rest, count, 46 bytes per entry, big-endian. Kafka writes an entry for each producer, with its newest batch.
-//! We write one for each batch that is remembered, the newest last: who reads one per producer keeps that. Without the others, a producer whose
-//! answers were lost when a leader was restarted could not send them again: it would be told of a gap, and librdkafka gives up then.
+//! The state of a log's idempotent and transactional producers, which detects duplicate batches,
+//! and its snapshot file.
 //!
-//! Invariants
-//! - D1: at most five batches are remembered per producer, all of its newest epoch, oldest first.
-//! - D3: the open transactions are those of the producers.
-//! - D2: `restore` with what `apply` answered is its exact opposite.
+//! A snapshot is big-endian: the version (an `i16`, always 1), a CRC-32C of the rest, the entry
+//! count, and 46 bytes per entry. Kafka writes one entry per producer, for its latest batch. Ottla
+//! writes one entry per retained batch, with the latest last, so Kafka's reader ends up with the
+//! right one. Without the older entries, a producer that retries after a leader restart would get
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER`, which is fatal in librdkafka.
+//!
+//! Invariants:
+//! - Recent batches: a producer has at most five, all of its latest epoch, oldest first.
+//! - Open transactions: the index of open transactions matches the producers' entries.
+//! - Exact undo: `restore` with the result of `apply` reverts that call.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrayvec::ArrayVec;
-use ottla_machine::{Offset, ProducerId, Switch, planted};
+use ottla_machine::{Offset, ProducerId, Switch, plant};
 use ottla_record::{Header, NO_SEQUENCE, crc32c, sequence_after};
 
 use crate::limits::REMEMBERED_BATCHES;
@@ -21,37 +25,37 @@ const VERSION: i16 = 1;
 const HEADER: usize = 10;
 const ENTRY: usize = 46;
 
-/// A batch that may come again.
+/// The metadata of a recent batch, which its producer may retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Remembered {
+struct BatchMetadata {
     last_sequence: i32,
     last_offset: i64,
     offset_delta: i32,
     timestamp: i64,
 }
 
-impl Remembered {
+impl BatchMetadata {
     fn first_sequence(&self) -> i32 {
         sequence_after(self.last_sequence, -self.offset_delta)
     }
 }
 
-/// One producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Producer {
     epoch: i16,
-    batches: ArrayVec<Remembered, REMEMBERED_BATCHES>,
+    batches: ArrayVec<BatchMetadata, REMEMBERED_BATCHES>,
     last_timestamp: i64,
     coordinator_epoch: i32,
     transaction: Option<i64>,
 }
 
 impl Producer {
-    /// Writes an entry of the snapshot.
+    /// Encodes one snapshot entry.
     fn put(
         &self,
         id: ProducerId,
-        batch: Option<&Remembered>,
+        batch: Option<&BatchMetadata>,
         timestamp: i64,
         transaction: Option<i64>,
         out: &mut Vec<u8>,
@@ -67,7 +71,7 @@ impl Producer {
         out.extend_from_slice(&transaction.unwrap_or(-1).to_be_bytes());
     }
 
-    /// What an entry of the snapshot says, after those of the same producer that stand `before` it.
+    /// Decodes a snapshot entry and merges it with `before`, the same producer's earlier entries.
     fn take(entry: &[u8; ENTRY], before: Option<&Producer>) -> Producer {
         let epoch = i16::from_be_bytes(field(entry, 8));
         let last_offset = i64::from_be_bytes(field(entry, 14));
@@ -82,7 +86,7 @@ impl Producer {
             if batches.is_full() {
                 batches.remove(0);
             }
-            batches.push(Remembered {
+            batches.push(BatchMetadata {
                 last_sequence: i32::from_be_bytes(field(entry, 10)),
                 last_offset,
                 offset_delta: i32::from_be_bytes(field(entry, 22)).max(0),
@@ -99,49 +103,49 @@ impl Producer {
     }
 }
 
-/// How a batch of a client stands to what is remembered.
+/// The result of validating a client's batch against its producer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValidationResult {
-    /// To be appended.
+    /// The batch must be appended.
     New,
-    /// Appended already.
+    /// The batch is already in the log.
     Duplicate {
-        /// Its first offset.
+        /// The original batch's first offset.
         base: Offset,
-        /// The offset after its last.
+        /// The offset after the original batch.
         next: Offset,
-        /// Its timestamp.
+        /// The original batch's timestamp.
         timestamp: i64,
     },
 }
 
-/// A transaction's end, as its control record says.
+/// The contents of a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marker {
-    /// Of the coordinator.
+    /// The epoch of the coordinator that wrote the marker.
     pub(crate) coordinator_epoch: i32,
-    /// COMMIT, not ABORT.
+    /// `true` for a commit and `false` for an abort.
     pub(crate) commit: bool,
 }
 
-/// An entry of `.snapshot`: a producer.
+/// The state of one producer, as stored in a `.snapshot` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// Its id.
+    /// The producer ID.
     pub id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
-    /// The sequence number of its last record; -1 when none is known.
+    /// The sequence number of the last record, or -1 if it is unknown.
     pub last_sequence: i32,
-    /// The offset of its last record; -1 when none is known.
+    /// The offset of the last record, or -1 if it is unknown.
     pub last_offset: i64,
-    /// The last offset of its last batch less the first.
+    /// The last batch's last offset, relative to its base offset.
     pub offset_delta: i32,
-    /// When it was last heard of, milliseconds.
+    /// The timestamp of the last batch or marker, in milliseconds.
     pub last_timestamp: i64,
-    /// The epoch of the coordinator that ended its last transaction; -1 when there was none.
+    /// The coordinator epoch of the last marker, or -1 if there was none.
     pub coordinator_epoch: i32,
-    /// The first offset of its open transaction.
+    /// The first offset of the open transaction, if any.
     pub transaction: Option<i64>,
 }
 
@@ -149,16 +153,16 @@ pub struct ProducerEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
     by_id: BTreeMap<ProducerId, Producer>,
-    /// The open transactions by their first offsets.
+    /// The open transactions, ordered by first offset.
     open: BTreeSet<(i64, ProducerId)>,
 }
 
-/// Which batch of a producer is its newest.
+/// Identifies a producer's latest batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NewestBatch {
-    /// The one that ends with this offset.
+    /// The data batch with this last offset.
     Data(i64),
-    /// None with records is remembered: its last marker, of this epoch.
+    /// The last marker, which has this producer epoch. The producer has no recent data batch.
     Marker(i16),
 }
 
@@ -174,14 +178,14 @@ impl Producers {
         };
         let first = header.base_sequence;
         if header.producer_epoch == known.epoch {
-            let twin = known.batches.iter().find(|batch| {
+            let duplicate = known.batches.iter().find(|batch| {
                 batch.first_sequence() == first && batch.last_sequence == header.last_sequence()
             });
-            if let Some(twin) = twin {
+            if let Some(duplicate) = duplicate {
                 return Ok(ValidationResult::Duplicate {
-                    base: Offset(twin.last_offset - i64::from(twin.offset_delta)),
-                    next: Offset(twin.last_offset + 1),
-                    timestamp: twin.timestamp,
+                    base: Offset(duplicate.last_offset - i64::from(duplicate.offset_delta)),
+                    next: Offset(duplicate.last_offset + 1),
+                    timestamp: duplicate.timestamp,
                 });
             }
         }
@@ -189,7 +193,8 @@ impl Producers {
             return Err(AppendRejection::new(
                 RejectionKind::InvalidProducerEpoch,
                 format!(
-                    "producer {} has epoch {} here; a batch of epoch {} comes too late",
+                    "producer {} is at epoch {} in this partition, but the batch has the \
+                     older epoch {}",
                     header.producer_id, known.epoch, header.producer_epoch
                 ),
             ));
@@ -198,7 +203,8 @@ impl Producers {
             return Err(AppendRejection::new(
                 RejectionKind::InvalidTransaction,
                 format!(
-                    "producer {} has a transaction open here, and the batch is not part of it",
+                    "producer {} has an open transaction in this partition, but the batch is \
+                     not transactional",
                     header.producer_id
                 ),
             ));
@@ -211,34 +217,34 @@ impl Producers {
                 .last()
                 .map_or(0, |batch| sequence_after(batch.last_sequence, 1))
         };
-        // An epoch of -1 stands for "its records are gone": it may go on anywhere.
-        if first == expected || known.epoch == -1 || planted!(switch, "sequence-gap-accepted") {
+        plant!(switch, "sequence-gap-accepted" => let expected = first);
+        // Epoch -1 means that the producer's records were deleted, so any sequence is valid.
+        if first == expected || known.epoch == -1 {
             Ok(ValidationResult::New)
         } else {
             Err(AppendRejection::new(
                 RejectionKind::OutOfOrderSequence,
                 format!(
-                    "producer {} of epoch {} sent sequence {first} where {expected} is next",
+                    "out of order sequence number for producer {} in epoch {}: received \
+                     {first}, expected {expected}",
                     header.producer_id, header.producer_epoch
                 ),
             ))
         }
     }
 
-    /// Remembers a batch with records of a producer, its offsets stamped. Answers what was known before.
+    /// Applies a data batch with assigned offsets. Returns the producer's previous state.
     pub(crate) fn apply(&mut self, header: &Header, switch: Switch) -> Option<Producer> {
         let id = ProducerId(header.producer_id);
         let before = self.by_id.get(&id).cloned();
         let known = self.known(id, header.producer_epoch);
         known.last_timestamp = header.max_timestamp;
         if header.base_sequence != NO_SEQUENCE {
-            if planted!(switch, "only-newest-batch-remembered") {
-                known.batches.clear();
-            }
+            plant!(switch, "only-newest-batch-remembered" => known.batches.clear());
             if known.batches.is_full() {
                 known.batches.remove(0);
             }
-            known.batches.push(Remembered {
+            known.batches.push(BatchMetadata {
                 last_sequence: header.last_sequence(),
                 last_offset: header.last_offset(),
                 offset_delta: header.last_offset_delta,
@@ -246,14 +252,16 @@ impl Producers {
             });
         }
         let opens = header.is_transactional() && known.transaction.is_none();
-        if opens && !planted!(switch, "open-transaction-not-remembered") {
+        plant!(switch, "open-transaction-not-remembered" => let opens = false);
+        if opens {
             known.transaction = Some(header.base_offset);
             self.open.insert((header.base_offset, id));
         }
         before
     }
 
-    /// Takes the end of a transaction in. Answers what was known before, and the first offset of the transaction that was open.
+    /// Applies a marker. Returns the producer's previous state and the first offset of the
+    /// transaction that it ends.
     pub(crate) fn end(
         &mut self,
         header: &Header,
@@ -271,7 +279,7 @@ impl Producers {
         (before, first)
     }
 
-    /// Whether anything is remembered of a producer.
+    /// Whether the producer has any state.
     pub(crate) fn knows(&self, id: ProducerId) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -282,25 +290,30 @@ impl Producers {
         known.is_some_and(|known| known.transaction.is_some())
     }
 
-    /// Whether a transaction may be ended so. With an epoch per transaction a marker that comes late, of the one before, must not end this one.
+    /// Validates a marker. With one epoch per transaction (KIP-890), a late marker of the previous
+    /// transaction must not end the current one.
     pub(crate) fn validate_end(
         &self,
         end: &EndTransaction,
         epoch_per_transaction: bool,
+        switch: Switch,
     ) -> Result<(), AppendRejection> {
         let Some(known) = self.by_id.get(&end.producer_id) else {
             return Ok(());
         };
         // Epoch 32767 cannot be bumped, so a transaction that started there ends at the same epoch.
+        let can_bump = known.epoch < i16::MAX;
+        plant!(switch, "epoch-overflows-after-timeout" => let can_bump = true);
         let is_late = epoch_per_transaction
-            && known.epoch < i16::MAX
+            && can_bump
             && known.transaction.is_some()
             && end.producer_epoch == known.epoch;
         if end.producer_epoch < known.epoch || is_late {
             return Err(AppendRejection::new(
                 RejectionKind::InvalidProducerEpoch,
                 format!(
-                    "producer {} has epoch {} here; the end of a transaction of epoch {} comes too late",
+                    "producer {} is at epoch {} in this partition, so the transaction marker \
+                     with epoch {} is stale",
                     end.producer_id, known.epoch, end.producer_epoch
                 ),
             ));
@@ -309,7 +322,8 @@ impl Producers {
             return Err(AppendRejection::new(
                 RejectionKind::FencedCoordinator,
                 format!(
-                    "a coordinator of epoch {} has ended a transaction of producer {} since; this one has epoch {}",
+                    "a coordinator in epoch {} has already written a marker for producer {}, \
+                     so the coordinator in epoch {} is fenced",
                     known.coordinator_epoch, end.producer_id, end.coordinator_epoch
                 ),
             ));
@@ -345,7 +359,8 @@ impl Producers {
         }
     }
 
-    /// The first offset of the oldest open transaction that has records at `start` or behind it: what was deleted of one holds nobody up.
+    /// The first offset of the oldest open transaction that has records at or after `start`.
+    /// Deleted records do not hold back the last stable offset.
     pub(crate) fn first_unstable(&self, start: Offset) -> Option<Offset> {
         let is_there = |(_, id): &&(i64, ProducerId)| {
             let newest = self.by_id.get(id).and_then(|known| known.batches.last());
@@ -355,8 +370,8 @@ impl Producers {
         Some(Offset(*first).max(start))
     }
 
-    /// Forgets those that were silent for `expiration_ms`, looking at `most` of them after `after`. Answers where to
-    /// go on; `None` when all were looked at.
+    /// Removes the producers that have been inactive for `expiration_ms`, checking at most `most`
+    /// producers after `after`. Returns the ID to resume after, or `None` if all were checked.
     pub(crate) fn expire(
         &mut self,
         now_ms: i64,
@@ -372,8 +387,8 @@ impl Producers {
             .range(from..)
             .take(most)
             .map(|(id, p)| {
-                let silent = now_ms.saturating_sub(p.last_timestamp) >= expiration_ms;
-                (*id, silent && p.transaction.is_none())
+                let inactive = now_ms.saturating_sub(p.last_timestamp) >= expiration_ms;
+                (*id, inactive && p.transaction.is_none())
             })
             .collect();
         for (id, expired) in &seen {
@@ -397,7 +412,7 @@ impl Producers {
         })
     }
 
-    /// All that a snapshot keeps of each producer.
+    /// The state of each producer, with its latest batch.
     pub(crate) fn entries(&self) -> impl Iterator<Item = ProducerEntry> {
         self.by_id.iter().map(|(id, producer)| {
             let last = producer.batches.last();
@@ -414,7 +429,8 @@ impl Producers {
         })
     }
 
-    /// Which batch is the newest of each producer below this offset: what lies behind it may yet be undone, or lost in a crash.
+    /// Each producer's latest batch below `below`. Later batches may still be undone or lost in a
+    /// crash.
     pub(crate) fn newest_batches(
         &self,
         below: Offset,
@@ -434,7 +450,7 @@ impl Producers {
         self.by_id.len()
     }
 
-    /// The snapshot file.
+    /// Encodes the snapshot file.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER + self.by_id.len() * ENTRY);
         out.extend_from_slice(&VERSION.to_be_bytes());
@@ -445,7 +461,8 @@ impl Producers {
                 None => (None, &[][..]),
             };
             for batch in older {
-                // Never younger than the newest: who forgets silent producers entry by entry forgets these first.
+                // Cap the timestamp at the latest entry's, so that a reader that expires entries
+                // one by one never keeps an older entry without it.
                 let timestamp = batch.timestamp.min(producer.last_timestamp);
                 producer.put(*id, Some(batch), timestamp, None, &mut out);
             }
@@ -459,7 +476,7 @@ impl Producers {
         out
     }
 
-    /// Reads a snapshot file. `None`: not one, or not whole.
+    /// Parses a snapshot file. Returns `None` if it is invalid or truncated.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Producers> {
         let (head, body) = bytes.split_first_chunk::<HEADER>()?;
         let [v0, v1, c0, c1, c2, c3, n0, n1, n2, n3] = *head;
@@ -483,7 +500,7 @@ impl Producers {
         Some(Producers { by_id, open })
     }
 
-    /// The first offset behind everything that is remembered.
+    /// The offset after all batches that the state refers to.
     pub(crate) fn known_to(&self) -> Offset {
         let ends = self.by_id.values().map(|producer| {
             let last = producer.batches.iter().map(|batch| batch.last_offset).max();
@@ -492,7 +509,7 @@ impl Producers {
         Offset(ends.max().unwrap_or(0))
     }
 
-    /// Forgets whoever has written from `first` on: his batches say it.
+    /// Removes the producers that have batches at or after `first`. Replaying those restores them.
     pub(crate) fn retain_below(&mut self, first: Offset) {
         let is_below = |producer: &Producer| {
             let newest = producer.batches.last();
@@ -509,13 +526,20 @@ impl Producers {
                 .batches
                 .windows(2)
                 .all(|w| w[0].last_offset < w[1].last_offset);
-            assert!(rising, "D1: producer {id}: {producer:?}");
+            assert!(rising, "recent batches: producer {id}: {producer:?}");
             if let Some(first) = producer.transaction {
                 open += 1;
-                assert!(self.open.contains(&(first, *id)), "D3: {id} from {first}");
+                assert!(
+                    self.open.contains(&(first, *id)),
+                    "open transactions: {id} from {first}"
+                );
             }
         }
-        assert_eq!(open, self.open.len(), "D3: the open transactions");
+        assert_eq!(
+            open,
+            self.open.len(),
+            "open transactions: the index has one entry for each"
+        );
     }
 }
 
@@ -550,11 +574,11 @@ mod tests {
 
     fn kind(producers: &Producers, header: &Header) -> Result<ValidationResult, RejectionKind> {
         let validated = producers.validate(header, Switch::default());
-        validated.map_err(|refusal| refusal.kind)
+        validated.map_err(|rejection| rejection.kind)
     }
 
     #[test]
-    fn the_rules_of_sequences() {
+    fn sequence_numbers_and_epochs_are_validated() {
         let mut p = Producers::default();
         // A new producer may start anywhere.
         assert_eq!(kind(&p, &header(1, 0, 7, 2, 0)), Ok(ValidationResult::New));
@@ -567,13 +591,13 @@ mod tests {
                 timestamp: 1_000
             })
         );
-        // A gap, a part of a batch, and what lies before.
+        // A gap, part of the last batch, and an earlier sequence.
         for sequence in [10, 8, 5] {
-            let refused = kind(&p, &header(1, 0, sequence, 1, 0));
-            assert_eq!(refused, Err(RejectionKind::OutOfOrderSequence));
+            let rejected = kind(&p, &header(1, 0, sequence, 1, 0));
+            assert_eq!(rejected, Err(RejectionKind::OutOfOrderSequence));
         }
         assert_eq!(kind(&p, &header(1, 0, 9, 1, 0)), Ok(ValidationResult::New));
-        // A new epoch starts at 0, an old one is refused.
+        // A new epoch starts at sequence 0, and an old epoch is rejected.
         assert_eq!(
             kind(&p, &header(1, 1, 9, 1, 0)),
             Err(RejectionKind::OutOfOrderSequence)
@@ -630,7 +654,7 @@ mod tests {
             kind(&back, &sent[1]),
             Err(RejectionKind::OutOfOrderSequence)
         );
-        // Who reads an entry for each producer has the newest batch at last.
+        // A reader that keeps one entry per producer ends up with the latest batch.
         let bytes = p.to_bytes();
         assert_eq!(bytes.len(), HEADER + 5 * ENTRY);
         let newest = back.entries().next().map(|entry| entry.last_sequence);
@@ -638,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_producers_are_forgotten_a_few_at_a_time() {
+    fn inactive_producers_expire_in_slices() {
         let mut p = Producers::default();
         for id in 0..10 {
             p.apply(&header(id * 2, 0, 0, 1, id), Switch::default());
@@ -647,7 +671,7 @@ mod tests {
         assert_eq!((after, p.len()), (Some(ProducerId(6)), 6));
         assert_eq!(p.expire(1_105, 100, after, 10), None);
         assert_eq!(p.len(), 4);
-        // Who has a transaction open is not.
+        // A producer with an open transaction does not expire.
         p.apply(&header(7, 0, 0, 1, 50), Switch::default());
         assert_eq!(p.first_unstable(Offset(0)), Some(Offset(50)));
         p.expire(9_999, 100, None, 99);
@@ -663,7 +687,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn undoing_is_exact_and_a_snapshot_is_read_as_it_was(
+        fn undo_is_exact_and_snapshots_round_trip(
             batches in proptest::collection::vec((0..4i64, 0..3i16, 0..9i32, 1..4i32), 0..40),
             keep in 0..40usize,
         ) {
@@ -688,7 +712,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_panics(bytes: Vec<u8>) {
+        fn arbitrary_input_does_not_panic(bytes: Vec<u8>) {
             let _ = Producers::parse(&bytes);
         }
     }

@@ -2,35 +2,37 @@
 //! the log start offset. Also expires the state of inactive producers.
 //!
 //! Invariants:
-//! - N1: a segment is deleted only if it is entirely below the high watermark. The active segment
-//!   is never deleted.
-//! - N2: a segment is deleted by age only if its newest timestamp was computed from its batches or
-//!   verified against the batch that has it, because the time index has no checksum.
-//! - N3: a segment's file is removed only after the files of all earlier segments are durably
-//!   removed. Otherwise, recovery from an older recovery point would attribute the gap to the crash
-//!   and truncate the log there.
-//! - N4: a segment's file is removed only after the newest segment's directory entry is durable. If
-//!   a crash left no segments, nothing would record which offsets had been assigned.
-//! - N5: leader epochs below the first segment are removed last. A crash during the removals may
-//!   restore a segment, and after DeleteRecords the log start offset may revert to the first
-//!   segment's base offset.
-//! - N6: a segment is deleted only if a producer snapshot at or after its end is durable.
-//!   Otherwise, a crash would lose the state of its producers, and the log would accept their
-//!   duplicates.
-//! - N7: a segment is not deleted while one of its indexes is being written, because that index
-//!   would be orphaned.
-//! - N8: a segment's producer snapshot is removed only after the segment's file is durably removed.
-//!   A crash may restore the segment, and the snapshot is the only record of the state before it.
+//! - Committed data only: a segment is deleted only if it is entirely below the high watermark. The
+//!   active segment is never deleted.
+//! - Verified age: a segment is deleted by age only if its newest timestamp was computed from its
+//!   batches or verified against the batch that has it, because the time index has no checksum.
+//! - Oldest first: a segment's file is removed only after the files of all earlier segments are
+//!   durably removed. Otherwise, recovery from an older recovery point would attribute the gap to
+//!   the crash and truncate the log there.
+//! - One segment survives: a segment's file is removed only after the newest segment's directory
+//!   entry is durable. If a crash left no segments, nothing would record which offsets had been
+//!   assigned.
+//! - Epochs last: leader epochs below the first segment are removed last. A crash during the
+//!   removals may restore a segment, and after DeleteRecords the log start offset may revert to the
+//!   first segment's base offset.
+//! - Durable producer state: a segment is deleted only if a producer snapshot at or after its end
+//!   is durable. Otherwise, a crash would lose the state of its producers, and the log would accept
+//!   their duplicates.
+//! - No orphaned indexes: a segment is not deleted while one of its indexes is being written,
+//!   because that index would be orphaned.
+//! - Snapshot outlives segment: a segment's producer snapshot is removed only after the segment's
+//!   file is durably removed. A crash may restore the segment, and the snapshot is the only record
+//!   of the state before it.
 
 use std::collections::VecDeque;
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Now, Offset, ProducerId, planted, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, sometimes,
 };
 use ottla_record::{HEADER_LEN, Header};
 
 use crate::disk::file_names::name;
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::limits::EXPIRE_PRODUCERS;
 use crate::rewrites::Purpose;
 use crate::segments::{Certainty, Newest, Segment, newest_timestamp};
@@ -95,7 +97,8 @@ impl Log {
         for base in expired.bases {
             if !self.drop_segment(base, fx) {
                 self.retention.waits = true;
-                break; // N3
+                // Segments must be deleted in order.
+                break;
             }
             gone = true;
         }
@@ -104,7 +107,8 @@ impl Log {
             self.retention.waits = true;
             self.check_age(base, fx);
         }
-        // Their files are closed, also where a deletion had moved the start before.
+        // Notify the owner even if DeleteRecords had already moved the start, because files are
+        // closed.
         if gone {
             out.push(LogEvent::Started(self.start));
         }
@@ -131,13 +135,11 @@ impl Log {
             let empty = segment.size == 0 && !is_last;
             let passed = segment.end <= self.start || empty;
             let too_big = surplus.is_some_and(|surplus| surplus >= segment.size);
-            let too_big = too_big
-                || surplus > Some(0) && planted!(self.switch, "size-retention-takes-one-too-many");
+            plant!(self.switch, "size-retention-takes-one-too-many" => let too_big = surplus > Some(0) || too_big);
             let above = segment.end > self.high_watermark;
-            // What is owed for it is written after its records are, so that would hide the mistake.
-            let early = above && planted!(self.switch, "retention-above-high-watermark");
+            plant!(self.switch, "retention-above-high-watermark" => let above = false);
             let kept = segment.size == 0 && !empty
-                || above && !early
+                || above
                 || !(passed || too_big || self.is_too_old(segment, now));
             if kept {
                 let unknown = segment.certainty == Certainty::Unknown && !is_last;
@@ -150,16 +152,17 @@ impl Log {
             }
             surplus = surplus.map(|surplus| surplus.saturating_sub(segment.size));
             if is_last {
-                sometimes!(fx, "retention took all of a log");
-                // All of the log goes: the last segment must become a sealed one first.
+                sometimes!(fx, "retention deleted an entire log");
+                // The active segment must be sealed before it can be deleted.
                 self.writer.roll_wanted |= self.queue.batches.is_empty();
                 expired.waits = true;
                 break;
             }
-            if !early && (self.waits_for_index(segment, fx) || self.waits_for_snapshot(segment, fx))
-            {
+            let waits = self.waits_for_index(segment, fx) || self.waits_for_snapshot(segment, fx);
+            plant!(self.switch, "retention-above-high-watermark" => let waits = waits && segment.end <= self.high_watermark);
+            if waits {
                 expired.waits = true;
-                break; // N6, N7
+                break;
             }
             expired.bases.push(segment.base);
             expired.end = segment.end.0;
@@ -169,30 +172,29 @@ impl Log {
 
     /// Checks one slice of the producers for expiration. `settle` continues until all are checked.
     pub(crate) fn expire_producers(&mut self, now: Now) {
-        let early = planted!(self.switch, "producers-forgotten-early");
         self.retention.producers_expired_to = self.producers.expire(
             now.wall.0,
-            self.config.producer_id_expiration_ms / if early { 4 } else { 1 },
+            self.config.producer_id_expiration_ms,
             self.retention.producers_expired_to,
             EXPIRE_PRODUCERS.of(self.switch),
         );
     }
 
-    /// Whether one of the segment's indexes is still being written (N7).
+    /// Whether one of the segment's indexes is still being written.
     fn waits_for_index(&self, segment: &Segment, fx: &mut impl Emit) -> bool {
         let waits = self.rewrites.has_index(segment.base);
         sometimes!(fx, "retention waited for an index to be written", if waits);
         waits
     }
 
-    /// Whether the producer snapshot at the segment's end is still being written (N6).
+    /// Whether the producer snapshot at the segment's end is still being written.
     fn waits_for_snapshot(&self, segment: &Segment, fx: &mut impl Emit) -> bool {
         let waits = self.rewrites.has_snapshot(segment.end.0);
         sometimes!(fx, "retention waited for a producer snapshot", if waits);
         waits
     }
 
-    /// Whether a crash would lose producer state after deleting everything below `below` (N6).
+    /// Whether a crash would lose producer state after deleting everything below `below`.
     fn forgets(&self, below: i64) -> bool {
         self.producers.len() > 0 && self.snapshots.range(below..).next().is_none()
     }
@@ -208,11 +210,11 @@ impl Log {
             let purpose = Purpose::Snapshot(base);
             self.rewrites.push(purpose, name(base, "snapshot"), bytes);
         }
-        // What begins a segment writes one.
+        // Rolling a segment writes a snapshot.
         self.writer.roll_wanted |= !empty;
     }
 
-    /// Starts verifying a segment's newest timestamp by finding the batch that has it (N2).
+    /// Starts verifying a segment's newest timestamp by finding the batch that has it.
     pub(crate) fn check_age(&mut self, base: i64, fx: &mut impl Emit) {
         let Some(segment) = self
             .segments
@@ -233,7 +235,7 @@ impl Log {
                 self.look(opened.file, position, fx);
             }
             (None, _) => {
-                sometimes!(fx, "retention asked a closed segment how old it is");
+                sometimes!(fx, "retention opened a segment to check its age");
                 self.retention.age_check_once_open = Some(base);
                 self.warm(Offset(base), fx);
             }
@@ -244,7 +246,7 @@ impl Log {
     fn look(&mut self, file: File, at: u64, fx: &mut impl Emit) {
         let len = HEADER_LEN as u32;
         let op = DiskOp::Read { file, at, len };
-        self.ops.issue(Waiting::AgeCheck, op, fx);
+        self.ops.issue(PendingOp::AgeCheck, op, fx);
     }
 
     /// Handles a batch header read by the age check. It is either the target batch, an earlier
@@ -257,7 +259,7 @@ impl Log {
         out: &mut Vec<LogEvent>,
     ) {
         let Some(mut proof) = self.retention.age_check.take() else {
-            // The segment is gone.
+            // The segment has been deleted.
             return;
         };
         let header = match result {
@@ -279,13 +281,13 @@ impl Log {
                 if header.last_offset() == proof.newest.offset
                     && newest_timestamp(&header) == proof.newest.timestamp =>
             {
-                // Batches appended meanwhile were counted.
+                // Batches appended during the check have already updated the timestamp.
                 segment.certainty = Certainty::Proved;
                 self.retain(now, fx, out);
             }
-            // Of an open segment this rebuilds the indexes.
+            // Warming an open segment rebuilds its indexes.
             (_, Some(_)) => {
-                sometimes!(fx, "a segment's newest batch was not where its index said");
+                sometimes!(fx, "a time index pointed to the wrong batch");
                 self.warm(Offset(proof.base), fx);
             }
             (_, None) => {}
@@ -296,14 +298,12 @@ impl Log {
     fn surplus(&self) -> Option<u64> {
         let limit = u64::try_from(self.config.retention_bytes).ok()?;
         let surplus = self.size().checked_sub(limit)?;
-        let deletes =
-            self.config.delete || planted!(self.switch, "compacted-topic-retained-by-size");
-        deletes.then_some(surplus)
+        self.config.delete.then_some(surplus)
     }
 
     fn is_too_old(&self, segment: &Segment, now: Now) -> bool {
-        let early = planted!(self.switch, "segments-go-early");
-        let limit = self.config.retention_ms / if early { 4 } else { 1 };
+        let limit = self.config.retention_ms;
+        plant!(self.switch, "segments-deleted-early" => let limit = if limit > 0 { limit / 4 } else { limit });
         let newest = segment.newest.map(|newest| newest.timestamp);
         self.config.delete
             && limit >= 0
@@ -350,15 +350,10 @@ impl Log {
             self.writer
                 .unsynced
                 .retain(|unsynced| unsynced.file != opened.file);
-            if planted!(fx, "dropped-file-cut-under-an-answer") {
-                let (file, len) = (opened.file, 0);
-                let op = DiskOp::Truncate { file, len };
-                self.ops.issue(Waiting::Aside("an old segment"), op, fx);
-            }
             self.files_to_close.push(opened.file);
         }
         self.retention.dropped.push_back(base);
-        let text = format!("the segment at offset {base} was deleted");
+        let text = format!("deleted segment {base}");
         self.note(Level::Debug, &text, fx);
         let first = self.segments.keys().next().copied();
         let start = first.map_or(self.written, Offset).max(self.start);
@@ -369,27 +364,23 @@ impl Log {
         true
     }
 
-    /// Removes the files of the oldest dropped segment, unless a removal is in progress (N3) or a
-    /// newer segment's directory entry is not yet durable (N4).
+    /// Removes the files of the oldest dropped segment, unless a removal is in progress or a newer
+    /// segment's directory entry is not yet durable.
     pub(crate) fn remove_dropped(&mut self, fx: &mut impl Emit) {
         let named = self.writer.unsynced.iter().all(|unsynced| unsynced.named);
-        sometimes!(fx, "a segment's removal waited for a newer one's name", if !named && !self.retention.dropped.is_empty());
+        sometimes!(fx, "a segment's removal waited for a directory sync", if !named && !self.retention.dropped.is_empty());
         if self.retention.removing || !named {
             return;
         }
-        let oldest = if planted!(fx, "retention-removes-newest-first") {
-            self.retention.dropped.pop_back()
-        } else {
-            self.retention.dropped.pop_front()
-        };
-        let Some(base) = oldest else {
+        plant!(fx, "retention-removes-newest-first" => self.retention.dropped.make_contiguous().sort_by_key(|base| -base));
+        let Some(base) = self.retention.dropped.pop_front() else {
             return;
         };
         self.retention.removing = true;
         for suffix in ["log", "index", "timeindex", "txnindex"] {
             let waiting = match suffix {
-                "log" => Waiting::Dropped(base),
-                _ => Waiting::Aside("an old segment"),
+                "log" => PendingOp::Dropped(base),
+                _ => PendingOp::Background("removing an old segment's index"),
             };
             let op = DiskOp::Remove {
                 dir: self.directory.dir,
@@ -409,9 +400,9 @@ impl Log {
         match result {
             Ok(_) => {
                 let op = DiskOp::SyncDir(self.directory.dir);
-                self.ops.issue(Waiting::DroppedSynced(base), op, fx);
+                self.ops.issue(PendingOp::DroppedSynced(base), op, fx);
             }
-            // The next look at what may go tries again.
+            // The next retention check retries.
             Err(Fault::Full | Fault::Busy) => {
                 sometimes!(fx, "an old segment could not be removed yet");
                 self.retention.dropped.push_front(base);
@@ -435,12 +426,13 @@ impl Log {
             dir: self.directory.dir,
             name: name(base, "snapshot"),
         };
-        let waiting = Waiting::Aside("an old segment's producer snapshot");
-        self.ops.issue(waiting, snapshot, fx); // N8
+        let waiting = PendingOp::Background("removing an old producer snapshot");
+        // The segment is durably removed, so its snapshot is no longer needed.
+        self.ops.issue(waiting, snapshot, fx);
         self.retention.removing = false;
         self.remove_dropped(fx);
         if !self.retention.removing && self.retention.dropped.is_empty() {
-            // N5
+            // Trim the leader epochs last, because until now a crash could have restored a segment.
             let first = self.segments.keys().next().copied().map(Offset);
             self.epochs
                 .truncate_start(first.unwrap_or(self.start).min(self.start));

@@ -10,7 +10,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, som
 use crate::checkpoint::print_epochs;
 use crate::disk::DirectoryState;
 use crate::disk::file_names::{EPOCHS, fixed, name};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::disk::rewrite::{Progress, Rewrite};
 use crate::{Log, LogEvent, LogPhase};
 
@@ -113,7 +113,7 @@ impl Log {
 
     /// Starts the next rewrite.
     pub(crate) fn settle_rewrites(&mut self, now: Now, fx: &mut impl Emit) {
-        // A removal's own attempts are its own business; it has no rewrites.
+        // During a removal, `retry_at` belongs to the removal, and there are no rewrites.
         if !self.is_removing() {
             self.retry_at.take_if(|at| *at <= now.mono);
         }
@@ -161,49 +161,53 @@ impl Log {
                 Purpose::Epochs => self.epochs.end_saving(true),
                 Purpose::Index(_) | Purpose::Aborted(_) => {}
             },
-            // The directory is being removed under it.
+            // The rewrite failed because the directory is being removed.
             Progress::Failed(_) if self.is_removing() => {}
             Progress::Failed(fault @ (Fault::Full | Fault::Busy)) => {
-                self.on_rewrite_refused(now, current, fault, fx, out);
+                self.on_rewrite_deferred(now, current, fault, fx, out);
             }
-            Progress::Failed(fault) => self.offline(fault, "a file's replacement", out),
+            Progress::Failed(fault) => {
+                self.offline(fault, "replacing an index, snapshot or checkpoint", out)
+            }
         }
     }
 
-    fn on_rewrite_refused(
+    fn on_rewrite_deferred(
         &mut self,
         now: Now,
-        refused: Current,
+        rejected: Current,
         fault: Fault,
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
         let closing = self.phase == LogPhase::Closing;
         if closing && fault == Fault::Full {
-            return self.offline(fault, "there is no room for the files of a clean stop", out);
+            return self.offline(fault, "writing the files for a clean shutdown", out);
         }
-        match refused.purpose {
-            purpose if closing => self.rewrite_again(purpose, refused.rewrite, now, fx),
-            Purpose::PartitionMetadata => self.on_metadata_refused(fx, out),
+        match rejected.purpose {
+            purpose if closing => self.rewrite_again(purpose, rejected.rewrite, now, fx),
+            Purpose::PartitionMetadata => self.on_metadata_failed(fx, out),
             Purpose::Epochs => {
-                sometimes!(fx, "there was no room for the leader epochs");
+                sometimes!(fx, "the leader epoch checkpoint could not be written yet");
                 self.epochs.end_saving(false);
                 self.retry_at = Some(now.mono.after(RETRY));
             }
             Purpose::Snapshot(_) | Purpose::Aborted(_) => {
-                self.rewrite_again(refused.purpose, refused.rewrite, now, fx);
+                self.rewrite_again(rejected.purpose, rejected.rewrite, now, fx);
             }
-            Purpose::Index(_) => self.note(
-                Level::Warn,
-                "there is no room for an index; it will be rebuilt when needed",
-                fx,
-            ),
+            Purpose::Index(base) => {
+                let text = format!(
+                    "cannot write an index of segment {base}, which will be rebuilt on demand: \
+                     {fault}"
+                );
+                self.note(Level::Warn, &text, fx);
+            }
         }
     }
 
-    fn rewrite_again(&mut self, purpose: Purpose, refused: Rewrite, now: Now, fx: &mut impl Emit) {
-        sometimes!(fx, "a file of a clean stop had to be written again", if self.phase == LogPhase::Closing);
-        let (name, bytes) = refused.into_parts();
+    fn rewrite_again(&mut self, purpose: Purpose, rejected: Rewrite, now: Now, fx: &mut impl Emit) {
+        sometimes!(fx, "a write was retried during a clean shutdown", if self.phase == LogPhase::Closing);
+        let (name, bytes) = rejected.into_parts();
         self.rewrites.queue.push_front((purpose, name, bytes));
         self.retry_at = Some(now.mono.after(RETRY));
     }
@@ -220,7 +224,11 @@ impl Log {
                     dir: self.directory.dir,
                     name: name(old, "snapshot"),
                 };
-                self.ops.issue(Waiting::Aside("an old snapshot"), op, fx);
+                self.ops.issue(
+                    PendingOp::Background("removing an old producer snapshot"),
+                    op,
+                    fx,
+                );
             }
         }
     }

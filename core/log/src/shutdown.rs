@@ -9,18 +9,18 @@
 //! A removal step that fails for lack of disk space or file descriptors is retried after a second.
 //!
 //! Invariants:
-//! - E1: `Closed` after a stop means that every appended batch is durable and that all other files
-//!   are consistent with the segments. If that cannot be achieved, the log goes offline instead,
-//!   and the owner must not write the clean-shutdown marker.
+//! - Clean close: `Closed` after a stop means that every appended batch is durable and that all
+//!   other files are consistent with the segments. If that cannot be achieved, the log goes offline
+//!   instead, and the owner must not write the clean-shutdown marker.
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, planted, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, plant, sometimes,
 };
 
 use crate::append::writer::WriteStep;
 use crate::disk::DirectoryState;
 use crate::disk::file_names::{aside_name, name};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::rewrites::{Purpose, RETRY};
 use crate::{Log, LogEvent, LogPhase};
 
@@ -55,7 +55,7 @@ impl Log {
             }
             LogPhase::Opening => {
                 sometimes!(fx, "a log was stopped while it was being opened");
-                self.note(Level::Info, "stopped while it was being opened", fx);
+                self.note(Level::Info, "stopped before loading finished", fx);
                 self.offline_quietly();
             }
             LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closing | LogPhase::Closed => {}
@@ -66,8 +66,8 @@ impl Log {
     /// offset. Does not wait for a removal in progress, which can be slow.
     fn leave_dropped(&mut self, fx: &mut impl Emit) {
         self.retention.dropped.clear();
-        let under_way = self.ops.forget_dropped();
-        sometimes!(fx, "a stop did not wait for an old segment to go", if under_way);
+        let in_flight = self.ops.forget_dropped();
+        sometimes!(fx, "a shutdown did not wait for a segment's removal", if in_flight);
     }
 
     /// Deletes the log: renames its directory, removes it, and then emits [`LogEvent::Closed`].
@@ -98,20 +98,20 @@ impl Log {
         self.announced = true;
         open.extend(self.abandon_compaction());
         let files = self.take_files();
-        // An open segment whose index was being rebuilt is there twice.
+        // An open segment whose indexes were being rebuilt is in both lists.
         open.retain(|file| !files.contains(file));
         self.files_to_close.extend(files.into_iter().chain(open));
         if absent && self.writer.step == WriteStep::Idle {
             self.shutdown = Some(Shutdown::Over);
             return;
         }
-        sometimes!(fx, "a topic was deleted under a write", if self.writer.step != WriteStep::Idle);
+        sometimes!(fx, "a topic was deleted during a write", if self.writer.step != WriteStep::Idle);
         self.writer.step = WriteStep::Idle;
-        self.take_away(Shutdown::Renaming, fx);
+        self.issue_removal_step(Shutdown::Renaming, fx);
     }
 
     /// Issues one step of a removal.
-    fn take_away(&mut self, shutdown: Shutdown, fx: &mut impl Emit) {
+    fn issue_removal_step(&mut self, shutdown: Shutdown, fx: &mut impl Emit) {
         self.shutdown = Some(shutdown);
         let op = match shutdown {
             Shutdown::Renaming => DiskOp::Rename {
@@ -125,7 +125,7 @@ impl Log {
             },
             _ => return,
         };
-        self.ops.issue(Waiting::Shutdown, op, fx);
+        self.ops.issue(PendingOp::Shutdown, op, fx);
     }
 
     /// The directory's name during deletion. It includes the topic ID, so it is unique even if the
@@ -178,7 +178,7 @@ impl Log {
         if let Some(shutdown) = self.shutdown.filter(|_| self.is_removing())
             && self.retry_at.take_if(|at| *at <= now.mono).is_some()
         {
-            self.take_away(shutdown, fx);
+            self.issue_removal_step(shutdown, fx);
         }
         while self.can_shut_down() {
             match self.shutdown {
@@ -230,31 +230,29 @@ impl Log {
             ops.push(DiskOp::Truncate { file, len });
         }
         let flushed = self.flushed;
-        let synced = planted!(fx, "clean-stop-without-sync");
         let unsynced = self.writer.unsynced.iter();
-        let unsynced = unsynced.filter(|u| u.to > flushed && !synced);
-        ops.extend(unsynced.map(|unsynced| DiskOp::Sync(unsynced.file)));
-        let late = self
-            .writer
-            .unsynced
-            .iter()
-            .any(|unsynced| unsynced.to > flushed);
-        sometimes!(fx, "a stop made durable what nobody had waited for", if late);
+        let unsynced: Vec<File> = unsynced
+            .filter(|u| u.to > flushed)
+            .map(|u| u.file)
+            .collect();
+        sometimes!(fx, "a shutdown synced unflushed records", if !unsynced.is_empty());
+        plant!(fx, "clean-stop-without-sync" => let unsynced = Vec::new());
+        ops.extend(unsynced.into_iter().map(DiskOp::Sync));
         if self.modified {
             ops.push(DiskOp::SyncDir(self.directory.dir));
         }
         self.shutdown = Some(Shutdown::Syncing(ops.len()));
         if ops.is_empty() {
-            return self.let_files_go();
+            return self.release_files();
         }
         for op in ops {
-            self.ops.issue(Waiting::Shutdown, op, fx);
+            self.ops.issue(PendingOp::Shutdown, op, fx);
         }
     }
 
     /// Hands the open files to the owner instead of closing them. In-flight responses may refer to
     /// them, because the node keeps serving while a log is stopped for truncation or relocation.
-    fn let_files_go(&mut self) {
+    fn release_files(&mut self) {
         self.flushed = self.written;
         let files = self.take_files();
         self.files_to_close.extend(files);
@@ -278,24 +276,24 @@ impl Log {
     ) {
         match result {
             Err(Fault::Full | Fault::Busy) if self.is_removing() => {
-                sometimes!(fx, "a deleted topic's directory went at the second attempt");
+                sometimes!(fx, "the removal of a partition directory was retried");
                 self.retry_at = Some(now.mono.after(RETRY));
                 return;
             }
             Err(Fault::Gone) if self.is_removing() => {}
             Err(fault) => {
-                let what = "stopping or removing the partition's files";
+                let what = "closing or deleting the log";
                 return self.offline(fault, what, out);
             }
             Ok(_) => {}
         }
         self.shutdown = match self.shutdown {
             Some(Shutdown::Syncing(more)) if more > 1 => Some(Shutdown::Syncing(more - 1)),
-            Some(Shutdown::Syncing(_)) => return self.let_files_go(),
-            Some(Shutdown::Renaming) => return self.take_away(Shutdown::Naming, fx),
+            Some(Shutdown::Syncing(_)) => return self.release_files(),
+            Some(Shutdown::Renaming) => return self.issue_removal_step(Shutdown::Naming, fx),
             Some(Shutdown::Naming) => {
                 out.push(LogEvent::Renamed(self.deleted_name()));
-                return self.take_away(Shutdown::Removing, fx);
+                return self.issue_removal_step(Shutdown::Removing, fx);
             }
             Some(Shutdown::Removing) => Some(Shutdown::Over),
             other => other,

@@ -2,11 +2,11 @@
 //! transaction, and a marker ends it. Aborted transactions are added to the transaction index, so
 //! that `read_committed` consumers can skip their records.
 //!
-//! - X1: a completed transaction holds back the last stable offset until its marker is below the
-//!   high watermark.
-//! - X2: undoing a marker restores the open transaction.
+//! - Committed markers: a completed transaction holds back the last stable offset until its marker
+//!   is below the high watermark.
+//! - Exact undo: undoing a marker restores the open transaction.
 
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, planted};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant};
 use ottla_record::{
     ABORT, Batch, BuilderSettings, COMMIT, Header, control_batch, control_kind,
     end_transaction_epoch, end_transaction_value,
@@ -92,7 +92,7 @@ impl Log {
         epoch: LeaderEpoch,
     ) -> Result<Appended, AppendRejection> {
         self.producers
-            .validate_end(&end, end.version >= EPOCH_PER_TRANSACTION)?;
+            .validate_end(&end, end.version >= EPOCH_PER_TRANSACTION, self.switch)?;
         let settings = BuilderSettings {
             producer_id: end.producer_id.0,
             producer_epoch: end.producer_epoch,
@@ -157,12 +157,10 @@ impl Log {
         (before, first)
     }
 
-    /// Stops tracking transactions whose markers are below the high watermark (X1).
+    /// Stops tracking transactions whose markers are below the high watermark.
     pub(crate) fn settle_transactions(&mut self) {
-        let stable = match planted!(self.switch, "marker-counts-before-it-is-committed") {
-            true => i64::MAX,
-            false => self.high_watermark.0,
-        };
+        let stable = self.high_watermark.0;
+        plant!(self.switch, "marker-counts-before-it-is-committed" => let stable = i64::MAX);
         while self
             .ended_transactions
             .pop_front_if(|it| it.marker < stable)
@@ -170,7 +168,7 @@ impl Log {
         {}
     }
 
-    /// Undoes the markers at or after `from` (X2).
+    /// Undoes the markers at or after `from`.
     pub(crate) fn undo_ends(&mut self, from: Offset) {
         self.ended_transactions.retain(|it| it.marker < from.0);
         self.aborted.forget(from, Offset(i64::MAX));

@@ -118,7 +118,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "txn-0/@0.log",
         Harm::Cut(20),
         "dn",
-        "the bytes end inside the batch",
+        "the batch is truncated",
     ),
     ("txn-0/@0.log", Harm::Add(ZEROS), "dn", "only zeros follow"),
     // What no checksum covers either, but tells: a length, a magic.
@@ -164,7 +164,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "rolled-0/@0.log",
         Harm::Cut(20),
         "dd",
-        "the bytes end inside the batch",
+        "the batch is truncated",
     ),
     (
         "rolled-0/@0.log",

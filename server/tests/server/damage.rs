@@ -433,7 +433,7 @@ fn outcome(whole: &Whole, said: &FromMachine, path: &str, harm: Harm) -> char {
                     found.len() >= before(whole, path, harm),
                     "{case}: whole batches are missing"
                 );
-                if told("the log ends there") { 'c' } else { 'X' }
+                if told("truncating") { 'c' } else { 'X' }
             }
             Some(Ok((_, found))) => {
                 let there = found.iter().filter(|batch| known.contains(batch)).count();

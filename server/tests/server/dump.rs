@@ -259,10 +259,7 @@ fn exit_codes_say_whole_damaged_or_misused() {
     let (code, out, errors) = run(dir.path(), &["log", "dump", &log]);
     assert_eq!((code, errors.as_str()), (1, ""));
     assert!(out.contains("damage at byte 0: the checksum"), "{out}");
-    assert!(
-        out.trim_end().ends_with("the bytes end inside the batch"),
-        "{out}"
-    );
+    assert!(out.trim_end().ends_with("the batch is truncated"), "{out}");
     let another = format!("rolled-0/{:020}.log", 140);
     let mut bytes = fs::read(dir.path().join(&another)).expect("bytes");
     bytes[10] ^= 1;

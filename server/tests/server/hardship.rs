@@ -83,9 +83,9 @@ fn a_directory_that_may_not_be_written_is_named() {
         (
             "__cluster_metadata-0",
             1,
-            "__cluster_metadata-0: opening the partition's files",
+            "__cluster_metadata-0: error while loading the log",
         ),
-        ("rolled-0", 1, "rolled-0: opening the partition's files"),
+        ("rolled-0", 1, "rolled-0: error while loading the log"),
     ] {
         let dir = TempDir::new().expect("a directory");
         fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("ours");

@@ -194,7 +194,7 @@ fn closing_now_drops_the_queue_before_anything_later() {
         -- Late answers change nothing.
         = 2 took 2
         = 4 ok
-        ! closed c2 Asked
+        ! closed c2 Requested
         = 3 got abc
         = 5 ok
         ! #2 done
@@ -220,13 +220,13 @@ fn draining_sends_what_is_queued_and_reads_no_more() {
         = 2 took 3
         < 3 closeconn c2
         = 3 ok
-        ! closed c2 Asked
+        ! closed c2 Requested
         accept
         ! opened c4 by peer
         > end c4 drained
         < 4 closeconn c4
         = 4 ok
-        ! closed c4 Asked
+        ! closed c4 Requested
         ",
     );
 }
@@ -273,7 +273,7 @@ fn outgoing_connections_open_or_say_why_not() {
         > end c5 now
         < 7 closeconn c5
         = 7 ok
-        ! closed c5 Asked
+        ! closed c5 Requested
         = 6 ok
         ",
     );
@@ -295,7 +295,7 @@ fn what_is_queued_before_a_connection_is_there_is_drained_when_it_is() {
         = 2 took 5
         < 3 closeconn c1
         = 3 ok
-        ! closed c1 Asked
+        ! closed c1 Requested
         -- Nobody is there: nothing is sent.
         > connect c3 host
         < 4 connect c3 host

@@ -1,6 +1,8 @@
-//! Appending: a validated batch gets its offsets and its place, in memory. Nothing is emitted; `settle` writes.
+//! Appends validated batches to the in-memory queue and assigns their offsets. This emits no
+//! effects; [`Log::settle`] issues the writes.
 //!
-//! Everything an append changes is remembered with it, so that a full disk can undo it exactly.
+//! Each queued batch records the state that it changed, so that the append can be undone exactly if
+//! the disk is full.
 
 pub(crate) mod roll;
 pub(crate) mod validation;
@@ -9,39 +11,39 @@ pub(crate) mod writer;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, planted};
-use ottla_record::{Batch, Header, NO_PRODUCER_ID, NO_TIMESTAMP, crc32c, stamp};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant};
+use ottla_record::{Batch, Header, NO_TIMESTAMP, crc32c, stamp};
 
 use crate::append::validation::{needs_job, validate};
 use crate::producer_state::{Producer, ValidationResult};
-use crate::read::tail_cache::Held;
+use crate::read::tail_cache::CachedBytes;
 use crate::segments::Segment;
 use crate::{
     AppendRejection, Appended, Log, LogConfig, LogJob, LogPhase, Origin, Prepared, Ready,
     RejectionKind,
 };
 
-/// Where the next batch goes.
+/// The position at which the next batch is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tail {
-    /// The next offset to be given.
+    /// The next offset to assign.
     pub(crate) offset: Offset,
-    /// The base of the segment it goes to.
+    /// The base offset of the segment that receives the batch.
     pub(crate) base: i64,
-    /// That segment's size.
+    /// The size of that segment in bytes.
     pub(crate) size: u64,
-    /// Its index entries.
+    /// The number of entries in its offset index.
     pub(crate) entries: u32,
-    /// Bytes since the last of them.
+    /// The bytes appended since the last index entry.
     pub(crate) since: u64,
-    /// The newest timestamp of its first batch.
+    /// The largest timestamp of the segment's first batch.
     pub(crate) first_timestamp: Option<i64>,
-    /// Whether there is such a segment: the next batch begins one otherwise.
+    /// Whether the segment exists. If not, the next batch creates one.
     pub(crate) exists: bool,
 }
 
 impl Tail {
-    /// A log without an active segment, whose next one begins at `offset`.
+    /// The tail of a log that has no active segment and whose next offset is `offset`.
     pub(crate) fn without_segment(offset: Offset) -> Tail {
         Tail {
             offset,
@@ -78,18 +80,18 @@ impl Tail {
         }
     }
 
-    /// Whether a batch, its offsets stamped, needs a new segment.
+    /// Whether a batch with assigned offsets requires a new segment.
     fn rolls(&self, header: &Header, config: &LogConfig, now: Now) -> bool {
         let size = header.size() as u64;
         let grown = self.size + size;
         let waited = self
             .first_timestamp
             .map_or(0, |first| timestamp_or(header, now).saturating_sub(first));
-        let patience = config.segment_ms.saturating_sub(config.segment_jitter_ms);
+        let max_age = config.segment_ms.saturating_sub(config.segment_jitter_ms);
         let filled = self.size > 0
             && (grown > config.segment_bytes
                 || grown > i32::MAX as u64
-                || waited > patience
+                || waited > max_age
                 || self.entries >= config.segment_index_bytes / 12);
         !self.exists || filled || !Segment::reaches(self.base, header.last_offset())
     }
@@ -108,7 +110,7 @@ impl Tail {
     }
 }
 
-/// The batch's newest timestamp; without one, the time it came.
+/// The batch's largest timestamp, or the current time if it has none.
 fn timestamp_or(header: &Header, now: Now) -> i64 {
     if header.max_timestamp >= 0 {
         header.max_timestamp
@@ -117,14 +119,14 @@ fn timestamp_or(header: &Header, now: Now) -> i64 {
     }
 }
 
-/// What is written before a batch that begins a segment.
+/// The data to write before a batch that starts a new segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Roll {
-    /// The producers' state at the new base.
+    /// The producer snapshot at the new segment's base offset.
     pub(crate) snapshot: Option<Bytes>,
 }
 
-/// A batch that was appended and is not written yet.
+/// A batch that has been appended but not yet written.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
     pub(crate) header: Header,
@@ -132,26 +134,26 @@ pub(crate) struct Pending {
     pub(crate) records: Bytes,
     pub(crate) pins: usize,
     pub(crate) roll: Option<Roll>,
-    /// Where the batch after it goes.
+    /// The tail after this batch.
     pub(crate) after: Tail,
-    /// What was known of its producer before.
+    /// The producer's state before this batch.
     pub(crate) before: Option<(ProducerId, Option<Producer>)>,
-    /// What the cache will hold of it, once it is being written.
-    pub(crate) held: Option<Held>,
+    /// The form in which the batch will be cached. Set when its write is issued.
+    pub(crate) held: Option<CachedBytes>,
 }
 
-/// What was appended and is not written yet.
+/// The batches that have been appended but not yet written.
 #[derive(Clone, Debug)]
 pub(crate) struct AppendQueue {
-    /// Where the next append goes.
+    /// The tail after all appended batches.
     pub(crate) tail: Tail,
-    /// Where it would go if all that is not written were undone.
+    /// The tail after the written batches, to which an undo returns.
     pub(crate) written: Tail,
     pub(crate) batches: VecDeque<Pending>,
 }
 
 impl AppendQueue {
-    /// Nothing waits, and the next append goes to `tail`.
+    /// Creates an empty queue that appends at `tail`.
     pub(crate) fn at(tail: Tail) -> AppendQueue {
         AppendQueue {
             tail,
@@ -161,11 +163,12 @@ impl AppendQueue {
     }
 }
 
-/// Where a batch's checksum ends, and what it covers begins.
+/// The position at which a batch's CRC field ends and the checksummed bytes start.
 const CRC_END: usize = 21;
 
 impl Log {
-    /// Validates what a client wants to append, here or in a job. `pins`: the size of the buffer `records` keeps alive.
+    /// Validates a batch, or returns a job that does. `pins` is the size of the buffer that
+    /// `records` keeps alive.
     pub fn prepare(
         &self,
         now: Now,
@@ -173,7 +176,7 @@ impl Log {
         pins: usize,
         origin: Origin,
     ) -> Result<Prepared, AppendRejection> {
-        if let Some(header) = self.again(&records, origin) {
+        if let Some(header) = self.duplicate_header(&records, origin) {
             return Ok(Prepared::Ready(Ready {
                 header,
                 records,
@@ -194,9 +197,10 @@ impl Log {
         validate(&self.config, now.wall, records, pins, origin).map(Prepared::Ready)
     }
 
-    /// A batch that was taken before and comes again is a duplicate, whatever the topic's rules or the clock say of it by now: refused, its
-    /// producer would give its sequence to other records, and these would be taken for it.
-    fn again(&self, records: &Bytes, origin: Origin) -> Option<Header> {
+    /// Returns the header of a batch that is already in the log. A retry must be recognized as a
+    /// duplicate even if it would now fail validation. If it were rejected, the producer would
+    /// reuse its sequence numbers for other records, and the log would drop those as duplicates.
+    fn duplicate_header(&self, records: &Bytes, origin: Origin) -> Option<Header> {
         if !matches!(origin, Origin::Client { .. }) {
             return None;
         }
@@ -211,7 +215,7 @@ impl Log {
         (known && batch.crc_is_right()).then_some(header)
     }
 
-    /// Validates at once, however long that takes, and appends. Nothing is emitted before `settle`.
+    /// Validates a batch inline, however long that takes, and appends it.
     pub fn append(
         &mut self,
         now: Now,
@@ -224,7 +228,7 @@ impl Log {
         self.append_ready(now, ready, epoch)
     }
 
-    /// Appends what was validated.
+    /// Appends a validated batch.
     pub fn append_ready(
         &mut self,
         now: Now,
@@ -241,11 +245,7 @@ impl Log {
                 timestamp,
             } = self.producers.validate(&ready.header, self.switch)?
         {
-            let base = if planted!(self.switch, "duplicate-answered-with-log-end") {
-                self.queue.tail.offset
-            } else {
-                base
-            };
+            plant!(self.switch, "duplicate-acked-with-log-end-offset" => let base = self.queue.tail.offset);
             return Ok(Appended {
                 base,
                 next,
@@ -260,9 +260,11 @@ impl Log {
         Ok(self.enqueue(now, header, ready))
     }
 
-    /// Takes a batch over from the partition's leader, as it lies there: it keeps its offsets, which may leave some out, and its epoch, and
-    /// nobody judges its sequence again. Written, synced and rolled like any other. The first one may begin before the log does: some of its records
-    /// were deleted.
+    /// Appends a batch fetched from the leader. The batch keeps its leader epoch and its offsets,
+    /// which may leave a gap, and its sequence numbers are not validated again.
+    ///
+    /// The first batch of a log may start below the log start offset, if some of its records were
+    /// deleted.
     pub fn append_as_follower(
         &mut self,
         now: Now,
@@ -273,26 +275,26 @@ impl Log {
         let ready = validate(&self.config, now.wall, batch, pins, Origin::Node)?;
         let header = ready.header;
         if crc32c(&ready.records[CRC_END..]) != header.crc {
-            let why = "the leader's batch has a wrong checksum";
+            let why = "a batch fetched from the leader has a CRC mismatch";
             return Err(AppendRejection::new(RejectionKind::Corrupt, why));
         }
         let epoch = LeaderEpoch(header.partition_leader_epoch);
         let tail = &self.queue.tail;
-        // An empty segment may have been begun for this very batch.
+        // The empty active segment may have been rolled for this same batch.
         let is_empty = !tail.exists || (tail.size == 0 && header.base_offset >= tail.base);
         let is_first = is_empty && header.next_offset() > tail.offset.0;
         let follows = header.base_offset >= tail.offset.0 || is_first;
         if !follows || epoch < self.latest_epoch() {
-            let why = "the leader's batch does not follow what is here";
+            let why = format!(
+                "the leader's batch at offset {} in epoch {epoch} does not follow the local log, \
+                 which ends at offset {} in epoch {}",
+                header.base_offset,
+                tail.offset,
+                self.latest_epoch()
+            );
             return Err(AppendRejection::new(RejectionKind::InvalidRecord, why));
         }
-        let header = match planted!(self.switch, "followers-know-no-producers") {
-            true => Header {
-                producer_id: NO_PRODUCER_ID,
-                ..header
-            },
-            false => header,
-        };
+        plant!(self.switch, "follower-ignores-producer-state" => let header = Header { producer_id: -1, ..header });
         Ok(self.enqueue(now, header, ready))
     }
 
@@ -300,19 +302,20 @@ impl Log {
         if self.phase == LogPhase::Open {
             return Ok(());
         }
-        let why = "the partition's files cannot be written now";
+        let why = "the partition's log is not open for writing";
         Err(AppendRejection::new(RejectionKind::Storage, why))
     }
 
-    /// The batch goes to the tail, with the offsets and the epoch that its header says.
+    /// Queues a batch with the offsets and the leader epoch in its header.
     fn enqueue(&mut self, now: Now, header: Header, ready: Ready) -> Appended {
         let (base, epoch) = (
             Offset(header.base_offset),
             LeaderEpoch(header.partition_leader_epoch),
         );
         let roll = self.queue.tail.rolls(&header, &self.config, now).then(|| {
-            // Behind a hole that the leader has compacted, the segment begins where the log ends: left empty by a crash or a full disk, it would
-            // otherwise make the log end where none of its epochs ever did.
+            // After a gap from compaction, the new segment starts at the log end offset. Otherwise,
+            // if a crash or a full disk left it empty, the log would end at an offset that none of
+            // its leader epochs reached.
             let end = self.queue.tail.offset.min(base);
             let reaches = Segment::reaches(end.0, header.last_offset());
             let first = if reaches { end } else { base };
@@ -346,13 +349,12 @@ impl Log {
         }
     }
 
-    /// Forgets everything appended and not written, as if it had never been.
+    /// Undoes all appends that have not been written. Returns whether there were any.
     pub(crate) fn undo(&mut self) -> bool {
         let any = !self.queue.batches.is_empty();
         while let Some(pending) = self.queue.batches.pop_back() {
-            if let Some((id, before)) = pending.before
-                && !planted!(self.switch, "undone-batch-remembered")
-            {
+            if let Some((id, before)) = pending.before {
+                plant!(self.switch, "undone-batch-stays-in-producer-state" => continue);
                 self.producers.restore(id, before);
             }
         }

@@ -1,18 +1,18 @@
 //! Creates the partition directory, rolls new segments and seals old ones.
 //!
 //! Invariants:
-//! - A4: no write is issued until the directory and `partition.metadata` are durable. Data does not
-//!   count as flushed until its file's directory entry is durable.
+//! - Durable names: no write is issued until the directory and `partition.metadata` are durable.
+//!   Data does not count as flushed until its file's directory entry is durable.
 
 use bytes::Bytes;
-use ottla_machine::{Dir, DiskOp, Emit, File, Level, Mode, Offset, planted, sometimes};
+use ottla_machine::{Dir, DiskOp, Emit, File, Level, Mode, Offset, plant, sometimes};
 
 use crate::append::Tail;
 use crate::append::writer::{Unsynced, WriteStep};
 use crate::checkpoint::print_partition_metadata;
 use crate::disk::DirectoryState;
 use crate::disk::file_names::{PARTITION_METADATA, fixed, name};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::rewrites::Purpose;
 use crate::segments::Segment;
 use crate::{Log, LogEvent};
@@ -20,17 +20,17 @@ use crate::{Log, LogEvent};
 impl Log {
     /// Creates the directory and `partition.metadata`, which must exist before the first write.
     pub(crate) fn make_directory(&mut self, fx: &mut impl Emit) {
-        self.writer.step = WriteStep::Making;
+        self.writer.step = WriteStep::CreatingDirectory;
         match self.directory.state {
             DirectoryState::Absent => {
-                // A new identity: the one of an attempt that failed may name nothing.
+                // Use a new handle, because the handle of a failed attempt may be unbound.
                 let made = self.names.dir();
                 let op = DiskOp::MakeDir {
                     dir: self.directory.parent,
                     name: self.directory.name.clone(),
                     made,
                 };
-                self.ops.issue(Waiting::Made(made), op, fx);
+                self.ops.issue(PendingOp::Made(made), op, fx);
             }
             DirectoryState::Bare | DirectoryState::There => self.write_metadata(),
         }
@@ -38,11 +38,8 @@ impl Log {
 
     pub(crate) fn on_made(&mut self, dir: Dir, fx: &mut impl Emit) {
         self.directory.dir = dir;
-        if planted!(fx, "directory-name-not-synced") {
-            return self.on_parent_synced();
-        }
         let op = DiskOp::SyncDir(self.directory.parent);
-        self.ops.issue(Waiting::ParentSynced, op, fx);
+        self.ops.issue(PendingOp::ParentSynced, op, fx);
     }
 
     pub(crate) fn on_parent_synced(&mut self) {
@@ -61,17 +58,18 @@ impl Log {
     /// Creates the file for a new segment with the base offset `base`.
     pub(crate) fn roll(&mut self, base: i64, fx: &mut impl Emit) {
         if self.queue.batches.is_empty() {
-            // What is appended from now on goes to the new segment.
+            // Later appends go to the new segment.
             self.queue.tail = Tail::empty(base);
         }
-        let text = format!("a new segment begins at offset {base}");
+        let text = format!("rolling a new segment at offset {base}");
         self.note(Level::Debug, &text, fx);
         self.writer.step = WriteStep::Rolling;
         let unsynced = self.writer.unsynced.iter().find(|u| u.to > self.flushed);
         if let Some(Unsynced { file, to, .. }) = unsynced.copied().filter(|_| self.config.compact) {
             sometimes!(fx, "a compacted log was synced before it rolled");
-            // Its segments may have holes between them; recovery could not tell a new one from an old one.
-            let waiting = Waiting::Sealed { base, to };
+            // A compacted log may have gaps between segments, so recovery could not tell that a
+            // crash caused one.
+            let waiting = PendingOp::Sealed { base, to };
             return self.ops.issue(waiting, DiskOp::Sync(file), fx);
         }
         let file = self.new_file();
@@ -81,7 +79,7 @@ impl Log {
             file,
             mode: Mode::Fresh,
         };
-        self.ops.issue(Waiting::Rolled { base, file }, op, fx);
+        self.ops.issue(PendingOp::Rolled { base, file }, op, fx);
     }
 
     pub(crate) fn on_rolled(&mut self, base: i64, file: File, fx: &mut impl Emit) {
@@ -91,7 +89,7 @@ impl Log {
                 front.roll.take().and_then(|roll| roll.snapshot)
             }
             _ => {
-                sometimes!(fx, "a segment was begun with nothing to append");
+                sometimes!(fx, "a segment was rolled with no pending append");
                 (base > 0).then(|| Bytes::from(self.producers.to_bytes()))
             }
         };
@@ -101,8 +99,9 @@ impl Log {
             self.rewrites.push(purpose, name, snapshot);
         }
         self.segments.insert(base, Segment::empty(base, file));
-        // Offsets that a leader left out are nowhere to be written. And a follower's log can begin within its leader's first batch: what lies below the start
-        // has been deleted, and its end does not move back for it.
+        // Skip any offset gap in the leader's log. A follower's segment can also start below the
+        // log start offset, inside the leader's first batch; the log end offset must not move back
+        // in that case.
         self.written = self.written.max(Offset(base));
         self.queue.written = Tail {
             offset: self.written,
@@ -112,20 +111,19 @@ impl Log {
         self.writer.unsynced.push_back(Unsynced {
             file,
             to: Offset(base),
-            told: None,
-            named: planted!(fx, "segment-name-not-synced"),
+            reported: None,
+            named: false,
         });
-        if self
-            .writer
-            .unsynced
-            .back()
-            .is_some_and(|unsynced| !unsynced.named)
-        {
-            let op = DiskOp::SyncDir(self.directory.dir);
-            self.ops.issue(Waiting::Named(file), op, fx);
-        }
+        self.sync_segment_entry(file, fx);
         self.writer.step = WriteStep::Idle;
         self.cool(fx);
+    }
+
+    /// Makes the directory entry of a new segment durable.
+    fn sync_segment_entry(&mut self, file: File, fx: &mut impl Emit) {
+        plant!(fx, "segment-name-not-synced" => return self.on_named(file, fx));
+        let op = DiskOp::SyncDir(self.directory.dir);
+        self.ops.issue(PendingOp::Named(file), op, fx);
     }
 
     /// Seals the active segment: queues its index files for writing and releases the preallocated
@@ -134,16 +132,17 @@ impl Log {
         let Some(active) = self.active_mut() else {
             return;
         };
-        let (base, size, granted) = (active.base, active.size, active.granted);
+        let (base, size, allocated) = (active.base, active.size, active.allocated);
         let Some(file) = active.file() else {
             return;
         };
-        active.granted = size;
+        active.allocated = size;
         self.write_indexes(base);
         self.sealed.open.push_back(base);
-        if granted > size {
+        if allocated > size {
             let op = DiskOp::Truncate { file, len: size };
-            self.ops.issue(Waiting::Aside("a segment's end"), op, fx);
+            self.ops
+                .issue(PendingOp::Background("trimming a sealed segment"), op, fx);
         }
     }
 
@@ -154,9 +153,9 @@ impl Log {
     }
 
     /// Undoes the pending appends because there were no resources to write `partition.metadata`.
-    pub(crate) fn on_metadata_refused(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
+    pub(crate) fn on_metadata_failed(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.step = WriteStep::Idle;
-        self.give_up_writing(fx, out);
+        self.undo_pending_writes(fx, out);
     }
 
     /// Queues the index files of a segment whose indexes are in memory.
@@ -174,7 +173,8 @@ impl Log {
             .push(Purpose::Index(base), name(base, "index"), index);
         self.rewrites
             .push(Purpose::Index(base), name(base, "timeindex"), times);
-        if !aborted.is_empty() && !planted!(self.switch, "aborted-transactions-not-written") {
+        plant!(self.switch, "aborted-transactions-not-written" => return);
+        if !aborted.is_empty() {
             self.rewrites
                 .push(Purpose::Aborted(base), name(base, "txnindex"), aborted);
         }

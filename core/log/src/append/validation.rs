@@ -14,9 +14,9 @@
 //! batch is usually invalid or a decompression bomb; a legitimate producer splits it and retries.
 //!
 //! Invariants:
-//! - V1: accepted input is exactly one batch with magic 2 and a correct checksum.
-//! - V2: if a batch was decompressed for validation, the stored batch can also be decompressed
-//!   within the limit.
+//! - One valid batch: accepted input is exactly one batch with magic 2 and a correct checksum.
+//! - Bounded decompression: if a batch was decompressed for validation, the stored batch can also
+//!   be decompressed within the limit.
 
 use bytes::Bytes;
 use ottla_machine::WallMs;
@@ -25,7 +25,7 @@ use ottla_record::{
     clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp,
 };
 
-use crate::limits::{BATCH_BYTES, BELIEVED_MS, RECORD_ERRORS, unpack_limit};
+use crate::limits::{BATCH_BYTES, RECORD_ERRORS, TRUSTED_TIMESTAMP_MS, decompression_limit};
 use crate::{AppendRejection, LogConfig, Origin, Ready, RejectionKind};
 
 /// Whether validation needs decompression or compression, and must therefore run in a job.
@@ -35,15 +35,17 @@ pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin:
     };
     match (header.compression(), origin) {
         (Err(_), _) | (_, Origin::Node) => false,
-        (Ok(Compression::None), _) => repacks(config, Compression::None),
+        (Ok(Compression::None), _) => needs_recompression(config, Compression::None),
         (Ok(codec), Origin::Client { .. }) => {
-            needs_records(config) || repacks(config, codec) || !times_fit(config, now, &header)
+            needs_records(config)
+                || needs_recompression(config, codec)
+                || !times_fit(config, now, &header)
         }
     }
 }
 
 /// Whether the topic requires a codec other than `codec`.
-fn repacks(config: &LogConfig, codec: Compression) -> bool {
+fn needs_recompression(config: &LogConfig, codec: Compression) -> bool {
     let wanted = config.compression;
     wanted.is_some_and(|(wanted, _)| wanted != codec)
 }
@@ -65,7 +67,7 @@ fn times_fit(config: &LogConfig, now: WallMs, header: &Header) -> bool {
         || header.timestamp_type() == TimestampType::CreateTime
             && header.base_timestamp <= newest
             && newest <= latest
-            && newest.abs_diff(now.0) <= BELIEVED_MS
+            && newest.abs_diff(now.0) <= TRUSTED_TIMESTAMP_MS
 }
 
 /// Validates one batch.
@@ -104,7 +106,7 @@ pub(crate) fn validate(
             (Bytes::from(bytes), len)
         }
     };
-    // V1: a rewritten batch is one again.
+    // Parse the header again, because the batch may have been rewritten.
     let header = Header::parse(&records).map_err(malformed)?;
     if header.size() > most_bytes(config) {
         return Err(too_large(header.size(), config));
@@ -113,7 +115,7 @@ pub(crate) fn validate(
         return Err(AppendRejection::new(
             RejectionKind::LargerThanSegment,
             format!(
-                "a batch of {} bytes is larger than segment.bytes, {}",
+                "the batch is {} bytes, which exceeds segment.bytes ({})",
                 header.size(),
                 config.segment_bytes
             ),
@@ -139,7 +141,7 @@ fn malformed(why: Malformed) -> AppendRejection {
         Malformed::TooLarge => RejectionKind::TooLarge,
         _ => RejectionKind::InvalidRecord,
     };
-    AppendRejection::new(kind, format!("the batch was refused: {why}"))
+    AppendRejection::new(kind, format!("invalid record batch: {why}"))
 }
 
 fn invalid(why: impl Into<String>) -> AppendRejection {
@@ -150,7 +152,7 @@ fn too_large(size: usize, config: &LogConfig) -> AppendRejection {
     AppendRejection::new(
         RejectionKind::TooLarge,
         format!(
-            "a batch of {size} bytes is larger than max.message.bytes, {}",
+            "the batch is {size} bytes, which exceeds max.message.bytes ({})",
             most_bytes(config)
         ),
     )
@@ -167,7 +169,9 @@ fn one_batch(records: &Bytes) -> Result<Batch<'_>, AppendRejection> {
     if batch.bytes().len() == records.len() {
         Ok(batch)
     } else {
-        Err(invalid("exactly one batch can be appended at a time"))
+        Err(invalid(
+            "a produce request must contain exactly one batch per partition",
+        ))
     }
 }
 
@@ -179,7 +183,7 @@ fn check_header(
     let header = batch.header();
     let size = header.size();
     if header.base_offset != 0 {
-        return Err(invalid("a producer's batch begins at offset 0"));
+        return Err(invalid("the base offset of a produced batch must be 0"));
     }
     if size > most_bytes(config) {
         return Err(too_large(size, config));
@@ -188,16 +192,16 @@ fn check_header(
         return Err(malformed(Malformed::Crc));
     }
     if header.is_control() {
-        return Err(invalid("producers cannot write control records"));
+        return Err(invalid("clients cannot write control records"));
     }
     if header.has_producer_id() && header.base_sequence < 0 {
         return Err(invalid(
-            "a batch with a producer id needs a sequence number",
+            "a batch with a producer ID must have a sequence number",
         ));
     }
     if header.is_transactional() {
         if !header.has_producer_id() {
-            return Err(invalid("a transactional batch needs a producer id"));
+            return Err(invalid("a transactional batch must have a producer ID"));
         }
         if origin
             == (Origin::Client {
@@ -206,7 +210,7 @@ fn check_header(
         {
             return Err(AppendRejection::new(
                 RejectionKind::NoTransactionalId,
-                "a transactional batch came without a transactional id",
+                "the request has a transactional batch but no transactional ID",
             ));
         }
     }
@@ -221,14 +225,14 @@ fn survey(
     batch: &Batch<'_>,
     codec: Compression,
 ) -> Result<Option<Survey>, AppendRejection> {
-    let limit = unpack_limit(batch.bytes().len());
-    if codec == Compression::None || needs_records(config) || repacks(config, codec) {
+    let limit = decompression_limit(batch.bytes().len());
+    if codec == Compression::None || needs_records(config) || needs_recompression(config, codec) {
         batch.survey(limit).map(Some).map_err(malformed)
     } else if times_fit(config, now, batch.header()) {
         batch.check_shallow().map(|()| None).map_err(malformed)
     } else {
         match batch.survey(limit) {
-            // Only its times are in doubt: `rewrite` has an answer without them.
+            // Only the timestamps are in doubt, and `rewrite` can handle that without the records.
             Err(Malformed::TooLarge) => Ok(None),
             survey => survey.map(Some).map_err(malformed),
         }
@@ -248,13 +252,13 @@ fn check_times(
     let latest = now.0.saturating_add(config.timestamp_after_max_ms);
     let out =
         |timestamp: i64| timestamp != NO_TIMESTAMP && !(earliest..=latest).contains(&timestamp);
-    let sentence = |timestamp: i64| {
+    let message = |timestamp: i64| {
         Some(format!(
-            "its timestamp {timestamp} lies outside {earliest}..={latest}"
+            "timestamp {timestamp} is outside the allowed range [{earliest}, {latest}]"
         ))
     };
     let header = batch.header();
-    // "No timestamp" is allowed and smaller than all others: it says nothing of the smallest real one.
+    // NO_TIMESTAMP is allowed and sorts first, so it hides the smallest real timestamp.
     if survey.min_timestamp != NO_TIMESTAMP
         && !out(survey.min_timestamp)
         && !out(survey.max_timestamp)
@@ -263,14 +267,16 @@ fn check_times(
     }
     let errors = offenders(batch, |record| {
         let timestamp = header.timestamp_of(record);
-        out(timestamp).then(|| sentence(timestamp))
+        out(timestamp).then(|| message(timestamp))
     })?;
     if errors.is_empty() {
         return Ok(());
     }
     Err(AppendRejection {
         kind: RejectionKind::InvalidTimestamp,
-        message: "the batch holds records whose timestamps the topic does not allow".to_owned(),
+        message: "the batch has records with timestamps outside the range set by \
+         message.timestamp.before.max.ms and message.timestamp.after.max.ms"
+            .to_owned(),
         record_errors: errors,
     })
 }
@@ -280,13 +286,13 @@ fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), AppendRejection>
         return Ok(());
     }
     let errors = offenders(batch, |record| {
-        let sentence = || Some("a record of a compacted topic needs a key".to_owned());
-        record.key.is_none().then(sentence)
+        let message = || Some("a record in a compacted topic must have a key".to_owned());
+        record.key.is_none().then(message)
     })?;
     Err(AppendRejection {
         kind: RejectionKind::InvalidRecord,
         message: format!(
-            "{} of the batch's records have no key, and the topic is compacted",
+            "the topic is compacted, but {} records in the batch have no key",
             errors.len()
         ),
         record_errors: errors,
@@ -298,13 +304,13 @@ fn offenders(
     batch: &Batch<'_>,
     fault_of: impl Fn(&ottla_record::Record<'_>) -> Option<Option<String>>,
 ) -> Result<Vec<(i32, Option<String>)>, AppendRejection> {
-    let limit = unpack_limit(batch.bytes().len());
+    let limit = decompression_limit(batch.bytes().len());
     let records = batch.records(limit).map_err(malformed)?;
     let mut errors = Vec::new();
     for record in &records {
         let record = record.map_err(malformed)?;
-        if let Some(sentence) = fault_of(&record) {
-            errors.push((record.offset_delta, sentence));
+        if let Some(message) = fault_of(&record) {
+            errors.push((record.offset_delta, message));
             if errors.len() == RECORD_ERRORS {
                 break;
             }
@@ -321,13 +327,13 @@ fn rewrite(
     codec: Compression,
     survey: Option<Survey>,
 ) -> Result<Option<Vec<u8>>, AppendRejection> {
-    let limit = unpack_limit(batch.bytes().len());
+    let limit = decompression_limit(batch.bytes().len());
     let mut bytes = match config.compression {
         Some((wanted, level)) if wanted != codec => {
             let most = most_bytes(config);
             let again = recompress(batch, wanted, level, limit, most).map_err(malformed)?;
-            // V2
-            if survey.is_some_and(|survey| survey.unpacked > unpack_limit(again.len())) {
+            // The stored batch must also decompress within its own limit.
+            if survey.is_some_and(|survey| survey.unpacked > decompression_limit(again.len())) {
                 return Err(malformed(Malformed::TooLarge));
             }
             Some(again)
@@ -345,10 +351,12 @@ fn rewrite(
     }
     let newest = match (&survey, header.timestamp_type()) {
         (None, _) if times_fit(config, now, header) => header.max_timestamp,
-        // More than is unpacked here. What came now counts as of now: so it is found by time, and not deleted too early.
+        // The batch is too large to decompress. Use the current time, so that a lookup by time
+        // finds it and retention does not delete it early.
         (None, _) => now.0,
         (Some(survey), TimestampType::CreateTime) => survey.max_timestamp,
-        // What a batch with the stray bit said of its times was its max timestamp; its records say more.
+        // The client set the LogAppendTime bit, so the survey saw only the header's timestamp.
+        // Survey the records again with the bit cleared.
         (Some(_), TimestampType::LogAppendTime) => {
             let plain = bytes.as_deref().unwrap_or(batch.bytes());
             let plain = Batch::parse(plain).map_err(malformed)?;

@@ -4,31 +4,29 @@
 //! write at a time. It reports written data to the owner as dirty, one file at a time.
 //!
 //! ```text
-//! Idle -> Making -> Idle             durably create the directory and partition.metadata
-//! Idle -> Clearing -> Idle           remove the active segment's stale index files
-//! Idle -> Rolling -> Idle            create the next segment's file
-//! Idle -> Granting -> Idle           preallocate space for the write
-//! Idle -> Writing -> Idle            write the batches
-//! Writing -Full-> Cutting -> Idle    undo the appends, truncate the file to the written size
+//! Idle -> CreatingDirectory -> Idle     durably create the directory and partition.metadata
+//! Idle -> Clearing -> Idle              remove the active segment's stale index files
+//! Idle -> Rolling -> Idle               create the next segment's file
+//! Idle -> Allocating -> Idle            preallocate space for the write
+//! Idle -> Writing -> Idle               write the batches
+//! Writing -Full-> Truncating -> Idle    undo the appends, truncate the file to the written size
 //! ```
 //!
 //! Invariants:
-//! - A2: at most one write is outstanding, and it starts after all earlier writes. Its space was
-//!   preallocated, unless [`LogConfig::writes_without_preallocation`](crate::LogConfig::insists) is set.
-//! - B1: only written data is reported as dirty. A sync that starts after the report therefore
-//!   covers that data, regardless of which appends are undone later.
+//! - Single write: at most one write is outstanding, and it starts after all earlier writes. Its
+//!   space was preallocated, unless [`crate::LogConfig::writes_without_preallocation`] is set.
+//! - Written before dirty: only written data is reported as dirty. A sync that starts after the
+//!   report therefore covers that data, regardless of which appends are undone later.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, planted, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, plant, sometimes};
 
 use crate::disk::DirectoryState;
-use crate::disk::ops::Waiting;
-use crate::limits::{FIRST_GRANT, GRANT_STEP, LARGE_BATCH, PIN_SHARE, WRITE_BYTES};
-use crate::read::tail_cache::{Cached, Held};
+use crate::disk::ops::PendingOp;
+use crate::limits::{FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, PIN_SHARE, WRITE_BYTES};
+use crate::read::tail_cache::{Cached, CachedBytes};
 use crate::{Dirty, Log, LogEvent, LogPhase};
 
 /// The operation that the writer is waiting for.
@@ -37,17 +35,17 @@ pub(crate) enum WriteStep {
     /// No operation is in progress.
     Idle,
     /// Creating the directory.
-    Making,
+    CreatingDirectory,
     /// Removing stale index files; holds the number of outstanding removals.
     Clearing(usize),
     /// Creating the next segment's file.
     Rolling,
     /// Preallocating disk space.
-    Granting,
+    Allocating,
     /// Writing this many batches from the front of the append queue.
     Writing(usize),
     /// Truncating the file after a failed write.
-    Cutting,
+    Truncating,
 }
 
 /// The state of the write path.
@@ -80,7 +78,7 @@ pub(crate) struct Unsynced {
     /// The offset up to which a sync issued now would make the log durable.
     pub(crate) to: Offset,
     /// The last offset reported to the owner as dirty.
-    pub(crate) told: Option<Offset>,
+    pub(crate) reported: Option<Offset>,
     /// Whether the file's directory entry is durable.
     pub(crate) named: bool,
 }
@@ -89,24 +87,24 @@ impl Log {
     /// Whether `settle` has a write step to perform.
     pub(crate) fn can_write(&self) -> bool {
         let wanted = !self.queue.batches.is_empty() || self.writer.roll_wanted;
-        wanted && self.writer.step == WriteStep::Idle && !self.waits_for_room()
+        wanted && self.writer.step == WriteStep::Idle && !self.waits_for_allocation()
     }
 
     /// Whether the next write needs space that is still being preallocated in the background.
-    fn waits_for_room(&self) -> bool {
+    fn waits_for_allocation(&self) -> bool {
         let ahead = self
             .ops
-            .any(|waiting| matches!(waiting, Waiting::Granted { needed: false, .. }));
+            .any(|waiting| matches!(waiting, PendingOp::Allocated { needed: false, .. }));
         let rolls = self
             .queue
             .batches
             .front()
             .is_none_or(|front| front.roll.is_some());
-        ahead && !rolls && self.run().1 > self.granted()
+        ahead && !rolls && self.run().1 > self.allocated()
     }
 
-    fn granted(&self) -> u64 {
-        self.active().map_or(0, |active| active.granted)
+    fn allocated(&self) -> u64 {
+        self.active().map_or(0, |active| active.allocated)
     }
 
     /// The number of batches in the next write, and the file position at which it ends.
@@ -134,7 +132,7 @@ impl Log {
             return self.make_directory(fx);
         }
         if !self.writer.stale_indexes.is_empty() {
-            sometimes!(fx, "indexes of an earlier life were in the way of a write");
+            sometimes!(fx, "stale index files were removed before a write");
             let stale = std::mem::take(&mut self.writer.stale_indexes);
             self.writer.step = WriteStep::Clearing(stale.len());
             for name in stale {
@@ -142,7 +140,7 @@ impl Log {
                     dir: self.directory.dir,
                     name,
                 };
-                self.ops.issue(Waiting::StaleRemoved, op, fx);
+                self.ops.issue(PendingOp::StaleRemoved, op, fx);
             }
             return;
         }
@@ -155,29 +153,30 @@ impl Log {
             return self.roll(base, fx);
         }
         let (count, end) = self.run();
-        if end > self.granted() {
-            let to = end.max(self.queue.written.size + self.grant_step(self.queue.written.size));
-            self.writer.step = WriteStep::Granting;
-            return self.grant(to, true, fx);
+        if end > self.allocated() {
+            let to =
+                end.max(self.queue.written.size + self.allocation_step(self.queue.written.size));
+            self.writer.step = WriteStep::Allocating;
+            return self.preallocate(to, true, fx);
         }
         self.write(count, end, fx);
-        // Room for the next ones is asked for while this one is on its way.
-        let step = self.grant_step(end);
+        // Preallocate for later writes while this one is in flight.
+        let step = self.allocation_step(end);
         let ahead = self
             .ops
-            .any(|waiting| matches!(waiting, Waiting::Granted { .. }));
-        if self.granted() - end < step / 2 && end < self.config.segment_bytes && !ahead {
-            self.grant(end + step, false, fx);
+            .any(|waiting| matches!(waiting, PendingOp::Allocated { .. }));
+        if self.allocated() - end < step / 2 && end < self.config.segment_bytes && !ahead {
+            self.preallocate(end + step, false, fx);
         }
     }
 
-    fn grant(&mut self, to: u64, needed: bool, fx: &mut impl Emit) {
+    fn preallocate(&mut self, to: u64, needed: bool, fx: &mut impl Emit) {
         let Some(file) = self.active().and_then(|active| active.file()) else {
             return;
         };
         let op = DiskOp::Allocate { file, to };
         self.ops
-            .issue(Waiting::Granted { file, to, needed }, op, fx);
+            .issue(PendingOp::Allocated { file, to, needed }, op, fx);
     }
 
     /// Writes the first `count` pending batches. Small batches, and batches that pin a much larger
@@ -210,7 +209,7 @@ impl Log {
                 for pending in self.queue.batches.range_mut(from..from + copied) {
                     let len = pending.records.len();
                     let buffer = shared.clone();
-                    pending.held = Some(Held::Shared { buffer, at, len });
+                    pending.held = Some(CachedBytes::Shared { buffer, at, len });
                     pending.records = Bytes::new();
                     at += len;
                 }
@@ -223,89 +222,88 @@ impl Log {
                 bytes.push(head.clone());
                 bytes.push(rest.clone());
                 pending.held = Some(if rest.len() + 16 >= LARGE_BATCH.of(self.switch) {
-                    Held::Place
+                    CachedBytes::Place
                 } else {
                     let pins = pending.pins.max(rest.len() + 16);
-                    Held::Pair { head, rest, pins }
+                    CachedBytes::Pair { head, rest, pins }
                 });
                 from += 1;
             }
         }
         assert!(
-            end <= self.granted() && self.writer.step == WriteStep::Idle,
-            "A2: a write to {end} with room to {}",
-            self.granted()
+            end <= self.allocated() && self.writer.step == WriteStep::Idle,
+            "single write: a write ends at {end}, but space is preallocated to {}",
+            self.allocated()
         );
         self.writer.step = WriteStep::Writing(count);
         let op = DiskOp::Write { file, at, bytes };
-        self.ops.issue(Waiting::Written, op, fx);
+        self.ops.issue(PendingOp::Written, op, fx);
     }
 
     /// Handles the completion of a write-path operation.
     pub(crate) fn on_writer(
         &mut self,
-        waiting: Waiting,
+        waiting: PendingOp,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
+        plant!(fx, "append-after-io-error" => let result = if waiting == PendingOp::Written { Ok(DiskOutput::Done) } else { result });
         match (waiting, result) {
-            (Waiting::Granted { file, to, needed }, Ok(_)) => self.on_granted(file, to, needed),
-            // Nothing waits for it; what does will ask again.
-            (Waiting::Granted { needed: false, .. }, Err(Fault::Full | Fault::Busy)) => {}
-            (Waiting::Granted { file, to, .. }, Err(Fault::Full)) => {
-                self.on_no_room(file, to, fx, out);
+            (PendingOp::Allocated { file, to, needed }, Ok(_)) => {
+                self.on_allocated(file, to, needed)
             }
-            (Waiting::Written, result)
-                if result.is_ok() || planted!(fx, "append-after-io-error") =>
-            {
-                self.on_written(out)
+            // No append is waiting for this space. One that needs it will allocate again.
+            (PendingOp::Allocated { needed: false, .. }, Err(Fault::Full | Fault::Busy)) => {}
+            (PendingOp::Allocated { file, to, .. }, Err(Fault::Full)) => {
+                self.on_disk_full(file, to, fx, out);
             }
-            (Waiting::Written, Err(Fault::Full | Fault::Busy)) => {
-                self.give_up_writing(fx, out);
-                self.cut_back(fx);
+            (PendingOp::Written, Ok(_)) => self.on_written(out),
+            (PendingOp::Written, Err(Fault::Full | Fault::Busy)) => {
+                self.undo_pending_writes(fx, out);
+                self.truncate_unwritten(fx);
             }
-            (Waiting::CutBack(file), Ok(_)) => {
+            (PendingOp::Truncate(file), Ok(_)) => {
                 self.ops
-                    .issue(Waiting::CutBackSynced, DiskOp::Sync(file), fx);
+                    .issue(PendingOp::TruncateSynced, DiskOp::Sync(file), fx);
             }
-            (Waiting::CutBackSynced, Ok(_)) => {
+            (PendingOp::TruncateSynced, Ok(_)) => {
                 self.writer.step = WriteStep::Idle;
                 let size = self.queue.written.size;
                 if let Some(active) = self.active_mut() {
-                    active.granted = size;
+                    active.allocated = size;
                 }
             }
-            (Waiting::StaleRemoved, Ok(_)) => {
+            (PendingOp::StaleRemoved, Ok(_)) => {
                 self.writer.step = match self.writer.step {
                     WriteStep::Clearing(more) if more > 1 => WriteStep::Clearing(more - 1),
                     _ => WriteStep::Idle,
                 };
             }
-            (Waiting::Made(dir), Ok(_)) => self.on_made(dir, fx),
-            (Waiting::ParentSynced, Ok(_)) => self.on_parent_synced(),
-            (Waiting::Sealed { base, to }, Ok(_)) => {
+            (PendingOp::Made(dir), Ok(_)) => self.on_made(dir, fx),
+            (PendingOp::ParentSynced, Ok(_)) => self.on_parent_synced(),
+            (PendingOp::Sealed { base, to }, Ok(_)) => {
                 self.on_durable(to);
                 self.roll(base, fx);
             }
-            (Waiting::Rolled { base, file }, Ok(_)) => self.on_rolled(base, file, fx),
-            (Waiting::Named(file), Ok(_)) => self.on_named(file, fx),
+            (PendingOp::Rolled { base, file }, Ok(_)) => self.on_rolled(base, file, fx),
+            (PendingOp::Named(file), Ok(_)) => self.on_named(file, fx),
             (
-                Waiting::Granted { .. } | Waiting::Made(_) | Waiting::Rolled { .. },
+                PendingOp::Allocated { .. } | PendingOp::Made(_) | PendingOp::Rolled { .. },
                 Err(Fault::Full | Fault::Busy),
-            ) => self.on_refused(fx, out),
-            (waiting, Err(fault)) => self.offline(fault, &format!("{waiting:?}"), out),
+            ) => self.on_out_of_resources(fx, out),
+            (waiting, Err(fault)) => self.offline(fault, activity(&waiting), out),
             (waiting, Ok(_)) => {
-                // Every other kind was dispatched before.
+                // `Log::on_done` dispatches all other operations.
                 assert!(
                     self.phase != LogPhase::Open,
-                    "A2: {waiting:?} is not writing"
+                    "{waiting:?} is not a write operation"
                 );
             }
         }
     }
 
-    fn on_named(&mut self, file: File, fx: &mut impl Emit) {
+    pub(super) fn on_named(&mut self, file: File, fx: &mut impl Emit) {
         for unsynced in &mut self.writer.unsynced {
             unsynced.named |= unsynced.file == file;
         }
@@ -313,40 +311,36 @@ impl Log {
     }
 
     /// Handles a full disk when preallocating up to `to` for the next write.
-    fn on_no_room(&mut self, file: File, to: u64, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
+    fn on_disk_full(&mut self, file: File, to: u64, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         let least = self.run().1;
         if to > least {
-            sometimes!(fx, "there was no room ahead, but for what was appended");
-            self.grant(least, true, fx);
+            sometimes!(fx, "only the space for pending appends could be allocated");
+            self.preallocate(least, true, fx);
         } else if self.config.writes_without_preallocation {
-            self.write_without_room(file, to, fx);
+            self.write_unallocated(file, to, fx);
         } else {
-            self.on_refused(fx, out);
+            self.on_out_of_resources(fx, out);
         }
     }
 
     /// Attempts the write although preallocation failed. The write itself reports a full disk.
-    fn write_without_room(&mut self, file: File, to: u64, fx: &mut impl Emit) {
-        sometimes!(
-            fx,
-            "a log was written to although no room could be set aside"
-        );
-        self.on_granted(file, to, true);
+    fn write_unallocated(&mut self, file: File, to: u64, fx: &mut impl Emit) {
+        sometimes!(fx, "a log was written after preallocation failed");
+        self.on_allocated(file, to, true);
     }
 
     /// Handles a lack of disk space or file descriptors while preparing the next write.
-    fn on_refused(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
-        if !planted!(fx, "full-disk-not-healing") {
-            self.writer.step = WriteStep::Idle;
-        }
-        self.give_up_writing(fx, out);
+    fn on_out_of_resources(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
+        self.writer.step = WriteStep::Idle;
+        plant!(fx, "writer-stuck-after-full-disk" => self.writer.step = WriteStep::Allocating);
+        self.undo_pending_writes(fx, out);
     }
 
     /// Records preallocated space. A background allocation may complete after a roll, in which case
     /// it does not apply to the new active segment.
-    fn on_granted(&mut self, file: File, to: u64, needed: bool) {
+    fn on_allocated(&mut self, file: File, to: u64, needed: bool) {
         if let Some(active) = self.active_mut().filter(|a| a.file() == Some(file)) {
-            active.granted = active.granted.max(to);
+            active.allocated = active.allocated.max(to);
         }
         if needed {
             self.writer.step = WriteStep::Idle;
@@ -354,15 +348,15 @@ impl Log {
     }
 
     /// Undoes all unwritten appends because the disk is full.
-    pub(crate) fn give_up_writing(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
+    pub(crate) fn undo_pending_writes(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.roll_wanted = false;
         if self.undo() {
             let from = self.written;
             sometimes!(fx, "a full disk undid appends");
-            // Its owner tells the operator, once for all logs of a disk.
+            // The owner warns the operator once for all logs in the directory.
             self.note(
                 Level::Debug,
-                &format!("the disk is full; appends from offset {from} on were refused"),
+                &format!("the disk is full; rejected the appends from offset {from}"),
                 fx,
             );
             out.push(LogEvent::Undone { from });
@@ -371,15 +365,18 @@ impl Log {
 
     /// Truncates the active segment to its written size, because a failed write may have left
     /// complete batches beyond it. This also releases the preallocated space.
-    fn cut_back(&mut self, fx: &mut impl Emit) {
+    fn truncate_unwritten(&mut self, fx: &mut impl Emit) {
         let Some(file) = self.active().and_then(|active| active.file()) else {
             return;
         };
-        sometimes!(fx, "a write that failed was cut back");
-        self.writer.step = WriteStep::Cutting;
+        sometimes!(fx, "a segment was truncated after a failed write");
+        self.writer.step = WriteStep::Truncating;
         let len = self.queue.written.size;
-        self.ops
-            .issue(Waiting::CutBack(file), DiskOp::Truncate { file, len }, fx);
+        self.ops.issue(
+            PendingOp::Truncate(file),
+            DiskOp::Truncate { file, len },
+            fx,
+        );
     }
 
     fn on_written(&mut self, out: &mut Vec<LogEvent>) {
@@ -422,8 +419,9 @@ impl Log {
     }
 
     /// The amount of space to preallocate for a file of this size.
-    fn grant_step(&self, size: u64) -> u64 {
-        let [least, most] = [FIRST_GRANT, GRANT_STEP].map(|limit| limit.of(self.switch) as u64);
+    fn allocation_step(&self, size: u64) -> u64 {
+        let [least, most] =
+            [FIRST_ALLOCATION, MAX_ALLOCATION].map(|limit| limit.of(self.switch) as u64);
         size.next_power_of_two().clamp(least, most)
     }
 
@@ -432,7 +430,7 @@ impl Log {
     pub(crate) fn dirty(&mut self) -> Option<Dirty> {
         let at = self.first_dirty()?;
         let dirty = &mut self.writer.unsynced[at];
-        dirty.told = Some(dirty.to);
+        dirty.reported = Some(dirty.to);
         Some(Dirty {
             file: dirty.file,
             to: dirty.to,
@@ -444,24 +442,40 @@ impl Log {
     }
 
     fn first_dirty(&self) -> Option<usize> {
-        let believed = matches!(self.phase, LogPhase::Open | LogPhase::Closing);
+        let is_open = matches!(self.phase, LogPhase::Open | LogPhase::Closing);
         let at = self
             .writer
             .unsynced
             .iter()
             .position(|u| u.to > self.flushed)?;
         let first = &self.writer.unsynced[at];
-        let news = first.told.is_none_or(|told| told < first.to);
-        (believed && first.named && news).then_some(at)
+        let news = first.reported.is_none_or(|reported| reported < first.to);
+        (is_open && first.named && news).then_some(at)
     }
 
     /// Reports that the owner has synced a [`Dirty`] file, which made the log durable up to `to`.
     pub fn on_durable(&mut self, to: Offset) {
-        // B1: no more was told than is written.
+        // Only written data is reported as dirty.
         self.flushed = self.flushed.max(to.min(self.written));
         while self.writer.unsynced.len() > 1 && self.writer.unsynced[0].to <= self.flushed {
             self.writer.unsynced.pop_front();
         }
+    }
+}
+
+/// Describes a write-path operation for an error message.
+fn activity(waiting: &PendingOp) -> &'static str {
+    match waiting {
+        PendingOp::Made(_) | PendingOp::ParentSynced => "creating the partition directory",
+        PendingOp::StaleRemoved => "removing a stale index",
+        PendingOp::Allocated { .. } => "preallocating a segment",
+        PendingOp::Truncate(_) | PendingOp::TruncateSynced => {
+            "truncating a segment after a failed write"
+        }
+        PendingOp::Sealed { .. } | PendingOp::Rolled { .. } | PendingOp::Named(_) => {
+            "rolling a segment"
+        }
+        _ => "writing to a segment",
     }
 }
 

@@ -1,12 +1,12 @@
-//! How events of a log reach the compaction that runs on it.
+//! Routes a log's events to its running compaction.
 
 use ottla_machine::{DiskOutput, Emit, Fault, File, Now, Time, sometimes};
 
-use super::{Compaction, Step};
+use super::{CleanerStep, Compaction};
 use crate::{Log, LogEvent, LogJob, LogPhase, LogProduct};
 
 impl Log {
-    /// Lets the compaction under way take a step, unless there is none.
+    /// Calls `step` on the running compaction, if there is one.
     pub(super) fn step_compaction<E: Emit>(
         &mut self,
         fx: &mut E,
@@ -16,46 +16,47 @@ impl Log {
             return;
         };
         step(&mut compaction, self, fx);
-        let goes_on = compaction.step != Step::Over && !matches!(self.phase, LogPhase::Offline(_));
+        let goes_on =
+            compaction.step != CleanerStep::Over && !matches!(self.phase, LogPhase::Offline(_));
         self.compaction.running = goes_on.then_some(compaction);
     }
 
-    /// What is to be done elsewhere for a compaction; its product comes to [`Log::on_product`].
+    /// Takes the next job of the running compaction. Pass its result to [`Log::on_product`].
     pub fn take_work(&mut self) -> Option<LogJob> {
         self.compaction.running.as_mut()?.work.take()
     }
 
-    /// Takes the product of [`Log::take_work`] in.
+    /// Handles the result of a job from [`Log::take_work`].
     pub fn on_product(&mut self, product: LogProduct, fx: &mut impl Emit) {
         self.step_compaction(fx, |compaction, log, fx| {
-            if compaction.step == Step::Working {
+            if compaction.step == CleanerStep::Working {
                 compaction.on_product(log, product, fx);
             }
         });
     }
 
-    /// Whether a compaction goes on at once.
+    /// Whether the running compaction can make progress now.
     pub(crate) fn can_compact(&self) -> bool {
         self.compaction
             .running
             .as_deref()
             .is_some_and(|compaction| {
-                compaction.step == Step::Ready && compaction.can_commit(self)
+                compaction.step == CleanerStep::Ready && compaction.can_commit(self)
                     || compaction.work.is_some()
             })
     }
 
-    /// When it goes on by itself.
-    pub(crate) fn compaction_goes_on_at(&self) -> Option<Time> {
-        self.compaction.running.as_deref()?.goes_on_at
+    /// The time at which a paused compaction resumes.
+    pub(crate) fn compaction_resumes_at(&self) -> Option<Time> {
+        self.compaction.running.as_deref()?.resume_at
     }
 
-    /// The swap goes on when it may, a compaction that rests when it has rested, and what there was no room for is tried again.
+    /// Advances the running compaction, if it is ready or its pause has ended.
     pub(crate) fn settle_compaction(&mut self, now: Now, fx: &mut impl Emit) {
         self.step_compaction(fx, |compaction, log, fx| compaction.settle(log, now, fx));
     }
 
-    /// A file of a compaction is open.
+    /// Handles the completion of an `Open` that a compaction issued.
     pub(crate) fn on_cleaner_opened(
         &mut self,
         now: Now,
@@ -75,17 +76,14 @@ impl Log {
         match (wanted, result) {
             (true, result) => self.on_compaction(now, result, fx, out),
             (false, Ok(_)) => {
-                sometimes!(
-                    fx,
-                    "a file was opened for a compaction that had been given up"
-                );
+                sometimes!(fx, "a file was opened for an aborted compaction");
                 self.close(file, fx);
             }
             (false, Err(_)) => {}
         }
     }
 
-    /// The end of an operation of a compaction.
+    /// Handles the completion of any other operation of a compaction.
     pub(crate) fn on_compaction(
         &mut self,
         now: Now,
@@ -98,31 +96,32 @@ impl Log {
         });
     }
 
-    /// A reader wants a segment that is being replaced; it asks again when that is done.
+    /// Returns whether a reader must wait because the segment is being replaced. If so, the reader
+    /// is notified after the swap.
     pub(crate) fn defer_warming(&mut self, base: i64) -> bool {
         let compaction = self.compaction.running.as_deref_mut();
         let compaction = compaction.filter(|compaction| {
-            (compaction.step == Step::Ready || compaction.has_committed())
+            (compaction.step == CleanerStep::Ready || compaction.has_committed())
                 && compaction.replaces(base)
         });
         compaction.is_some_and(|compaction| {
-            compaction.asked.insert(base);
+            compaction.waiting_readers.insert(base);
             true
         })
     }
 
-    /// The log stops: a swap that has begun is finished, all else is given up.
+    /// Aborts the compaction for a shutdown, unless its swap has started and must finish.
     pub(crate) fn stop_compaction(&mut self, fx: &mut impl Emit) {
         self.step_compaction(fx, |compaction, log, fx| {
             if compaction.has_committed() {
                 sometimes!(fx, "a log was stopped while a segment was being replaced");
             } else {
-                compaction.give_up(log, fx);
+                compaction.abort(log, fx);
             }
         });
     }
 
-    /// The directory goes. Its open files.
+    /// Drops the compaction because the directory is being removed, and returns its open files.
     pub(crate) fn abandon_compaction(&mut self) -> Vec<File> {
         let Some(compaction) = self.compaction.running.take() else {
             return Vec::new();

@@ -1,47 +1,55 @@
-//! What a compaction does with a run of batches: it notes their keys, or leaves out what is superseded. Pure work on owned inputs, done
-//! as a [`crate::LogJob`]; [`crate::compaction`] reads and writes.
+//! The two passes of a compaction over a chunk of batches: building the offset map, and filtering
+//! out superseded records. Both are pure and run as a [`crate::LogJob`]; [`crate::compaction`] does
+//! the I/O.
 //!
-//! A record goes when a later one of the map has its key; a tombstone too, once its batch's delete horizon has passed. The horizon is
-//! set (in the batch's header, KIP-534) by the first pass that meets the tombstone as its key's newest. What an aborted transaction wrote goes at once.
-//! A transaction's marker stays as long as a pass meets data of it, then it gets a horizon, then it goes.
-//! Under [`Deletions::Retain`] no horizon is set and none expires.
+//! A record is removed if the map has a later offset for its key, or if its transaction was
+//! aborted. A tombstone is removed once its batch's delete horizon has passed (KIP-534). The first
+//! compaction that finds the tombstone to be its key's latest record sets that horizon. A
+//! transaction marker gets a horizon once a compaction finds no data of its transaction. Under
+//! [`Deletions::Retain`], no horizon is set and none expires.
 //!
-//! Invariants
-//! - C1: a batch keeps its first and last offset, whatever it loses; no record changes its offset, timestamp, key, value or headers.
-//! - C2: of every producer that is remembered the newest batch stays, empty if need be: its sequence numbers are only there.
-//! - C3: the last batch of what becomes one segment stays, empty if need be: the segment reaches as far as those that it replaces.
-//! - C4: a batch that is not what it was when it was written ends the work; nothing damaged is written as if it were sound.
-//! - C5: no record goes for one of an aborted transaction: where the index does not know of it, what the batches say comes first.
+//! Invariants:
+//! - Stable records: a batch keeps its first and last offset, and no record changes its offset,
+//!   timestamp, key, value or headers.
+//! - Last batch of a producer: it is retained, even if empty, while the producer has state, because
+//!   only that batch records the producer's sequence number.
+//! - Last batch of a group: it is retained, even if empty, so that the new segment ends at the same
+//!   offset as the segments that it replaces.
+//! - No laundering: a corrupt batch ends the compaction, and is never rewritten with a valid CRC.
+//! - Aborted records never supersede others. If the transaction index is missing an abort, the
+//!   markers in the log take precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{ProducerId, Switch, planted};
+use ottla_machine::{ProducerId, Switch, plant};
 use ottla_record::{
-    ABORT, Batch, Builder, BuilderSettings, COMMIT, Header, Malformed, NO_PRODUCER_ID,
-    NO_TIMESTAMP, Record, RecordHeader, Stream, TimestampType, control_kind,
+    ABORT, Batch, Builder, BuilderSettings, COMMIT, Header, Malformed, NO_TIMESTAMP, Record,
+    RecordHeader, Stream, TimestampType, control_kind,
 };
 
 use crate::compaction::offset_map::OffsetMap;
 use crate::indexes::Aborted;
-use crate::limits::{BATCH_BYTES, noted, unpack_limit};
+use crate::limits::{BATCH_BYTES, decompression_limit, noted};
 use crate::producer_state::NewestBatch;
 use crate::segments::Segment;
 
-/// A run of bytes of a segment, beginning at a batch.
+/// A range of a segment that starts at a batch boundary.
 #[derive(Clone, Debug)]
 pub struct Chunk {
-    /// The bytes; the last batch may be torn off.
+    /// The bytes. The last batch may be incomplete.
     pub bytes: Bytes,
-    /// Where it lies in its segment, for people.
+    /// The position of the chunk in its segment, for error messages.
     pub at: u64,
-    /// Whether the segment ends with it.
+    /// Whether this is the segment's last chunk.
     pub ends: bool,
-    /// Where its segment begins, what its first batch must not lie below, and what its last one must not reach beyond.
+    /// The segment's base offset.
     pub(crate) base: i64,
+    /// The smallest valid base offset of the first batch.
     pub(crate) expected: i64,
+    /// The segment's end offset, which no batch may exceed.
     pub(crate) end: i64,
 }
 
@@ -56,20 +64,20 @@ pub enum Deletions {
     Retain,
 }
 
-/// What holds for all chunks of one compaction.
+/// The parameters that apply to all chunks of one compaction.
 #[derive(Clone, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct CleaningRules {
     pub(crate) now_ms: i64,
     pub(crate) delete_retention_ms: i64,
     pub(crate) deletions: Deletions,
-    /// By producer and marker.
+    /// The first offset of each aborted transaction, by producer ID and marker offset.
     pub(crate) aborted: BTreeMap<(i64, i64), i64>,
     /// The newest batch of each producer.
     pub(crate) newest: BTreeMap<ProducerId, NewestBatch>,
     pub(crate) switch: Switch,
 }
 
-impl Rules {
+impl CleaningRules {
     pub(crate) fn aborts(aborted: impl Iterator<Item = Aborted>) -> BTreeMap<(i64, i64), i64> {
         aborted
             .map(|a| ((a.producer_id, a.last), a.first))
@@ -101,93 +109,97 @@ impl Rules {
     }
 }
 
-/// How far a chunk was looked at.
+/// The part of a chunk that a job consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
-    /// Bytes of whole batches.
+pub(crate) struct Consumed {
+    /// The total size of the consumed batches.
     pub(crate) bytes: usize,
-    /// What the next chunk must have at least: the size of the batch at its front, where that is known.
+    /// The minimum size of the next chunk: the size of its first batch, if that is known.
     pub(crate) needs: usize,
-    /// What the next batch must not lie below.
+    /// The smallest valid base offset of the next batch.
     pub(crate) expected: i64,
 }
 
-/// Whole batches of the chunk, checked (C4). `each` answers whether to go on.
+/// Validates the complete batches of a chunk and calls `each` for them until it returns `false`.
 fn batches(
     chunk: &Chunk,
     mut each: impl FnMut(Batch<'_>, Bytes) -> Result<bool, String>,
-) -> Result<Taken, String> {
+) -> Result<Consumed, String> {
     let mut rest = chunk.bytes.clone();
-    let mut taken = Taken {
+    let mut consumed = Consumed {
         bytes: 0,
         needs: 0,
         expected: chunk.expected,
     };
-    let wrong = |taken: usize, why: &dyn std::fmt::Display| {
-        Err(format!("position {}: {why}", chunk.at + taken as u64))
+    let wrong = |consumed: usize, why: &dyn std::fmt::Display| {
+        Err(format!("position {}: {why}", chunk.at + consumed as u64))
     };
     while !rest.is_empty() {
         let size = match Header::parse(&rest) {
             Ok(header) => header.size(),
             Err(ottla_record::Malformed::Short) => rest.len() + 1,
-            Err(why) => return wrong(taken.bytes, &why),
+            Err(why) => return wrong(consumed.bytes, &why),
         };
         if size > BATCH_BYTES || (size > rest.len() && chunk.ends) {
-            return wrong(taken.bytes, &"the segment ends inside a batch");
+            return wrong(consumed.bytes, &"the segment ends inside a batch");
         }
         if size > rest.len() {
-            taken.needs = size;
+            consumed.needs = size;
             break;
         }
         let bytes = rest.split_to(size);
         let sound = Batch::parse(&bytes).ok().filter(Batch::crc_is_right);
         let Some(batch) = sound else {
-            return wrong(taken.bytes, &"the checksum does not fit");
+            return wrong(consumed.bytes, &"CRC mismatch");
         };
-        // No checksum covers where a batch says that it lies.
+        // The CRC does not cover the base offset.
         let header = *batch.header();
         let last = header.last_offset();
-        if header.base_offset < taken.expected
+        if header.base_offset < consumed.expected
             || header.last_offset_delta < 0
             || last >= chunk.end
             || !Segment::reaches(chunk.base, last)
         {
-            return wrong(taken.bytes, &"the batch's offsets are not of this place");
+            return wrong(
+                consumed.bytes,
+                &"the batch's offsets are out of order or out of range",
+            );
         }
         if !each(batch, bytes.clone())? {
             break;
         }
-        taken.bytes += size;
-        taken.expected = last + 1;
+        consumed.bytes += size;
+        consumed.expected = last + 1;
     }
-    Ok(taken)
+    Ok(consumed)
 }
 
-/// The noting of keys.
+/// A job that adds the keys of a chunk to the offset map.
 #[derive(Clone, Debug)]
 pub struct Mapping {
     pub(crate) map: OffsetMap,
-    pub(crate) rules: Arc<Rules>,
+    pub(crate) rules: Arc<CleaningRules>,
     pub(crate) chunk: Chunk,
-    /// What lies below was compacted before.
+    /// The first dirty offset. Earlier records have already been compacted.
     pub(crate) from: i64,
-    pub(crate) open: Open,
-    /// The map is full since this offset: only the ends of the transactions that were open there are still wanted (C5).
+    pub(crate) open: OpenTransactions,
+    /// The offset at which the map became full. After that, the job looks only for the markers of
+    /// transactions that were open there, in case they were aborted.
     pub(crate) full: Option<i64>,
 }
 
-/// Transactions that are open where the keys are being noted: the first offset of each, by producer.
-pub(crate) type Open = BTreeMap<i64, i64>;
+/// The first offset of each open transaction, by producer ID.
+pub(crate) type OpenTransactions = BTreeMap<i64, i64>;
 
-/// What comes of it.
+/// The result of a [`Mapping`].
 #[derive(Clone, Debug)]
 pub struct Mapped {
     pub(crate) map: OffsetMap,
-    pub(crate) taken: Taken,
-    /// The map is full: the compaction reaches as far as this offset, once no transaction is open that was so there.
+    pub(crate) consumed: Consumed,
+    /// The offset at which the map became full, which is as far as the compaction reaches.
     pub(crate) full: Option<i64>,
-    pub(crate) open: Open,
-    /// Aborted transactions that the index does not know (C5).
+    pub(crate) open: OpenTransactions,
+    /// The aborted transactions that are missing from the transaction index.
     pub(crate) unknown: Vec<Aborted>,
 }
 
@@ -196,20 +208,21 @@ impl Mapping {
         let (mut full, mut unknown) = (self.full, Vec::new());
         let (map, rules, from) = (&mut self.map, &self.rules, self.from);
         let open = &mut self.open;
-        let taken = batches(&self.chunk, |batch, _| {
+        let consumed = batches(&self.chunk, |batch, _| {
             let header = batch.header();
             if header.last_offset() < from || full.is_some() && !header.is_control() {
                 return Ok(true);
             }
-            unknown.extend(follow(open, rules, &batch)?);
+            unknown.extend(track_transaction(open, rules, &batch)?);
             if full.is_some() {
                 return Ok(!open.is_empty());
             }
-            let counts = planted!(rules.switch, "aborted-record-supersedes");
-            if header.is_control() || rules.is_aborted(header) && !counts {
+            let aborted = rules.is_aborted(header);
+            plant!(rules.switch, "aborted-record-supersedes" => let aborted = false);
+            if header.is_control() || aborted {
                 return Ok(true);
             }
-            let records = batch.stream(unpack_limit(header.size()));
+            let records = batch.stream(decompression_limit(header.size()));
             let over = records.map_err(|why| why.to_string())?.each(|record| {
                 let offset = header.offset_of(record);
                 let noted = record.key.filter(|_| offset >= from);
@@ -223,7 +236,7 @@ impl Mapping {
         })?;
         Ok(Mapped {
             map: self.map,
-            taken,
+            consumed,
             full,
             open: self.open,
             unknown,
@@ -231,12 +244,17 @@ impl Mapping {
     }
 }
 
-/// A transaction begins here, goes on, or ends. What it was, if it was aborted and the index does not know of it.
-fn follow(open: &mut Open, rules: &Rules, batch: &Batch<'_>) -> Result<Option<Aborted>, String> {
+/// Updates `open` for a batch. Returns the transaction that the batch aborts, if the transaction
+/// index is missing it.
+fn track_transaction(
+    open: &mut OpenTransactions,
+    rules: &CleaningRules,
+    batch: &Batch<'_>,
+) -> Result<Option<Aborted>, String> {
     let header = batch.header();
     let producer_id = header.producer_id;
     if !header.is_control() {
-        // An empty one is what an earlier compaction has left.
+        // An empty batch is left over from an earlier compaction and opens no transaction.
         if header.is_transactional() && header.records_count > 0 {
             open.entry(producer_id).or_insert(header.base_offset);
         }
@@ -257,38 +275,38 @@ fn follow(open: &mut Open, rules: &Rules, batch: &Batch<'_>) -> Result<Option<Ab
     }))
 }
 
-/// Which producers' data were met since their last marker.
-pub(crate) type Met = BTreeSet<i64>;
+/// The IDs of the producers that have had transactional data since their last marker.
+pub(crate) type ProducersWithData = BTreeSet<i64>;
 
-/// The leaving out.
+/// A job that removes superseded records from a chunk.
 #[derive(Clone, Debug)]
 pub struct Filtering {
     pub(crate) map: OffsetMap,
-    pub(crate) rules: Arc<Rules>,
+    pub(crate) rules: Arc<CleaningRules>,
     pub(crate) chunk: Chunk,
-    /// The map knows what lies below.
+    /// The offset up to which the map covers the log.
     pub(crate) upto: i64,
-    pub(crate) met: Met,
-    /// The chunk is the end of the new segment (C3).
+    pub(crate) with_data: ProducersWithData,
+    /// Whether the chunk belongs to the last segment of its group.
     pub(crate) last: bool,
 }
 
-/// What comes of it.
+/// The result of a [`Filtering`].
 #[derive(Clone, Debug)]
 pub struct Filtered {
     pub(crate) map: OffsetMap,
-    pub(crate) met: Met,
-    pub(crate) taken: Taken,
-    /// What stays, in order.
+    pub(crate) with_data: ProducersWithData,
+    pub(crate) consumed: Consumed,
+    /// The retained batches, in order.
     pub(crate) batches: Vec<(Header, Bytes)>,
-    /// Whether anything did not stay as it was.
+    /// Whether any batch was removed or rebuilt.
     pub(crate) changed: bool,
 }
 
-/// What becomes of a batch.
-enum Fate {
-    Whole,
-    Gone,
+/// The outcome of filtering one batch.
+enum BatchRetention {
+    Unchanged,
+    Removed,
     Rebuilt(Bytes),
 }
 
@@ -298,15 +316,15 @@ impl Filtering {
         let mut kept = Vec::new();
         let mut changed = false;
         let mut seen = 0;
-        let taken = batches(&chunk, |batch, bytes| {
+        let consumed = batches(&chunk, |batch, bytes| {
             seen += bytes.len();
             let last = self.last && chunk.ends && seen == chunk.bytes.len();
-            let fate = self.fate_of(&batch, last)?;
-            changed |= !matches!(fate, Fate::Whole);
-            match fate {
-                Fate::Gone => {}
-                Fate::Whole => kept.push((*batch.header(), bytes)),
-                Fate::Rebuilt(bytes) => {
+            let retention = self.retention_of(&batch, last)?;
+            changed |= !matches!(retention, BatchRetention::Unchanged);
+            match retention {
+                BatchRetention::Removed => {}
+                BatchRetention::Unchanged => kept.push((*batch.header(), bytes)),
+                BatchRetention::Rebuilt(bytes) => {
                     let header = Header::parse(&bytes).map_err(|why| why.to_string())?;
                     kept.push((header, bytes));
                 }
@@ -315,44 +333,44 @@ impl Filtering {
         })?;
         Ok(Filtered {
             map: self.map,
-            met: self.met,
-            taken,
+            with_data: self.with_data,
+            consumed,
             batches: kept,
             changed,
         })
     }
 
-    fn fate_of(&mut self, batch: &Batch<'_>, last: bool) -> Result<Fate, String> {
+    fn retention_of(&mut self, batch: &Batch<'_>, last: bool) -> Result<BatchRetention, String> {
         let header = batch.header();
         let rules = Arc::clone(&self.rules);
         let horizon = header.has_delete_horizon().then_some(header.base_timestamp);
         let marker = is_marker(batch)?;
         let done_with = if marker {
-            !self.met.remove(&header.producer_id)
+            !self.with_data.remove(&header.producer_id)
         } else {
             if header.is_transactional() && !header.is_control() {
-                self.met.insert(header.producer_id);
+                self.with_data.insert(header.producer_id);
             }
             rules.is_aborted(header)
         };
-        let goes = done_with && (!marker || rules.has_expired(horizon));
-        let kept_empty = rules.is_newest_of_producer(header)
-            && !planted!(rules.switch, "newest-batch-of-producer-dropped")
-            || last;
-        if goes && !kept_empty {
-            return Ok(Fate::Gone);
+        let discard = done_with && (!marker || rules.has_expired(horizon));
+        let is_newest = rules.is_newest_of_producer(header);
+        plant!(rules.switch, "newest-batch-of-producer-dropped" => let is_newest = false);
+        let kept_empty = is_newest || last;
+        if discard && !kept_empty {
+            return Ok(BatchRetention::Removed);
         }
-        if goes && marker {
-            // All that is known of its producer is in it.
-            return Ok(Fate::Whole);
+        if discard && marker {
+            // The marker is the only record of its producer's state.
+            return Ok(BatchRetention::Unchanged);
         }
-        let limit = unpack_limit(header.size());
+        let limit = decompression_limit(header.size());
         let records = batch.stream(limit).map_err(|why| why.to_string())?;
         let mut tombstones = false;
-        let room = noted(header, limit, 1).map_err(|why| why.to_string())?;
-        let mut stay = Vec::with_capacity(room);
+        let capacity = noted(header, limit, 1).map_err(|why| why.to_string())?;
+        let mut stay = Vec::with_capacity(capacity);
         let looked = records.each(|record| {
-            let stays = !goes && (header.is_control() || self.stays(header, record, horizon));
+            let stays = !discard && (header.is_control() || self.stays(header, record, horizon));
             tombstones |= stays && !header.is_control() && record.value.is_none();
             stay.push(stays);
             ControlFlow::<()>::Continue(())
@@ -360,19 +378,21 @@ impl Filtering {
         looked.map_err(|why| why.to_string())?;
         let kept = stay.iter().filter(|stays| **stays).count();
         if kept == 0 && !kept_empty {
-            return Ok(Fate::Gone);
+            return Ok(BatchRetention::Removed);
         }
         let sets = rules.deletions == Deletions::Expire
             && horizon.is_none()
             && (tombstones || marker && done_with)
             && kept > 0;
         if kept == stay.len() && !sets {
-            return Ok(Fate::Whole);
+            return Ok(BatchRetention::Unchanged);
         }
         let new = rules.now_ms.saturating_add(rules.delete_retention_ms);
         let horizon = horizon.or(sets.then_some(new)).filter(|_| kept > 0);
         let rebuilt = rebuild(header, &records, &stay, horizon, rules.switch);
-        rebuilt.map(Fate::Rebuilt).map_err(|why| why.to_string())
+        rebuilt
+            .map(BatchRetention::Rebuilt)
+            .map_err(|why| why.to_string())
     }
 
     fn stays(&self, header: &Header, record: &Record<'_>, horizon: Option<i64>) -> bool {
@@ -384,23 +404,22 @@ impl Filtering {
             return false;
         };
         let newest = self.map.get(key).is_none_or(|newest| offset >= newest);
-        let switch = self.rules.switch;
-        let expired =
-            self.rules.has_expired(horizon) || planted!(switch, "tombstone-dropped-at-once");
-        let newest = newest != planted!(switch, "newest-value-dropped");
+        plant!(self.rules.switch, "newest-value-dropped" => let newest = !newest);
+        let expired = self.rules.has_expired(horizon);
+        plant!(self.rules.switch, "tombstone-dropped-before-horizon" => let expired = true);
         newest && (record.value.is_some() || !expired)
     }
 }
 
-/// Whether it ends a transaction, or is what is left of such an end.
+/// Whether the batch is a transaction marker, or a marker whose record has been removed.
 fn is_marker(batch: &Batch<'_>) -> Result<bool, String> {
     let ends = |kind| kind == COMMIT || kind == ABORT;
     Ok(batch.header().is_control() && control_of(batch)?.is_none_or(ends))
 }
 
-/// What a control batch says; `None`: its record is gone.
+/// The control record type of a control batch, or `None` if its record has been removed.
 fn control_of(batch: &Batch<'_>) -> Result<Option<i16>, String> {
-    let records = batch.records(unpack_limit(batch.bytes().len()));
+    let records = batch.records(decompression_limit(batch.bytes().len()));
     let records = records.map_err(|why| why.to_string())?;
     let Some(record) = records.iter().next() else {
         return Ok(None);
@@ -410,7 +429,7 @@ fn control_of(batch: &Batch<'_>) -> Result<Option<i16>, String> {
     Ok(Some(kind))
 }
 
-/// C1. `stay`: which records do.
+/// Rebuilds a batch from the records that `stay` selects, preserving its offset range.
 fn rebuild(
     header: &Header,
     records: &Stream<'_>,
@@ -419,21 +438,12 @@ fn rebuild(
     switch: Switch,
 ) -> Result<Bytes, Malformed> {
     let is_empty = !stay.contains(&true);
-    let nameless = is_empty && planted!(switch, "kept-empty-batch-nameless");
     let mut builder = Builder::new(BuilderSettings {
         compression: header.compression()?,
         level: None,
         base_offset: header.base_offset,
-        leader_epoch: if planted!(switch, "compacted-epoch-lost") {
-            0
-        } else {
-            header.partition_leader_epoch
-        },
-        producer_id: if nameless {
-            NO_PRODUCER_ID
-        } else {
-            header.producer_id
-        },
+        leader_epoch: header.partition_leader_epoch,
+        producer_id: header.producer_id,
         producer_epoch: header.producer_epoch,
         base_sequence: header.base_sequence,
         transactional: header.is_transactional(),
@@ -442,13 +452,9 @@ fn rebuild(
         delete_horizon: horizon,
     });
     let mut keep = |record: &Record<'_>| {
-        let lost = planted!(switch, "compacted-headers-lost");
-        let headers: Vec<RecordHeader<'_>> = record.headers().filter(|_| !lost).collect();
-        let offset = if planted!(switch, "compacted-offsets-renumbered") {
-            builder.next_offset()
-        } else {
-            header.offset_of(record)
-        };
+        let headers: Vec<RecordHeader<'_>> = record.headers().collect();
+        let offset = header.offset_of(record);
+        plant!(switch, "compacted-offsets-renumbered" => let offset = builder.next_offset());
         builder.append_at(
             offset,
             header.timestamp_of(record),
@@ -472,8 +478,6 @@ fn rebuild(
     } else {
         NO_TIMESTAMP
     };
-    if !planted!(switch, "compacted-batch-shortened") || is_empty {
-        builder.reach(header.last_offset(), newest);
-    }
+    builder.reach(header.last_offset(), newest);
     Ok(builder.finish())
 }

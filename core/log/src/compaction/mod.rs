@@ -1,24 +1,30 @@
-//! Compaction: of every key only the newest record stays. What is dirty is read once to note its keys, as many as the map holds; then
-//! all segments below are read, group by group, and what stays is written to a new segment that takes their place.
+//! Log compaction, which retains only the latest record of each key. It first reads the dirty part
+//! of the log to build an offset map, until the map is full. It then reads all segments up to that
+//! point in groups, and replaces each group with one new segment of the retained records.
 //!
 //! ```text
-//! map:    Opening -> (Reading -> Working)* -> next segment, or the map is full
-//! group:  Making -> Opening -> (Reading -> Working -> Writing [-> Easing -> Resting])* -> Syncing -> Offering -> Offered -> Ready
-//! swap:   Ready -> Committing -> Committed -> Clearing -> Cleared -> Naming -> Named -> next group
+//! map:    Opening -> (Reading -> Working)* -> next segment, until the map is full
+//! group:  Creating -> Opening -> (Reading -> Working -> Writing [-> SyncingPart -> Throttling])*
+//!           -> Syncing -> RenamingToSwap -> SyncingSwapName -> Ready
+//! swap:   Ready -> Committing -> SyncingCommit -> RemovingOld -> SyncingRemovals
+//!           -> RenamingToLog -> SyncingLogName -> next group
 //! ```
 //!
-//! What is made and not wanted after all is removed before anything else is put in place: opening takes a `.cleaned` for the sign that no
-//! swap behind it had begun.
+//! An abandoned output file is removed before any other swap starts, because recovery takes a
+//! `.cleaned` file as proof that no later swap had started.
 //!
-//! The new segment is `<base>.log.cleaned` while it is made and `<base>.log.swap` once it is whole and durable. It counts from the moment
-//! when the first of the old segments, which bears its name, is durably gone; opening finishes what a crash interrupts then.
+//! The new segment is named `<base>.log.cleaned` while it is written, and `<base>.log.swap` once it
+//! is complete and durable. It takes effect when the first old segment, which has the same base
+//! offset, is durably removed. Recovery completes a swap that a crash interrupts after that point.
 //!
-//! Invariants
-//! - L1: nothing is compacted that is not flushed, its epochs included, lies at or above the high watermark, or belongs to a transaction
-//!   that is open.
-//! - L2: a crash leaves the old segments of a group or the new one; never neither, and both only where it is told which counts.
-//! - L3: memory is bounded by the map's limit, one chunk and what becomes of it; the rest is work of jobs, a chunk each.
-//! - L4: where a disk is full or a batch damaged, the log stays as it is.
+//! Invariants:
+//! - Stable input: only records below the recovery point, the high watermark and the first open
+//!   transaction are compacted.
+//! - Atomic swap: a crash leaves the old segments of a group or the new one. If both exist, the
+//!   file names show which one is in effect.
+//! - Bounded memory: a compaction holds only the offset map, one chunk and that chunk's output.
+//!   Each chunk is processed by a job.
+//! - Safe abort: a full disk or a corrupt batch leaves the log unchanged.
 
 mod events;
 pub(crate) mod filter;
@@ -35,39 +41,39 @@ use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, Time, sometimes,
 };
 
-use crate::compaction::filter::{Met, Open, Rules};
+use crate::compaction::filter::{CleaningRules, OpenTransactions, ProducersWithData};
 use crate::compaction::offset_map::OffsetMap;
 use crate::disk::file_names::name;
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::indexes::Aborted;
 use crate::rewrites::RETRY;
 use crate::segments::Segment;
 use crate::{Log, LogEvent, LogJob, LogPhase};
 
-/// A compaction leaves the disk to others for this long at most.
-const MOST_REST: Duration = Duration::from_millis(100);
+/// The longest pause that a compaction takes to let other syncs use the disk.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Making,
+enum CleanerStep {
+    Creating,
     Opening,
     Reading,
     Working,
     Writing,
-    Easing,
-    Resting,
+    SyncingPart,
+    Throttling,
     Syncing,
-    Offering,
-    Offered,
+    RenamingToSwap,
+    SyncingSwapName,
     Ready,
     Committing,
-    Committed,
-    Clearing,
-    Cleared,
-    Naming,
-    Named,
+    SyncingCommit,
+    RemovingOld,
+    SyncingRemovals,
+    RenamingToLog,
+    SyncingLogName,
     Discarding,
-    /// It has ended, or was given up.
+    /// The compaction has finished or was aborted.
     Over,
 }
 
@@ -78,77 +84,79 @@ struct Source {
     file: File,
     size: u64,
     at: u64,
-    /// What the next chunk must have at least.
+    /// The minimum size of the next chunk.
     needs: usize,
-    /// How much was asked for.
-    asked: usize,
-    /// What the next batch must not lie below, and what none may reach beyond.
+    /// The length of the outstanding read.
+    requested: usize,
+    /// The smallest valid base offset of the next batch.
     expected: i64,
+    /// The segment's end offset.
     end: i64,
 }
 
-/// A group of segments that become one.
+/// A group of segments that is compacted into one.
 #[derive(Clone, Debug)]
 struct Group {
     bases: Vec<i64>,
-    /// The one that is being made.
+    /// The new segment.
     made: Segment,
     file: File,
-    /// Whether it differs from what is there.
+    /// Whether the new segment differs from the old ones.
     changed: bool,
-    /// How much of the made one is synced: little by little, so that nobody's sync waits behind a large one.
-    eased: u64,
-    /// Since when a part of it is being synced.
-    easing_since: Time,
+    /// The synced size of the new segment. It is synced in parts, so that no acknowledgement waits
+    /// behind one large sync.
+    synced_bytes: u64,
+    /// The time at which the sync of the current part started.
+    sync_started: Time,
 }
 
-/// A compaction under way: it decides, on the log that it is given.
+/// A running compaction. Its methods take the log that it works on.
 #[derive(Clone, Debug)]
 pub(crate) struct Compaction {
-    rules: Arc<Rules>,
-    step: Step,
-    /// `None` while a job has it.
+    rules: Arc<CleaningRules>,
+    step: CleanerStep,
+    /// The offset map; `None` while a job owns it.
     map: Option<OffsetMap>,
-    met: Met,
-    open: Open,
-    /// Where the map was full.
+    with_data: ProducersWithData,
+    open: OpenTransactions,
+    /// The offset at which the map became full.
     full: Option<i64>,
     unknown: Vec<Aborted>,
-    /// What lies below was compacted before.
+    /// The first dirty offset.
     from: i64,
-    /// The map knows what lies below.
+    /// The offset up to which the map covers the log.
     upto: i64,
     source: Option<Source>,
     group: Option<Group>,
-    /// Where the next group begins.
+    /// The offset at which the next group starts.
     next: i64,
-    /// Files that still have to go, one after the other.
-    gone: VecDeque<Name>,
+    /// The files to remove, in order.
+    to_remove: VecDeque<Name>,
     work: Option<LogJob>,
-    /// Readers of segments that are being replaced.
-    asked: BTreeSet<i64>,
-    /// When it takes its step again for which there was no room, or has left the disk to others for long enough.
-    goes_on_at: Option<Time>,
+    /// The base offsets of the segments being replaced that readers are waiting for.
+    waiting_readers: BTreeSet<i64>,
+    /// The time at which to resume after throttling, or to retry a step that lacked resources.
+    resume_at: Option<Time>,
 }
 
-/// What a log knows of its compactions.
+/// The compaction state of a log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CompactionState {
-    /// Everything below was compacted.
+    /// The offset below which the log has been compacted.
     pub(crate) cleaned: Offset,
     pub(crate) running: Option<Box<Compaction>>,
-    /// A compaction was given up while it made this segment: what there is of it has to go first.
-    pub(crate) unwanted: Option<i64>,
-    /// A compaction is over, and the owner is to be told.
+    /// The base offset of an abandoned output segment, which must be removed before the next swap.
+    pub(crate) abandoned: Option<i64>,
+    /// Whether a compaction has ended and the owner has yet to be notified.
     pub(crate) ended: bool,
-    /// One met damage: there will be no other.
+    /// Whether a compaction found corruption, which disables further compactions.
     pub(crate) uncleanable: bool,
 }
 
 impl Compaction {
-    /// Whether the segment must stay: it is being replaced, or its file is being opened.
+    /// Whether retention must spare the segment because it is being replaced or opened.
     pub(crate) fn holds(&self, base: i64) -> bool {
-        let opening = self.source.filter(|_| self.step == Step::Opening);
+        let opening = self.source.filter(|_| self.step == CleanerStep::Opening);
         opening.is_some_and(|source| source.base == base) || self.replaces(base)
     }
 
@@ -157,41 +165,55 @@ impl Compaction {
         group.is_some_and(|group| group.bases.contains(&base))
     }
 
-    /// A disk that is slow to make a part durable is left to others for twice as long: whoever waits for a sync of his own behind one
-    /// of these would else always wait.
-    fn rest(&mut self, now: Now) {
-        let since = self.group.as_ref().map(|group| group.easing_since);
+    /// Pauses for twice as long as the last sync took. Otherwise, on a slow disk, every sync of an
+    /// append would queue behind one of the compaction's.
+    fn throttle(&mut self, now: Now) {
+        let since = self.group.as_ref().map(|group| group.sync_started);
         let took = now.mono.since(since.unwrap_or(now.mono));
-        self.step = Step::Resting;
-        self.goes_on_at = Some(now.mono.after((2 * took).min(MOST_REST)));
+        self.step = CleanerStep::Throttling;
+        self.resume_at = Some(now.mono.after((2 * took).min(MAX_PAUSE)));
     }
 
-    /// Whether the old segments' files may be gone.
+    /// Whether the swap has started, so that old segments may have been removed.
     fn has_committed(&self) -> bool {
-        use Step::{Cleared, Clearing, Committed, Committing, Named, Naming};
+        use CleanerStep::{
+            Committing, RemovingOld, RenamingToLog, SyncingCommit, SyncingLogName, SyncingRemovals,
+        };
         matches!(
             self.step,
-            Committing | Committed | Clearing | Cleared | Naming | Named
+            Committing
+                | SyncingCommit
+                | RemovingOld
+                | SyncingRemovals
+                | RenamingToLog
+                | SyncingLogName
         )
     }
 
-    /// The files that it has to close. The new segment's is the log's once that counts, and may be closed already.
+    /// The files that the compaction must close. The log owns the new segment's file once that
+    /// segment takes effect, and may have closed it already.
     fn files(&self) -> impl Iterator<Item = File> {
-        use Step::{Cleared, Clearing, Named, Naming};
-        let adopted = matches!(self.step, Clearing | Cleared | Naming | Named);
-        let opened = |file: File, step: Step| (self.step != step).then_some(file);
-        let source = self.source.and_then(|s| opened(s.file, Step::Opening));
+        use CleanerStep::{RemovingOld, RenamingToLog, SyncingLogName, SyncingRemovals};
+        let adopted = matches!(
+            self.step,
+            RemovingOld | SyncingRemovals | RenamingToLog | SyncingLogName
+        );
+        let opened = |file: File, step: CleanerStep| (self.step != step).then_some(file);
+        let source = self
+            .source
+            .and_then(|s| opened(s.file, CleanerStep::Opening));
         let made = self.group.as_ref().filter(|_| !adopted);
-        let made = made.and_then(|group| opened(group.file, Step::Making));
+        let made = made.and_then(|group| opened(group.file, CleanerStep::Creating));
         source.into_iter().chain(made)
     }
 }
 
-/// What there is of a segment that was given up is being removed.
-const LEFT: Waiting = Waiting::Aside("a segment that was being made");
+/// The purpose of an operation that removes an abandoned output file.
+const REMOVE_ABANDONED: PendingOp =
+    PendingOp::Background("removing an unfinished compacted segment");
 
 impl Compaction {
-    /// The next segment from `base` on whose keys are to be noted; or all are, and groups are made.
+    /// Maps the keys of the next segment from `base` on, or starts filtering if none is left.
     fn map_from(&mut self, log: &mut Log, base: i64, fx: &mut impl Emit) {
         match log.segments.range(base..self.upto).next() {
             Some((base, _)) => self.read_source(log, *base, fx),
@@ -199,7 +221,7 @@ impl Compaction {
         }
     }
 
-    /// The end of an operation of a compaction.
+    /// Handles the completion of an operation.
     fn on_done(
         &mut self,
         log: &mut Log,
@@ -211,49 +233,51 @@ impl Compaction {
         let step = self.step;
         match (step, result) {
             (_, Err(Fault::Full | Fault::Busy)) if self.has_committed() => {
-                sometimes!(fx, "a segment's replacement had to be tried again");
-                self.goes_on_at = Some(now.mono.after(RETRY));
+                sometimes!(fx, "a step of a segment swap was retried");
+                self.resume_at = Some(now.mono.after(RETRY));
             }
             (_, Err(fault @ (Fault::Full | Fault::Busy))) => self.try_later(log, fault, fx),
-            (_, Err(fault)) => log.offline(fault, "compacting", out),
-            (Step::Making, Ok(_)) => match self.first_of_group() {
+            (_, Err(fault)) => log.offline(fault, "compacting the log", out),
+            (CleanerStep::Creating, Ok(_)) => match self.first_of_group() {
                 Some(base) => self.read_source(log, base, fx),
-                None => self.give_up(log, fx),
+                None => self.abort(log, fx),
             },
-            (Step::Opening, Ok(_)) => self.read_chunk(log, fx),
-            (Step::Reading, Ok(DiskOutput::Read(bytes))) => self.work_on(log, bytes, fx),
-            (Step::Writing, Ok(_)) => self.on_chunk_written(log, now, fx),
-            (Step::Easing, Ok(_)) => self.rest(now),
+            (CleanerStep::Opening, Ok(_)) => self.read_chunk(log, fx),
+            (CleanerStep::Reading, Ok(DiskOutput::Read(bytes))) => self.work_on(log, bytes, fx),
+            (CleanerStep::Writing, Ok(_)) => self.on_chunk_written(log, now, fx),
+            (CleanerStep::SyncingPart, Ok(_)) => self.throttle(now),
             (_, Ok(_)) => self.on_step(log, step, fx),
         }
     }
 
-    /// It is done, up to here, or given up.
+    /// Ends the compaction. `upto` is the offset that it reached, or `None` if it was aborted.
     fn end(&mut self, log: &mut Log, upto: Option<Offset>) {
-        log.sealed.ask_again.extend(std::mem::take(&mut self.asked));
+        log.sealed
+            .retry_readers
+            .extend(std::mem::take(&mut self.waiting_readers));
         if let Some(upto) = upto {
             log.compaction.cleaned = upto;
         }
         log.compaction.ended = true;
-        self.step = Step::Over;
+        self.step = CleanerStep::Over;
     }
 
     fn try_later(&mut self, log: &mut Log, fault: Fault, fx: &mut impl Emit) {
-        sometimes!(fx, "there was no room for a compaction");
-        let text = format!("the compaction was given up ({fault:?}); it is tried again later");
+        sometimes!(fx, "a compaction ran out of resources");
+        let text = format!("compaction aborted and will be retried later: {fault}");
         log.note(Level::Warn, &text, fx);
-        self.give_up(log, fx);
+        self.abort(log, fx);
     }
 
-    /// The log stays as it is (L4).
-    fn give_up(&mut self, log: &mut Log, fx: &mut impl Emit) {
+    /// Aborts the compaction and leaves the log unchanged.
+    fn abort(&mut self, log: &mut Log, fx: &mut impl Emit) {
         for file in self.files().collect::<Vec<File>>() {
             log.close(file, fx);
         }
         let made = self.group.as_ref().map(|group| group.made.base);
-        log.compaction.unwanted = made.or(log.compaction.unwanted);
-        // The room that it took is given back at once.
-        if let Some(base) = log.compaction.unwanted
+        log.compaction.abandoned = made.or(log.compaction.abandoned);
+        // Free the output's disk space immediately.
+        if let Some(base) = log.compaction.abandoned
             && log.phase == LogPhase::Open
         {
             for suffix in ["log.cleaned", "log.swap"] {
@@ -261,7 +285,7 @@ impl Compaction {
                     dir: log.directory.dir,
                     name: name(base, suffix),
                 };
-                log.ops.issue(LEFT, op, fx);
+                log.ops.issue(REMOVE_ABANDONED, op, fx);
             }
         }
         self.end(log, None);

@@ -1,16 +1,15 @@
-//! The newest offset of every key of a stretch of the log: what a compaction keeps. The keys themselves are held, not digests of
-//! them: two keys are never taken for one.
+//! The offset map of a compaction: the latest offset of each key in a range of the log. It stores
+//! complete keys rather than hashes, so two keys are never confused.
 //!
-//! Invariants
-//! - O1: what the map holds is charged at least its bytes and never exceeds the limit, but by its first key.
+//! The memory charged for the map is at least its real size. Only the first key may exceed the
+//! limit.
 
 use std::hash::{DefaultHasher, Hasher};
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
-use ottla_machine::{Switch, planted};
 
-/// What an entry is charged beside its key: itself, and the room that the table keeps free.
+/// The memory charged per entry in addition to its key: the entry and the table's spare capacity.
 pub(crate) const ENTRY_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
@@ -20,29 +19,27 @@ struct Slot {
     offset: i64,
 }
 
-/// See above.
+/// A map from record keys to their latest offsets, with a memory limit.
 #[derive(Clone, Debug)]
 pub struct OffsetMap {
     slots: HashTable<Slot>,
     keys: Vec<u8>,
     limit: usize,
-    switch: Switch,
 }
 
 impl OffsetMap {
-    /// An empty map that will hold about `limit` bytes.
-    pub fn new(limit: usize, switch: Switch) -> OffsetMap {
+    /// Creates an empty map that holds about `limit` bytes.
+    pub fn new(limit: usize) -> OffsetMap {
         OffsetMap {
             slots: HashTable::new(),
             keys: Vec::new(),
             limit,
-            switch,
         }
     }
 
-    /// Remembers that `key` is at `offset`, which is beyond all before. `false`: there is no room for another key.
+    /// Records that `key` is at `offset`, which must exceed all earlier offsets. Returns `false` if
+    /// the key is new and the map is full.
     pub fn put(&mut self, key: &[u8], offset: i64) -> bool {
-        let key = self.compared(key);
         let full = self.bytes() + key.len() + ENTRY_BYTES > self.limit && !self.slots.is_empty();
         let keys = &self.keys;
         let same = |slot: &Slot| of(keys, slot) == key;
@@ -64,21 +61,11 @@ impl OffsetMap {
 
     /// The newest offset of a key.
     pub fn get(&self, key: &[u8]) -> Option<i64> {
-        let key = self.compared(key);
         let same = |slot: &Slot| of(&self.keys, slot) == key;
         self.slots.find(hash(key), same).map(|slot| slot.offset)
     }
 
-    fn compared<'a>(&self, key: &'a [u8]) -> &'a [u8] {
-        let most = if planted!(self.switch, "keys-compared-by-prefix") {
-            2
-        } else {
-            usize::MAX
-        };
-        &key[..key.len().min(most)]
-    }
-
-    /// What it is charged.
+    /// The memory charged for the map, in bytes.
     pub fn bytes(&self) -> usize {
         self.keys.len() + self.slots.len() * ENTRY_BYTES
     }
@@ -101,8 +88,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_full_map_refuses_new_keys_and_still_moves_known_ones() {
-        let mut map = OffsetMap::new(2 * (ENTRY_BYTES + 1), Switch::default());
+    fn full_map_rejects_new_keys_and_updates_known_ones() {
+        let mut map = OffsetMap::new(2 * (ENTRY_BYTES + 1));
         assert!(map.put(b"a", 1) && map.put(b"b", 2));
         assert!(!map.put(b"c", 3));
         assert!(map.put(b"a", 4));
@@ -110,14 +97,14 @@ mod tests {
             (map.get(b"a"), map.get(b"b"), map.get(b"c")),
             (Some(4), Some(2), None)
         );
-        // However small the limit, a compaction goes on.
-        assert!(OffsetMap::new(0, Switch::default()).put(&[7; 100], 0));
+        // The first key always fits, so that a compaction makes progress.
+        assert!(OffsetMap::new(0).put(&[7; 100], 0));
     }
 
     proptest! {
         #[test]
-        fn it_is_a_map(keys in proptest::collection::vec(proptest::collection::vec(0..3u8, 0..4), 0..200)) {
-            let mut map = OffsetMap::new(1 << 20, Switch::default());
+        fn behaves_like_a_btree_map(keys in proptest::collection::vec(proptest::collection::vec(0..3u8, 0..4), 0..200)) {
+            let mut map = OffsetMap::new(1 << 20);
             let mut model = BTreeMap::new();
             for (offset, key) in keys.iter().enumerate() {
                 prop_assert!(map.put(key, offset as i64));

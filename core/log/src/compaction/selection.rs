@@ -1,18 +1,18 @@
-//! Which compaction is due: what of a log is dirty and may be compacted, and how one begins.
+//! Determines the cleanable range and the dirty ratio of a log, and starts a compaction.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ottla_machine::{Emit, Now, Offset, sometimes};
 
-use super::filter::{Deletions, Met, Open, Rules};
+use super::filter::{CleaningRules, Deletions, OpenTransactions, ProducersWithData};
 use super::offset_map::OffsetMap;
-use super::{Compaction, LEFT, Step};
+use super::{CleanerStep, Compaction, REMOVE_ABANDONED};
 use crate::segments::Certainty;
 use crate::{Log, LogPhase};
 
 impl Log {
-    /// Everything below was compacted; what the checkpoint said, until a compaction says more.
+    /// Sets the offset below which the log is compacted, from `cleaner-offset-checkpoint`.
     pub fn set_cleaned(&mut self, to: Offset) {
         if let Some(opening) = &mut self.opening {
             opening.log.compaction.cleaned = to;
@@ -20,13 +20,13 @@ impl Log {
         self.compaction.cleaned = to;
     }
 
-    /// Everything below was compacted.
+    /// The offset below which the log is compacted.
     pub fn cleaned(&self) -> Offset {
         self.compaction.cleaned
     }
 
-    /// How much of what may be compacted is dirty, in millionths, when that is enough for `min.cleanable.dirty.ratio`, or some of it is older
-    /// than `max.compaction.lag.ms` (a million then). `None`: there is nothing to do.
+    /// The dirty ratio in millionths, or `None` if it does not exceed `min.cleanable.dirty.ratio`.
+    /// Returns one million if a dirty record is older than `max.compaction.lag.ms`.
     pub fn cleanable(&mut self, now: Now, fx: &mut impl Emit) -> Option<u32> {
         let (from, upto) = self.dirty_range(now, fx)?;
         let (mut clean, mut dirty) = (0u64, 0u64);
@@ -36,7 +36,8 @@ impl Log {
                 clean += segment.size;
             } else {
                 dirty += segment.size;
-                // Of a segment of an earlier life it is not known; what lies before it is older, and rather too early than too late.
+                // The first timestamp of a segment from an earlier run is unknown. Use the previous
+                // segment's newest timestamp, which errs towards compacting early.
                 oldest = oldest.min(segment.first_timestamp.unwrap_or(before));
             }
             before = segment.newest.map_or(before, |newest| newest.timestamp);
@@ -50,12 +51,12 @@ impl Log {
         (ratio > self.config.min_cleanable_dirty_ratio).then_some(ratio)
     }
 
-    /// What is dirty and may be compacted (L1).
+    /// The range of dirty offsets that may be compacted.
     fn dirty_range(&mut self, now: Now, fx: &mut impl Emit) -> Option<(i64, i64)> {
         let able = self.compaction.running.is_none()
             && !self.compaction.uncleanable
             && self.phase == LogPhase::Open;
-        let able = able && !self.ops.any(|waiting| *waiting == LEFT);
+        let able = able && !self.ops.any(|waiting| *waiting == REMOVE_ABANDONED);
         if !self.config.compact || !able {
             return None;
         }
@@ -84,27 +85,28 @@ impl Log {
         (from < upto).then_some((from, upto))
     }
 
-    /// Begins a compaction of what is dirty, with a map of `map_bytes`. Goes on in `settle`, [`Log::take_work`] and [`Log::on_product`] until
-    /// [`crate::LogEvent::Cleaned`], which comes at once when there is nothing to do.
+    /// Starts a compaction with an offset map of `map_bytes`. It proceeds through [`Log::settle`],
+    /// [`Log::take_work`] and [`Log::on_product`], and ends with [`crate::LogEvent::Cleaned`], even
+    /// if there is nothing to compact.
     pub fn clean(&mut self, now: Now, map_bytes: usize, deletions: Deletions, fx: &mut impl Emit) {
         let Some((from, upto)) = self.dirty_range(now, fx) else {
             self.compaction.ended = true;
             return;
         };
-        let rules = Rules {
+        let rules = CleaningRules {
             now_ms: now.wall.0,
             delete_retention_ms: self.config.delete_retention_ms,
             deletions,
-            aborted: Rules::aborts(self.aborted.iter()),
+            aborted: CleaningRules::aborts(self.aborted.iter()),
             newest: self.producers.newest_batches(Offset(upto)).collect(),
             switch: self.switch,
         };
         self.compaction.running = Some(Box::new(Compaction {
             rules: Arc::new(rules),
-            step: Step::Opening,
-            map: Some(OffsetMap::new(map_bytes, self.switch)),
-            met: Met::default(),
-            open: Open::default(),
+            step: CleanerStep::Opening,
+            map: Some(OffsetMap::new(map_bytes)),
+            with_data: ProducersWithData::default(),
+            open: OpenTransactions::default(),
             full: None,
             unknown: Vec::new(),
             from,
@@ -112,10 +114,10 @@ impl Log {
             source: None,
             group: None,
             next: i64::MIN,
-            gone: VecDeque::new(),
+            to_remove: VecDeque::new(),
             work: None,
-            asked: BTreeSet::new(),
-            goes_on_at: None,
+            waiting_readers: BTreeSet::new(),
+            resume_at: None,
         }));
         let first = self.segments.range(..=from).next_back();
         let first = first.map_or(from, |(base, _)| *base);

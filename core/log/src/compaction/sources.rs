@@ -1,34 +1,35 @@
-//! What a compaction reads: segments, chunk by chunk, first for the map of keys, then for the segment that takes their place. A job works
-//! on each chunk; what it gives back says where the next begins, and what is written.
+//! Reads the source segments of a compaction in chunks, first to build the offset map and then to
+//! filter them. A job processes each chunk, and its result determines what to write and where the
+//! next chunk starts.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_machine::{DiskOp, Emit, Level, Mode, Now, Offset, Time, planted, sometimes};
+use ottla_machine::{DiskOp, Emit, Level, Mode, Now, Offset, Time, plant, sometimes};
 
-use super::{Compaction, Group, Source, Step};
-use crate::compaction::filter::{Chunk, Filtered, Filtering, Mapped, Mapping, Taken};
+use super::{CleanerStep, Compaction, Group, Source};
+use crate::compaction::filter::{Chunk, Consumed, Filtered, Filtering, Mapped, Mapping};
 use crate::disk::file_names::name;
-use crate::disk::ops::Waiting;
-use crate::limits::{CLEAN_BYTES, EASE_BYTES};
+use crate::disk::ops::PendingOp;
+use crate::limits::{CLEAN_BYTES, CLEANER_SYNC_BYTES};
 use crate::rewrites::Purpose;
 use crate::segments::Segment;
 use crate::{Log, LogJob, LogProduct};
 
 impl Compaction {
-    /// A job is done.
+    /// Handles the result of a job.
     pub(super) fn on_product(&mut self, log: &mut Log, product: LogProduct, fx: &mut impl Emit) {
         match product {
             LogProduct::Mapped(Ok(mapped)) => self.on_mapped(log, mapped, fx),
             LogProduct::Filtered(Ok(filtered)) => self.on_filtered(log, filtered, fx),
             LogProduct::Mapped(Err(why)) | LogProduct::Filtered(Err(why)) => {
-                self.give_up_damaged(log, &why, fx);
+                self.abort_on_corruption(log, &why, fx);
             }
             LogProduct::Validated(_) | LogProduct::Times(_) => {}
         }
     }
 
-    /// Opens a segment to be read from its front.
+    /// Opens a segment to read it from the start.
     pub(super) fn read_source(&mut self, log: &mut Log, base: i64, fx: &mut impl Emit) {
         let file = log.new_file();
         let known = log.segments.get(&base);
@@ -39,30 +40,30 @@ impl Compaction {
             size,
             at: 0,
             needs: 0,
-            asked: 0,
+            requested: 0,
             expected: base,
             end,
         });
-        self.step = Step::Opening;
+        self.step = CleanerStep::Opening;
         let op = DiskOp::Open {
             dir: log.directory.dir,
             name: name(base, "log"),
             file,
             mode: Mode::Read,
         };
-        log.ops.issue(Waiting::CleanerOpened(file), op, fx);
+        log.ops.issue(PendingOp::CleanerOpened(file), op, fx);
     }
 
-    /// The next group of segments from `base` on; or there is none, and all is done.
+    /// Starts the next group of segments from `base` on, or ends the compaction if none is left.
     pub(super) fn group_from(&mut self, log: &mut Log, base: i64, fx: &mut impl Emit) {
         let most = log.config.segment_bytes;
-        let left = log.compaction.unwanted;
+        let left = log.compaction.abandoned;
         let upto = self.upto;
         self.next = base;
         if let Some(left) = left {
             let names = ["log.cleaned", "log.swap"].map(|suffix| name(left, suffix));
-            self.gone = VecDeque::from(names);
-            return self.take_step(log, Step::Discarding, fx);
+            self.to_remove = VecDeque::from(names);
+            return self.take_step(log, CleanerStep::Discarding, fx);
         }
         let (mut bases, mut bytes) = (Vec::new(), 0u64);
         for (base, segment) in log.segments.range(base..upto) {
@@ -81,16 +82,16 @@ impl Compaction {
             let next = bases.last().map_or(first, |last| last + 1);
             return self.group_from(log, next, fx);
         }
-        sometimes!(fx, "a compaction made one segment of several", if bases.len() > 1);
+        sometimes!(fx, "a compaction merged several segments", if bases.len() > 1);
         let file = log.new_file();
-        self.step = Step::Making;
+        self.step = CleanerStep::Creating;
         self.group = Some(Group {
             bases,
             made: Segment::empty(first, file),
             file,
             changed: false,
-            eased: 0,
-            easing_since: Time::ZERO,
+            synced_bytes: 0,
+            sync_started: Time::ZERO,
         });
         let op = DiskOp::Open {
             dir: log.directory.dir,
@@ -98,15 +99,15 @@ impl Compaction {
             file,
             mode: Mode::Fresh,
         };
-        log.ops.issue(Waiting::CleanerOpened(file), op, fx);
+        log.ops.issue(PendingOp::CleanerOpened(file), op, fx);
     }
 
-    /// The base of the first segment of the group that is being made one.
+    /// The base offset of the current group's first segment.
     pub(super) fn first_of_group(&self) -> Option<i64> {
         self.group.as_ref()?.bases.first().copied()
     }
 
-    /// The next bytes of the source: as many as its next batch needs, and a chunk at least.
+    /// Reads the next chunk of the source, enlarged if necessary to hold its first batch.
     pub(super) fn read_chunk(&mut self, log: &mut Log, fx: &mut impl Emit) {
         let least = CLEAN_BYTES.of(log.switch);
         let Some(source) = self.source else {
@@ -118,32 +119,32 @@ impl Compaction {
         }
         let len = (source.needs.max(least) as u64).min(left) as u32;
         if let Some(source) = &mut self.source {
-            source.asked = len as usize;
+            source.requested = len as usize;
         }
-        self.step = Step::Reading;
+        self.step = CleanerStep::Reading;
         let op = DiskOp::Read {
             file: source.file,
             at: source.at,
             len,
         };
-        log.ops.issue(Waiting::Cleaning, op, fx);
+        log.ops.issue(PendingOp::Cleaning, op, fx);
     }
 
-    /// A chunk is written: it is synced when there is enough of it, else the next is read.
+    /// Syncs the output if enough of it is unsynced, and otherwise reads the next chunk.
     pub(super) fn on_chunk_written(&mut self, log: &mut Log, now: Now, fx: &mut impl Emit) {
-        let most = EASE_BYTES.of(log.switch) as u64;
+        let most = CLEANER_SYNC_BYTES.of(log.switch) as u64;
         let group = self.group.as_mut();
-        match group.filter(|group| group.made.size - group.eased >= most) {
+        match group.filter(|group| group.made.size - group.synced_bytes >= most) {
             Some(group) => {
-                group.eased = group.made.size;
-                group.easing_since = now.mono;
-                self.take_step(log, Step::Easing, fx);
+                group.synced_bytes = group.made.size;
+                group.sync_started = now.mono;
+                self.take_step(log, CleanerStep::SyncingPart, fx);
             }
             None => self.read_chunk(log, fx),
         }
     }
 
-    /// All of a segment is read: the next one.
+    /// Moves on to the next segment after one has been read completely.
     pub(super) fn on_source_read(&mut self, log: &mut Log, source: Source, fx: &mut impl Emit) {
         log.close(source.file, fx);
         self.source = None;
@@ -157,30 +158,27 @@ impl Compaction {
         }
     }
 
-    /// What stays of a group is written.
+    /// Starts the swap of a completely filtered group, unless nothing changed.
     pub(super) fn on_group_read(&mut self, log: &mut Log, fx: &mut impl Emit) {
         let alone = |group: &mut Group| !group.changed && group.bases.len() == 1;
         let Some(group) = self.group.take_if(alone) else {
-            let next = match planted!(fx, "compacted-segment-not-synced") {
-                true => Step::Offering,
-                false => Step::Syncing,
-            };
-            return self.take_step(log, next, fx);
+            plant!(fx, "compacted-segment-not-synced" => return self.take_step(log, CleanerStep::RenamingToSwap, fx));
+            return self.take_step(log, CleanerStep::Syncing, fx);
         };
-        sometimes!(fx, "a compaction found nothing to leave out of a segment");
+        sometimes!(fx, "a compaction left a segment unchanged");
         log.close(group.file, fx);
-        log.compaction.unwanted = Some(group.made.base);
+        log.compaction.abandoned = Some(group.made.base);
         self.group_from(log, group.made.base + 1, fx);
     }
 
-    /// A chunk is there: keys are mapped, or what they leave is filtered, in a job.
+    /// Creates the job that maps or filters a chunk.
     pub(super) fn work_on(&mut self, log: &mut Log, bytes: bytes::Bytes, fx: &mut impl Emit) {
-        let is_cut = |source: Source| bytes.len() < source.asked;
-        if self.source.is_some_and(is_cut) {
-            return self.give_up_damaged(log, "its file is shorter than it was", fx);
+        let is_short = |source: Source| bytes.len() < source.requested;
+        if self.source.is_some_and(is_short) {
+            return self.abort_on_corruption(log, "the file has been truncated", fx);
         }
         let (Some(source), Some(map)) = (self.source, self.map.take()) else {
-            return self.give_up(log, fx);
+            return self.abort(log, fx);
         };
         let chunk = Chunk {
             ends: source.at + bytes.len() as u64 == source.size,
@@ -190,7 +188,7 @@ impl Compaction {
             expected: source.expected,
             end: source.end,
         };
-        self.step = Step::Working;
+        self.step = CleanerStep::Working;
         let rules = Arc::clone(&self.rules);
         self.work = Some(match &self.group {
             None => LogJob::Map(Box::new(Mapping {
@@ -206,23 +204,25 @@ impl Compaction {
                 rules,
                 chunk,
                 upto: self.upto,
-                met: std::mem::take(&mut self.met),
+                with_data: std::mem::take(&mut self.with_data),
                 last: group.bases.last() == Some(&source.base),
             })),
         });
     }
 
-    /// The log is left as it is for the rest of this life (L4).
-    pub(super) fn give_up_damaged(&mut self, log: &mut Log, why: &str, fx: &mut impl Emit) {
-        sometimes!(fx, "a compaction met damage");
+    /// Aborts the compaction and marks the log as uncleanable until it is reopened.
+    pub(super) fn abort_on_corruption(&mut self, log: &mut Log, why: &str, fx: &mut impl Emit) {
+        sometimes!(fx, "a compaction found corruption");
         let base = self.source.map_or(0, |source| source.base);
-        let text = format!("segment {base} is damaged, {why}; the log is not compacted any more");
+        let text = format!(
+            "compaction is disabled for this partition because segment {base} is corrupt: {why}"
+        );
         log.note(Level::Error, &text, fx);
         log.compaction.uncleanable = true;
-        self.give_up(log, fx);
+        self.abort(log, fx);
     }
 
-    /// The keys of a chunk are in the map, or it is full: then only what lies below is compacted.
+    /// Handles a mapped chunk. If the map is full, only the records mapped so far are compacted.
     pub(super) fn on_mapped(&mut self, log: &mut Log, mapped: Mapped, fx: &mut impl Emit) {
         self.map = Some(mapped.map);
         self.open = mapped.open;
@@ -235,12 +235,13 @@ impl Compaction {
             }
             return self.begin_groups(log, fx);
         }
-        self.go_on_after(mapped.taken);
+        self.advance_source(mapped.consumed);
         self.read_chunk(log, fx);
     }
 
-    /// The keys are known, unless the index lacked an aborted transaction, whose records were taken for good then: it is repaired, and the next
-    /// compaction does better (C5).
+    /// Starts filtering, unless the transaction index was missing an abort. In that case the map
+    /// includes aborted records, so this repairs the index and leaves the work to the next
+    /// compaction.
     pub(super) fn begin_groups(&mut self, log: &mut Log, fx: &mut impl Emit) {
         self.upto = self.full.unwrap_or(self.upto);
         let unknown = std::mem::take(&mut self.unknown);
@@ -248,7 +249,7 @@ impl Compaction {
             return self.group_from(log, i64::MIN, fx);
         }
         let text = format!(
-            "the index of aborted transactions lacked {} of them and is written anew",
+            "the transaction index is missing {} aborted transactions; rewriting it",
             unknown.len()
         );
         log.note(Level::Warn, &text, fx);
@@ -263,24 +264,24 @@ impl Compaction {
             log.rewrites
                 .push(Purpose::Aborted(base), name(base, "txnindex"), bytes);
         }
-        self.give_up(log, fx);
+        self.abort(log, fx);
     }
 
-    /// Whole batches were taken from the chunk; the rest is read again.
-    pub(super) fn go_on_after(&mut self, taken: Taken) {
+    /// Advances past the consumed batches. An incomplete batch is read again.
+    pub(super) fn advance_source(&mut self, consumed: Consumed) {
         if let Some(source) = &mut self.source {
-            source.at += taken.bytes as u64;
-            source.needs = taken.needs;
-            source.expected = taken.expected;
+            source.at += consumed.bytes as u64;
+            source.needs = consumed.needs;
+            source.expected = consumed.expected;
         }
     }
 
-    /// What stays of a chunk is written behind what stayed before.
+    /// Appends the retained batches of a chunk to the new segment.
     pub(super) fn on_filtered(&mut self, log: &mut Log, filtered: Filtered, fx: &mut impl Emit) {
-        self.go_on_after(filtered.taken);
+        self.advance_source(filtered.consumed);
         let interval = log.config.index_interval_bytes;
         self.map = Some(filtered.map);
-        self.met = filtered.met;
+        self.with_data = filtered.with_data;
         let Some(group) = &mut self.group else {
             return;
         };
@@ -290,13 +291,13 @@ impl Compaction {
         for header in &headers {
             group.made.add(header, interval);
         }
-        sometimes!(fx, "a compaction left nothing of what it had read", if bytes.is_empty());
+        sometimes!(fx, "a compaction removed an entire chunk", if bytes.is_empty());
         if bytes.is_empty() {
             return self.read_chunk(log, fx);
         }
-        self.step = Step::Writing;
+        self.step = CleanerStep::Writing;
         let file = group.file;
         let op = DiskOp::Write { file, at, bytes };
-        log.ops.issue(Waiting::Cleaning, op, fx);
+        log.ops.issue(PendingOp::Cleaning, op, fx);
     }
 }

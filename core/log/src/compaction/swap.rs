@@ -1,30 +1,30 @@
-//! How the new segment takes the place of the old ones: the row `swap` of the table above it, one operation at a time, each made sure of
-//! before the next.
+//! Replaces the old segments of a group with the new one; see the `swap` row in [`super`]. Each
+//! step completes, and is made durable where necessary, before the next one starts.
 
 use std::collections::VecDeque;
 
-use ottla_machine::{DiskOp, Emit, Name, Now, Offset, planted, sometimes};
+use ottla_machine::{DiskOp, Emit, Name, Now, Offset, sometimes};
 
-use super::{Compaction, Group, Step};
+use super::{CleanerStep, Compaction, Group};
 use crate::disk::file_names::name;
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::{Log, LogPhase};
 
 impl Compaction {
-    /// The swap goes on when it may, a compaction that rests when it has rested, and what there was no room for is tried again.
+    /// Resumes after a pause, or starts the swap once nothing else uses the old segments.
     pub(super) fn settle(&mut self, log: &mut Log, now: Now, fx: &mut impl Emit) {
-        if self.goes_on_at.take_if(|at| *at <= now.mono).is_some() {
+        if self.resume_at.take_if(|at| *at <= now.mono).is_some() {
             return match self.step {
-                Step::Resting => self.read_chunk(log, fx),
+                CleanerStep::Throttling => self.read_chunk(log, fx),
                 step => self.take_step(log, step, fx),
             };
         }
-        if self.step == Step::Ready && self.can_commit(log) {
-            self.take_step(log, Step::Committing, fx);
+        if self.step == CleanerStep::Ready && self.can_commit(log) {
+            self.take_step(log, CleanerStep::Committing, fx);
         }
     }
 
-    /// Whether nobody else is at work on the segments that are to be replaced.
+    /// Whether no index of the old segments is being loaded or written.
     pub(super) fn can_commit(&self, log: &Log) -> bool {
         let warming = |base: &i64| {
             log.sealed
@@ -40,59 +40,54 @@ impl Compaction {
         })
     }
 
-    /// What comes after a step that is done.
-    pub(super) fn on_step(&mut self, log: &mut Log, done: Step, fx: &mut impl Emit) {
-        let named = !planted!(fx, "swap-name-not-synced");
+    /// Starts the step that follows `done`.
+    pub(super) fn on_step(&mut self, log: &mut Log, done: CleanerStep, fx: &mut impl Emit) {
         let next = match done {
-            Step::Syncing => Step::Offering,
-            Step::Offering if named => Step::Offered,
-            Step::Offering => Step::Ready,
-            Step::Offered => Step::Ready,
-            Step::Committing if named => Step::Committed,
-            Step::Committing | Step::Committed => {
+            CleanerStep::Syncing => CleanerStep::RenamingToSwap,
+            CleanerStep::RenamingToSwap => CleanerStep::SyncingSwapName,
+            CleanerStep::SyncingSwapName => CleanerStep::Ready,
+            CleanerStep::Committing => CleanerStep::SyncingCommit,
+            CleanerStep::SyncingCommit => {
                 self.replace_segments(log);
-                Step::Clearing
+                CleanerStep::RemovingOld
             }
-            Step::Clearing if self.has_more_to_go() => Step::Clearing,
-            Step::Clearing => Step::Cleared,
-            Step::Discarding if self.has_more_to_go() => Step::Discarding,
-            Step::Discarding => {
-                sometimes!(
-                    fx,
-                    "a segment that was made in vain went before the next took its place"
-                );
-                log.compaction.unwanted = None;
+            CleanerStep::RemovingOld if self.has_more_to_remove() => CleanerStep::RemovingOld,
+            CleanerStep::RemovingOld => CleanerStep::SyncingRemovals,
+            CleanerStep::Discarding if self.has_more_to_remove() => CleanerStep::Discarding,
+            CleanerStep::Discarding => {
+                sometimes!(fx, "an abandoned output was removed before the next swap");
+                log.compaction.abandoned = None;
                 return self.group_from(log, self.next, fx);
             }
-            Step::Cleared => Step::Naming,
-            Step::Naming => Step::Named,
-            Step::Named => return self.on_group_replaced(log, fx),
-            Step::Making
-            | Step::Opening
-            | Step::Reading
-            | Step::Working
-            | Step::Writing
-            | Step::Easing
-            | Step::Resting
-            | Step::Ready
-            | Step::Over => return,
+            CleanerStep::SyncingRemovals => CleanerStep::RenamingToLog,
+            CleanerStep::RenamingToLog => CleanerStep::SyncingLogName,
+            CleanerStep::SyncingLogName => return self.on_group_replaced(log, fx),
+            CleanerStep::Creating
+            | CleanerStep::Opening
+            | CleanerStep::Reading
+            | CleanerStep::Working
+            | CleanerStep::Writing
+            | CleanerStep::SyncingPart
+            | CleanerStep::Throttling
+            | CleanerStep::Ready
+            | CleanerStep::Over => return,
         };
         self.take_step(log, next, fx);
     }
 
-    /// A file is gone; whether there are more.
-    fn has_more_to_go(&mut self) -> bool {
-        self.gone.pop_front();
-        !self.gone.is_empty()
+    /// Records that a file was removed, and returns whether more remain.
+    fn has_more_to_remove(&mut self) -> bool {
+        self.to_remove.pop_front();
+        !self.to_remove.is_empty()
     }
 
-    /// One operation of a swap.
-    pub(super) fn take_step(&mut self, log: &mut Log, step: Step, fx: &mut impl Emit) {
+    /// Issues the operation of `step`.
+    pub(super) fn take_step(&mut self, log: &mut Log, step: CleanerStep, fx: &mut impl Emit) {
         let dir = log.directory.dir;
         let remove = |name: Name| DiskOp::Remove { dir, name };
-        let gone = self.gone.front().cloned().map(remove);
+        let to_remove = self.to_remove.front().cloned().map(remove);
         let op = match (step, &self.group) {
-            (Step::Discarding | Step::Clearing, _) => gone,
+            (CleanerStep::Discarding | CleanerStep::RemovingOld, _) => to_remove,
             (_, None) => None,
             (step, Some(group)) => {
                 let named = |suffix: &str| name(group.made.base, suffix);
@@ -101,30 +96,34 @@ impl Compaction {
                     to: (dir, named(to)),
                 };
                 match step {
-                    Step::Easing | Step::Syncing => Some(DiskOp::SyncAside(group.file)),
-                    Step::Offering => Some(rename("log.cleaned", "log.swap")),
-                    Step::Committing => Some(remove(named("log"))),
-                    Step::Naming => Some(rename("log.swap", "log")),
-                    Step::Offered | Step::Committed | Step::Cleared | Step::Named => {
-                        Some(DiskOp::SyncDir(dir))
+                    CleanerStep::SyncingPart | CleanerStep::Syncing => {
+                        Some(DiskOp::SyncAside(group.file))
                     }
+                    CleanerStep::RenamingToSwap => Some(rename("log.cleaned", "log.swap")),
+                    CleanerStep::Committing => Some(remove(named("log"))),
+                    CleanerStep::RenamingToLog => Some(rename("log.swap", "log")),
+                    CleanerStep::SyncingSwapName
+                    | CleanerStep::SyncingCommit
+                    | CleanerStep::SyncingRemovals
+                    | CleanerStep::SyncingLogName => Some(DiskOp::SyncDir(dir)),
                     _ => None,
                 }
             }
         };
         self.step = step;
         if let Some(op) = op {
-            log.ops.issue(Waiting::Cleaning, op, fx);
+            log.ops.issue(PendingOp::Cleaning, op, fx);
         }
     }
 
-    /// The new segment counts from now on; what else is there of the old ones goes.
+    /// Puts the new segment into effect and queues the old segments' remaining files for removal.
     pub(super) fn replace_segments(&mut self, log: &mut Log) {
         let Some(Group { bases, made, .. }) = self.group.clone() else {
             return;
         };
         let base = made.base;
-        // It may be all that knows of producers whose batches are gone; it goes when there is a newer one.
+        // Retain the newest snapshot until there is a newer one. It may be the only record of
+        // producers whose batches were removed.
         let newest = log.snapshots.last().copied();
         for old in &bases {
             let Some(segment) = log.segments.remove(old) else {
@@ -150,7 +149,7 @@ impl Compaction {
         }
         log.segments.insert(base, made);
         log.sealed.open.push_back(base);
-        let mut gone = VecDeque::new();
+        let mut to_remove = VecDeque::new();
         for old in bases {
             let all = ["index", "timeindex", "txnindex", "log", "snapshot"];
             let suffixes = match old {
@@ -158,16 +157,16 @@ impl Compaction {
                 _ if Some(old) == newest => &all[..4],
                 _ => &all[..],
             };
-            gone.extend(suffixes.iter().map(|suffix| name(old, suffix)));
+            to_remove.extend(suffixes.iter().map(|suffix| name(old, suffix)));
         }
-        self.gone = gone;
+        self.to_remove = to_remove;
     }
 
-    /// A group's new segment has its name.
+    /// Finishes a swap after the new segment has its final name.
     pub(super) fn on_group_replaced(&mut self, log: &mut Log, fx: &mut impl Emit) {
         let base = self.group.take().map_or(0, |group| group.made.base);
-        let asked = std::mem::take(&mut self.asked);
-        log.sealed.ask_again.extend(asked);
+        let requested = std::mem::take(&mut self.waiting_readers);
+        log.sealed.retry_readers.extend(requested);
         log.write_indexes(base);
         log.cool(fx);
         if log.phase == LogPhase::Closing {

@@ -74,7 +74,8 @@ impl FileName {
 
 /// `<20 digits>.<suffix>`
 pub(crate) fn name(offset: i64, suffix: &str) -> Name {
-    Name::new(&format!("{offset:020}.{suffix}")).expect("twenty digits and a suffix are a name")
+    Name::new(&format!("{offset:020}.{suffix}"))
+        .expect("an offset and a suffix form a valid file name")
 }
 
 /// Returns `topic-0.<32 hex digits of id>-<why>`, Kafka's name for the directory of a partition
@@ -83,17 +84,17 @@ pub(crate) fn name(offset: i64, suffix: &str) -> Name {
 /// The topic is truncated to fit the length limit of a file name. The partition index is always
 /// preserved, because Kafka does not start without it.
 pub fn aside_name(directory: &Name, id: &[u8; 16], why: &str) -> Name {
-    let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let id = u128::from_be_bytes(*id);
     let directory = directory.as_str();
     let (topic, index) = directory.rsplit_once('-').unwrap_or((directory, "0"));
-    let rest = format!("-{index}.{id}-{why}");
+    let rest = format!("-{index}.{id:032x}-{why}");
     let topic = &topic[..topic.floor_char_boundary(255 - rest.len())];
-    Name::new(&format!("{topic}{rest}")).expect("a cut name is a name")
+    Name::new(&format!("{topic}{rest}")).expect("the name was truncated to a valid length")
 }
 
 /// Converts a constant that is known to be a valid name.
 pub(crate) fn fixed(name: &'static str) -> Name {
-    Name::new(name).expect("our own constants are names")
+    Name::new(name).expect("the constant is a valid file name")
 }
 
 #[cfg(test)]
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_set_aside_keeps_its_number() {
+    fn long_renamed_directory_keeps_its_partition_index() {
         let long = Name::new(&format!("{}-17", "t".repeat(246))).expect("a name");
         for why in ["delete", "stray"] {
             let aside = aside_name(&long, &[0xab; 16], why);

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Invariants:
-//! - O1: at most `limit` bytes are read; a longer file results in `TooLong`.
-//! - O2: every opened file is closed.
+//! - Bounded size: at most `limit` bytes are read; a longer file results in `TooLong`.
+//! - No leaks: every opened file is closed.
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner};
@@ -26,7 +26,7 @@ pub enum Loading {
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum LoadStage {
     Opening,
     Reading,
     Closing(Loading),
@@ -40,7 +40,7 @@ pub struct Load {
     first_seq: u64,
     file: File,
     limit: u32,
-    stage: Stage,
+    stage: LoadStage,
 }
 
 impl Load {
@@ -72,7 +72,7 @@ impl Load {
             first_seq,
             file,
             limit,
-            stage: Stage::Opening,
+            stage: LoadStage::Opening,
         }
     }
 
@@ -83,8 +83,8 @@ impl Load {
 
     /// Handles the completion of the outstanding operation.
     pub fn on_done(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Loading {
-        match (std::mem::replace(&mut self.stage, Stage::Ended), result) {
-            (Stage::Opening, Ok(DiskOutput::Opened { len })) => match u32::try_from(len) {
+        match (std::mem::replace(&mut self.stage, LoadStage::Ended), result) {
+            (LoadStage::Opening, Ok(DiskOutput::Opened { len })) => match u32::try_from(len) {
                 Ok(len) if len <= self.limit => {
                     fx.disk(
                         self.owner.op(self.first_seq + 1),
@@ -94,17 +94,21 @@ impl Load {
                             len,
                         },
                     );
-                    self.stage = Stage::Reading;
+                    self.stage = LoadStage::Reading;
                     Loading::Pending
                 }
                 _ => self.close(Loading::TooLong(len), fx),
             },
-            (Stage::Opening, Err(fault)) => Loading::Failed(fault),
-            (Stage::Reading, Ok(DiskOutput::Read(bytes))) => self.close(Loading::Done(bytes), fx),
-            (Stage::Reading, Err(fault)) => self.close(Loading::Failed(fault), fx),
-            (Stage::Closing(end), _) => end,
-            // An answer of another kind than what was asked is the driver's bug, which a fault reports well enough.
-            (Stage::Opening | Stage::Reading | Stage::Ended, _) => Loading::Failed(Fault::Broken),
+            (LoadStage::Opening, Err(fault)) => Loading::Failed(fault),
+            (LoadStage::Reading, Ok(DiskOutput::Read(bytes))) => {
+                self.close(Loading::Done(bytes), fx)
+            }
+            (LoadStage::Reading, Err(fault)) => self.close(Loading::Failed(fault), fx),
+            (LoadStage::Closing(end), _) => end,
+            // A result of the wrong kind is a bug in the driver; report it as a fault.
+            (LoadStage::Opening | LoadStage::Reading | LoadStage::Ended, _) => {
+                Loading::Failed(Fault::Broken)
+            }
         }
     }
 
@@ -112,15 +116,15 @@ impl Load {
     /// which the caller must close if the open succeeds.
     #[must_use]
     pub fn abandon(self, fx: &mut impl Emit) -> Option<(u64, File)> {
-        if matches!(self.stage, Stage::Reading) {
+        if matches!(self.stage, LoadStage::Reading) {
             fx.disk(self.owner.op(self.first_seq + 2), DiskOp::Close(self.file));
         }
-        matches!(self.stage, Stage::Opening).then_some((self.first_seq, self.file))
+        matches!(self.stage, LoadStage::Opening).then_some((self.first_seq, self.file))
     }
 
     fn close(&mut self, end: Loading, fx: &mut impl Emit) -> Loading {
         fx.disk(self.owner.op(self.first_seq + 2), DiskOp::Close(self.file));
-        self.stage = Stage::Closing(end);
+        self.stage = LoadStage::Closing(end);
         Loading::Pending
     }
 }

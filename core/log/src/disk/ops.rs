@@ -1,8 +1,9 @@
 //! Tracks the purpose of each outstanding disk operation of a log, by sequence number.
 //!
 //! Invariants:
-//! - P1: each sequence number is used once, and its completion is handled once.
-//! - P2: a file that is abandoned while it is being opened is closed when the open completes.
+//! - Unique sequence numbers: each sequence number is used once, and its completion is handled
+//!   once.
+//! - No leaks: a file that is abandoned while it is being opened is closed when the open completes.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use ottla_machine::{Dir, DiskOp, Emit, File, Offset, Owner};
 
 /// The purpose of an outstanding operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Waiting {
+pub(crate) enum PendingOp {
     /// Creating the directory of a new log.
     Made(Dir),
     /// Syncing the parent log directory after creating the partition's directory.
@@ -18,13 +19,13 @@ pub(crate) enum Waiting {
     /// Removing a stale index file before the first write.
     StaleRemoved,
     /// Preallocating a segment file up to `to`. `needed` is set if appends are waiting for it.
-    Granted { file: File, to: u64, needed: bool },
+    Allocated { file: File, to: u64, needed: bool },
     /// Writing batches from the front of the append queue.
     Written,
     /// Truncating the active segment after a failed write.
-    CutBack(File),
+    Truncate(File),
     /// Syncing that truncation, so that a crash cannot restore the truncated data.
-    CutBackSynced,
+    TruncateSynced,
     /// Syncing the log up to `to` before rolling a new segment at `base`.
     Sealed { base: i64, to: Offset },
     /// Creating the next segment's file.
@@ -49,9 +50,9 @@ pub(crate) enum Waiting {
     Cleaning,
     /// A step of stopping or removing the log.
     Shutdown,
-    /// A background operation that only shutdown waits for.
-    Aside(&'static str),
-    /// Opening a file that is no longer needed (P2).
+    /// A background operation that only shutdown waits for, and its description for error messages.
+    Background(&'static str),
+    /// Opening a file that is no longer needed.
     Late(File),
 }
 
@@ -61,7 +62,7 @@ pub(crate) struct Ops {
     owner: Owner,
     next_seq: u64,
     /// The purpose of each operation, and the file that it opens, if any.
-    waiting: BTreeMap<u64, (Waiting, Option<File>)>,
+    waiting: BTreeMap<u64, (PendingOp, Option<File>)>,
 }
 
 impl Ops {
@@ -78,7 +79,7 @@ impl Ops {
     }
 
     /// Issues an operation.
-    pub(crate) fn issue(&mut self, waiting: Waiting, op: DiskOp, fx: &mut impl Emit) {
+    pub(crate) fn issue(&mut self, waiting: PendingOp, op: DiskOp, fx: &mut impl Emit) {
         let seq = self.reserve(1);
         let opens = match &op {
             DiskOp::Open { file, .. } => Some(*file),
@@ -97,7 +98,7 @@ impl Ops {
     }
 
     /// Removes an operation and returns its purpose, or `None` if it is unknown or already removed.
-    pub(crate) fn take(&mut self, seq: u64) -> Option<Waiting> {
+    pub(crate) fn take(&mut self, seq: u64) -> Option<PendingOp> {
         self.waiting.remove(&seq).map(|(waiting, _)| waiting)
     }
 
@@ -108,7 +109,7 @@ impl Ops {
     }
 
     /// Whether the purpose of any outstanding operation matches `like`.
-    pub(crate) fn any(&self, like: impl Fn(&Waiting) -> bool) -> bool {
+    pub(crate) fn any(&self, like: impl Fn(&PendingOp) -> bool) -> bool {
         self.waiting.values().any(|(waiting, _)| like(waiting))
     }
 
@@ -120,7 +121,7 @@ impl Ops {
     pub(crate) fn forget_dropped(&mut self) -> bool {
         let before = self.waiting.len();
         self.waiting
-            .retain(|_, (waiting, _)| !matches!(waiting, Waiting::Dropped(_)));
+            .retain(|_, (waiting, _)| !matches!(waiting, PendingOp::Dropped(_)));
         self.waiting.len() < before
     }
 
@@ -130,11 +131,11 @@ impl Ops {
     }
 
     /// Like `clear`, for when the process keeps running: pending opens stay tracked, so that their
-    /// files get closed (P2).
+    /// files get closed.
     pub(crate) fn abandon(&mut self) {
         self.waiting.retain(|_, (waiting, opens)| {
             if let Some(file) = opens {
-                *waiting = Waiting::Late(*file);
+                *waiting = PendingOp::Late(*file);
             }
             opens.is_some()
         });
@@ -143,12 +144,13 @@ impl Ops {
     /// Tracks the pending open of a component that was abandoned, so that its file gets closed.
     pub(crate) fn wait_for(&mut self, late: Option<(u64, File)>) {
         if let Some((seq, file)) = late {
-            self.waiting.insert(seq, (Waiting::Late(file), Some(file)));
+            self.waiting
+                .insert(seq, (PendingOp::Late(file), Some(file)));
         }
     }
 
     /// Whether a file that is no longer needed is still being opened.
     pub(crate) fn is_late(&self) -> bool {
-        self.any(|waiting| matches!(waiting, Waiting::Late(_)))
+        self.any(|waiting| matches!(waiting, PendingOp::Late(_)))
     }
 }

@@ -3,17 +3,19 @@
 //! partially written.
 //!
 //! ```text
-//! Opening -> Writing -> Syncing -> Closing -> Renaming -> Settling -> (Done)
+//! Opening -> Writing -> Syncing -> Closing -> Renaming -> SyncingDir -> (Done)
 //! any stage, on a fault -> (Failed), which leaves either the old file or the new one
 //! ```
 //!
 //! Invariants:
-//! - T1: the file has either its old contents or its complete, durable new contents.
-//! - T2: one operation is outstanding at a time; its sequence number is `first_seq` plus the stage.
+//! - Atomic replacement: the file has either its old contents or its complete, durable new
+//!   contents.
+//! - One operation at a time: one operation is outstanding at a time; its sequence number is
+//!   `first_seq` plus the stage.
 
 use bytes::Bytes;
 use ottla_machine::{
-    Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner, planted, sometimes,
+    Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner, plant, sometimes,
 };
 
 /// The status of a [`Rewrite`].
@@ -29,13 +31,13 @@ pub enum Progress {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum RewriteStage {
     Opening,
     Writing,
     Syncing,
     Closing,
     Renaming,
-    Settling,
+    SyncingDir,
     Ended,
 }
 
@@ -44,7 +46,7 @@ enum Stage {
 pub struct Rewrite {
     owner: Owner,
     first_seq: u64,
-    stage: Stage,
+    stage: RewriteStage,
     dir: Dir,
     name: Name,
     tmp: Name,
@@ -67,11 +69,12 @@ impl Rewrite {
         names: &mut Names,
         fx: &mut impl Emit,
     ) -> Rewrite {
-        let tmp = Name::new(&format!("{name}.tmp")).expect("a short name with a suffix is a name");
+        let tmp =
+            Name::new(&format!("{name}.tmp")).expect("the file name is at most 251 bytes long");
         let rewrite = Rewrite {
             owner,
             first_seq,
-            stage: Stage::Opening,
+            stage: RewriteStage::Opening,
             dir,
             name,
             tmp,
@@ -96,14 +99,17 @@ impl Rewrite {
     /// returns the operation and the file, which the caller must close if the open succeeds.
     #[must_use]
     pub fn abandon(self, fx: &mut impl Emit) -> Option<(u64, File)> {
-        sometimes!(fx, "a file was being replaced when its directory went");
-        if matches!(self.stage, Stage::Writing | Stage::Syncing) {
+        sometimes!(
+            fx,
+            "a directory was removed while a file was being replaced"
+        );
+        if matches!(self.stage, RewriteStage::Writing | RewriteStage::Syncing) {
             fx.disk(
-                self.owner.op(self.first_seq + Stage::Closing as u64),
+                self.owner.op(self.first_seq + RewriteStage::Closing as u64),
                 DiskOp::Close(self.file),
             );
         }
-        matches!(self.stage, Stage::Opening).then_some((self.first_seq, self.file))
+        matches!(self.stage, RewriteStage::Opening).then_some((self.first_seq, self.file))
     }
 
     /// Handles the completion of the outstanding operation.
@@ -116,67 +122,59 @@ impl Rewrite {
         assert_eq!(
             seq,
             self.first_seq + self.stage as u64,
-            "T2: the stage that is outstanding"
+            "one operation at a time: the completion belongs to the current stage"
         );
         if let Err(fault) = result {
             sometimes!(fx, "a file could not be replaced");
-            if matches!(self.stage, Stage::Writing | Stage::Syncing) {
-                // Nobody waits for it: its owner has dropped us by then and drops unknown completions.
+            if matches!(self.stage, RewriteStage::Writing | RewriteStage::Syncing) {
+                // Nothing waits for this close. The owner drops this rewrite and ignores unknown
+                // completions.
                 fx.disk(
-                    self.owner.op(self.first_seq + Stage::Closing as u64),
+                    self.owner.op(self.first_seq + RewriteStage::Closing as u64),
                     DiskOp::Close(self.file),
                 );
             }
-            self.stage = Stage::Ended;
+            self.stage = RewriteStage::Ended;
             return Progress::Failed(fault);
         }
         self.stage = match self.stage {
-            Stage::Opening => Stage::Writing,
-            Stage::Writing if self.is_believed_unsynced(fx) => Stage::Closing,
-            Stage::Writing => Stage::Syncing,
-            Stage::Syncing => Stage::Closing,
-            Stage::Closing => Stage::Renaming,
-            Stage::Renaming => Stage::Settling,
-            Stage::Settling | Stage::Ended => Stage::Ended,
+            RewriteStage::Opening => RewriteStage::Writing,
+            RewriteStage::Writing => RewriteStage::Syncing,
+            RewriteStage::Syncing => RewriteStage::Closing,
+            RewriteStage::Closing => RewriteStage::Renaming,
+            RewriteStage::Renaming => RewriteStage::SyncingDir,
+            RewriteStage::SyncingDir | RewriteStage::Ended => RewriteStage::Ended,
         };
-        if self.stage == Stage::Ended {
+        plant!(fx, "vote-not-synced" => if self.stage == RewriteStage::Syncing && self.name.as_str() == "quorum-state" { self.stage = RewriteStage::Closing });
+        plant!(fx, "leader-epoch-checkpoint-not-synced" => if self.stage == RewriteStage::Syncing && self.name.as_str() == "leader-epoch-checkpoint" { self.stage = RewriteStage::Closing });
+        if self.stage == RewriteStage::Ended {
             return Progress::Done;
         }
         self.emit(fx);
         Progress::Pending
     }
 
-    /// Whether to skip the sync. True only when the simulator enables a planted bug.
-    fn is_believed_unsynced(&self, fx: &impl Emit) -> bool {
-        match self.name.as_str() {
-            "leader-epoch-checkpoint" => planted!(fx, "leader-epoch-checkpoint-not-synced"),
-            "quorum-state" => planted!(fx, "vote-not-synced"),
-            name if name.ends_with(".snapshot") => planted!(fx, "producer-snapshot-not-synced"),
-            _ => false,
-        }
-    }
-
     fn emit(&self, fx: &mut impl Emit) {
         let op = match self.stage {
-            Stage::Opening => DiskOp::Open {
+            RewriteStage::Opening => DiskOp::Open {
                 dir: self.dir,
                 name: self.tmp.clone(),
                 file: self.file,
                 mode: Mode::Fresh,
             },
-            Stage::Writing => DiskOp::Write {
+            RewriteStage::Writing => DiskOp::Write {
                 file: self.file,
                 at: 0,
                 bytes: vec![self.bytes.clone()],
             },
-            Stage::Syncing => DiskOp::Sync(self.file),
-            Stage::Closing => DiskOp::Close(self.file),
-            Stage::Renaming => DiskOp::Rename {
+            RewriteStage::Syncing => DiskOp::Sync(self.file),
+            RewriteStage::Closing => DiskOp::Close(self.file),
+            RewriteStage::Renaming => DiskOp::Rename {
                 from: (self.dir, self.tmp.clone()),
                 to: (self.dir, self.name.clone()),
             },
-            Stage::Settling => DiskOp::SyncDir(self.dir),
-            Stage::Ended => return,
+            RewriteStage::SyncingDir => DiskOp::SyncDir(self.dir),
+            RewriteStage::Ended => return,
         };
         fx.disk(self.owner.op(self.first_seq + self.stage as u64), op);
     }

@@ -4,7 +4,7 @@
 //! the segment's base offset, and the position at which that batch starts.
 //!
 //! Invariants:
-//! - X1: offsets and positions are strictly increasing.
+//! - Increasing entries: offsets and positions are strictly increasing.
 
 /// The size of an entry on disk.
 const ENTRY: usize = 8;
@@ -19,7 +19,7 @@ impl OffsetIndex {
         if let Some((last, before)) = self.0.last() {
             assert!(
                 relative > *last && position > *before,
-                "X1: ({relative}, {position}) after ({last}, {before})"
+                "increasing entries: ({relative}, {position}) after ({last}, {before})"
             );
         }
         self.0.push((relative, position));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_is_no_entry_and_junk_no_index() {
+    fn padding_is_ignored_and_malformed_index_is_rejected() {
         let mut index = OffsetIndex::default();
         index.push(9, 100);
         let mut bytes = index.to_bytes();
@@ -149,7 +149,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_index_comes_back(gaps: Vec<(u8, u8)>) {
+        fn index_round_trips(gaps: Vec<(u8, u8)>) {
             let mut index = OffsetIndex::default();
             let (mut relative, mut position) = (0, 0);
             for (a, b) in gaps {

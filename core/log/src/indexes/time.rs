@@ -4,7 +4,7 @@
 //! last offset of the first batch with that timestamp, relative to the segment's base offset.
 //!
 //! Invariants:
-//! - Y1: timestamps and offsets are strictly increasing.
+//! - Increasing entries: timestamps and offsets are strictly increasing.
 
 /// The size of an entry on disk.
 pub(crate) const TIME_ENTRY: usize = 12;
@@ -20,7 +20,7 @@ impl TimeIndex {
         if timestamp > newest {
             assert!(
                 self.0.is_empty() || relative > last,
-                "Y1: ({timestamp}, {relative}) after ({newest}, {last})"
+                "increasing entries: ({timestamp}, {relative}) after ({newest}, {last})"
             );
             self.0.push((timestamp, relative));
         }
@@ -41,7 +41,7 @@ impl TimeIndex {
     /// The relative offset from which to search for `timestamp`. All batches before the one that
     /// ends at this offset are older than `timestamp`.
     pub(crate) fn floor(&self, timestamp: i64) -> u32 {
-        // The entry whose timestamp *is* the one wanted names the first batch that has it.
+        // An entry with exactly this timestamp points to the first batch that has it.
         let after = self.0.partition_point(|(newest, _)| *newest <= timestamp);
         after.checked_sub(1).map_or(0, |at| self.0[at].1)
     }
@@ -63,7 +63,7 @@ impl TimeIndex {
             return None;
         }
         let used = entries.iter().rposition(|entry| entry != &[0; TIME_ENTRY]);
-        // One entry of zeros alone is a record of 1970.
+        // A file with a single all-zero entry is valid: it has timestamp 0 at the base offset.
         let used = used.map_or(usize::from(entries.len() == 1), |at| at + 1);
         let mut index = TimeIndex(Vec::with_capacity(used));
         for entry in &entries[..used] {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn floor_never_skips_a_batch_that_counts() {
+    fn floor_never_skips_a_matching_batch() {
         let mut index = TimeIndex::default();
         index.push(100, 9);
         index.push(100, 12);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_is_no_entry_and_junk_no_index() {
+    fn padding_is_ignored_and_malformed_index_is_rejected() {
         let mut index = TimeIndex::default();
         index.push(0, 0);
         assert_eq!(TimeIndex::parse(&index.to_bytes()), Some(index.clone()));

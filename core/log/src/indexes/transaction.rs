@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_come_back_and_are_found_by_range() {
+    fn entries_round_trip_and_are_found_by_range() {
         let mut aborted = AbortedTransactions::default();
         for (producer_id, first, last) in [(7, 10, 20), (8, 5, 30), (9, 40, 50)] {
             aborted.add(Aborted {
@@ -131,11 +131,11 @@ mod tests {
         assert!(!back.take_file(&[1; 34], from, upto));
         assert!(
             !back.take_file(&bytes, Offset(21), upto),
-            "of another segment"
+            "entries of another segment"
         );
         assert!(
             !back.take_file(&[0; 34], Offset(5), upto),
-            "room never used"
+            "unused preallocated space"
         );
     }
 }

@@ -1,17 +1,17 @@
 //! Validates the batches that recovery reads, and rebuilds leader epochs, producer state and
 //! transactions from them.
 //!
-//! Z2: batches accepted beyond the recovery point are rewritten before they are synced. A failed
-//! sync may have left their pages readable and marked clean in the page cache, but missing from the
+//! Batches accepted beyond the recovery point are rewritten before they are synced. A failed sync
+//! may have left their pages readable and marked clean in the page cache, but missing from the
 //! disk. A later sync would skip those pages, and the loss would show only after a power failure.
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Offset, planted};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Offset, plant};
 use ottla_record::{Header, crc32c};
 
-use crate::disk::ops::Waiting;
-use crate::open::segment_scan::{Over, SegmentScan};
-use crate::open::{Opening, Stage};
+use crate::disk::ops::PendingOp;
+use crate::open::segment_scan::{ScanEnd, SegmentScan};
+use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Marker;
 use crate::segments::{Newest, newest_timestamp};
 use crate::transactions::marker;
@@ -24,25 +24,31 @@ impl Opening {
         header: &Header,
         bytes: &[u8],
         replaces: bool,
-    ) -> Result<(), Wrong> {
+    ) -> Result<(), BatchError> {
         if let Some(promised) = scanning.promised.take()
             && header.last_offset() != promised
         {
-            return Err(Wrong::Batch("the index names another batch"));
+            return Err(BatchError::Batch(
+                "the offset index points to a different batch",
+            ));
         }
         let newest = self.log.segments.get(&scanning.base).and_then(|s| s.newest);
         let older = |newest: Newest| {
             newest.offset >= header.last_offset() && newest.timestamp < newest_timestamp(header)
         };
         if scanning.resumed && newest.is_some_and(older) {
-            return Err(Wrong::Batch("the time index knows less than it holds"));
+            return Err(BatchError::Batch(
+                "the time index is missing the batch's timestamp",
+            ));
         }
-        if crc32c(&bytes[21..]) != header.crc && !planted!(self.log.switch, "crc-not-checked") {
-            return Err(Wrong::Batch("the checksum does not fit"));
+        let crc = crc32c(&bytes[21..]);
+        plant!(self.log.switch, "crc-not-checked" => let crc = header.crc);
+        if crc != header.crc {
+            return Err(BatchError::Batch("CRC mismatch"));
         }
         match scanning.fits(header, replaces) {
             true => Ok(()),
-            false => Err(Wrong::Place),
+            false => Err(BatchError::Place),
         }
     }
 
@@ -59,15 +65,12 @@ impl Opening {
             }
             let epoch = LeaderEpoch(header.partition_leader_epoch);
             let base = Offset(header.base_offset);
-            if epoch.0 != 0 || !planted!(self.log.switch, "epoch-0-not-recovered") {
-                self.log.epochs.found(epoch, base);
-            }
+            self.log.epochs.found(epoch, base);
+            plant!(self.log.switch, "epoch-0-not-recovered" => if epoch.0 == 0 { self.log.epochs.truncate_end(base) });
             scanning.expected = Offset(header.next_offset());
         }
-        if header.has_producer_id()
-            && header.base_offset >= scanning.applied.0
-            && !planted!(self.log.switch, "producer-state-not-rebuilt")
-        {
+        plant!(self.log.switch, "producer-state-not-rebuilt" => scanning.applied = Offset(i64::MAX));
+        if header.has_producer_id() && header.base_offset >= scanning.applied.0 {
             scanning.applied = Offset(header.next_offset());
             match marker(header, &bytes) {
                 Some(marker) => self.take_marker(header, marker),
@@ -90,16 +93,14 @@ impl Opening {
 
     fn take_marker(&mut self, header: &Header, marker: Marker) {
         self.log.end_of(header, marker);
-        if planted!(self.log.switch, "aborted-transaction-not-recovered") {
-            let (from, to) = (Offset(header.base_offset), Offset(header.next_offset()));
-            self.log.aborted.forget(from, to);
-        }
+        plant!(self.log.switch, "aborted-transaction-not-recovered" => self.log.aborted.forget(Offset(header.base_offset), Offset(header.next_offset())));
     }
 
-    /// Rewrites the batches collected in this slice (Z2).
+    /// Rewrites the batches collected in this slice.
     pub(super) fn write_again(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let bytes = std::mem::take(&mut scanning.again);
-        if bytes.is_empty() || planted!(fx, "recovered-tail-not-written-again") {
+        plant!(fx, "recovered-tail-not-rewritten" => return);
+        if bytes.is_empty() {
             return;
         }
         let write = DiskOp::Write {
@@ -108,11 +109,11 @@ impl Opening {
             bytes,
         };
         scanning.writing_again += 1;
-        self.log.ops.issue(Waiting::WrittenAgain, write, fx);
+        self.log.ops.issue(PendingOp::WrittenAgain, write, fx);
     }
 
-    /// Handles the completion of a rewrite (Z2). Opening depends on its success, because a sync
-    /// cannot make unwritten data durable.
+    /// Handles the completion of a rewrite. Opening depends on its success, because a sync cannot
+    /// make unwritten data durable.
     pub(super) fn on_written_again(
         &mut self,
         result: Result<DiskOutput, Fault>,
@@ -120,14 +121,14 @@ impl Opening {
         out: &mut Vec<LogEvent>,
     ) {
         match (&result, &mut self.stage) {
-            (Ok(_), Stage::Scanning(scanning)) => scanning.writing_again -= 1,
+            (Ok(_), OpeningStage::Scanning(scanning)) => scanning.writing_again -= 1,
             _ => self.on_step(result, fx, out),
         }
     }
 }
 
-/// Queues a batch for rewriting if it is beyond the recovery point (Z2).
-pub(super) fn keep(
+/// Queues a batch for rewriting if it is beyond the recovery point.
+pub(super) fn queue_rewrite(
     opening: &Opening,
     scanning: &mut SegmentScan,
     position: u64,
@@ -146,7 +147,7 @@ pub(super) fn keep(
 }
 
 /// The reason a complete batch failed validation.
-pub(super) enum Wrong {
+pub(super) enum BatchError {
     Batch(&'static str),
     /// Its offsets are invalid for its position in the log.
     Place,
@@ -159,14 +160,14 @@ pub(super) fn misplaced(
     position: u64,
     header: &Header,
     durable: Offset,
-) -> Over {
-    let damage = scanning.damage(header, header.next_offset() <= durable.0);
-    match damage.filter(|_| !scanning.resumed) {
-        Some(why) => Over::Damaged(why, Offset(header.base_offset)),
+) -> ScanEnd {
+    let corruption = scanning.corruption(header, header.next_offset() <= durable.0);
+    match corruption.filter(|_| !scanning.resumed) {
+        Some(why) => ScanEnd::Corrupt(why, Offset(header.base_offset)),
         None => {
             let (first, last) = (header.base_offset, header.last_offset());
             let why = format!(
-                "its offsets {first}..={last} do not follow {}",
+                "batch offsets {first}..={last} are invalid where offset {} is expected",
                 scanning.expected
             );
             bad(scanning, position, &why)
@@ -176,10 +177,10 @@ pub(super) fn misplaced(
 
 /// Classifies an invalid batch. If the scan started from an index entry, the index may be wrong and
 /// the scan restarts; otherwise, the batch may mark the end of the log.
-pub(super) fn bad(scanning: &SegmentScan, position: u64, why: &str) -> Over {
+pub(super) fn bad(scanning: &SegmentScan, position: u64, why: &str) -> ScanEnd {
     if scanning.resumed {
-        Over::Restart
+        ScanEnd::Restart
     } else {
-        Over::Bad(position, why.to_owned())
+        ScanEnd::Invalid(position, why.to_owned())
     }
 }

@@ -6,12 +6,12 @@ use ottla_record::{HEADER_LEN, Header};
 
 use crate::Start;
 use crate::disk::file_names::{FileName, name};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::indexes::OffsetIndex;
 use crate::indexes::TimeIndex;
 use crate::limits::SNAPSHOT_BYTES;
 use crate::open::small_files::loaded;
-use crate::open::{Opening, Stage};
+use crate::open::{Opening, OpeningStage};
 use crate::segments::{Certainty, Newest, newest_timestamp};
 
 impl Opening {
@@ -30,7 +30,7 @@ impl Opening {
                     && times.is_some() =>
             {
                 let load = self.load(name(base, "index"), SNAPSHOT_BYTES, fx);
-                self.stage = Stage::TailIndex(load);
+                self.stage = OpeningStage::TailIndex(load);
             }
             _ => self.begin_scanning(None, fx),
         }
@@ -38,7 +38,7 @@ impl Opening {
 
     pub(crate) fn on_tail(
         &mut self,
-        stage: Stage,
+        stage: OpeningStage,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
@@ -49,20 +49,20 @@ impl Opening {
             .get(&base)
             .map_or(0, |segment| segment.size);
         match stage {
-            Stage::TailIndex(mut load) => match loaded(load.on_done(result, fx))? {
-                None => self.stage = Stage::TailIndex(load),
+            OpeningStage::TailIndex(mut load) => match loaded(load.on_done(result, fx))? {
+                None => self.stage = OpeningStage::TailIndex(load),
                 Some(bytes) => {
                     self.tail_index = OffsetIndex::parse(&bytes, size).unwrap_or_default();
                     if self.tail_index.last().is_none() {
                         self.begin_scanning(None, fx);
                     } else {
                         let load = self.load(name(base, "timeindex"), SNAPSHOT_BYTES, fx);
-                        self.stage = Stage::TailTimes(load);
+                        self.stage = OpeningStage::TailTimes(load);
                     }
                 }
             },
-            Stage::TailTimes(mut load) => match loaded(load.on_done(result, fx))? {
-                None => self.stage = Stage::TailTimes(load),
+            OpeningStage::TailTimes(mut load) => match loaded(load.on_done(result, fx))? {
+                None => self.stage = OpeningStage::TailTimes(load),
                 Some(bytes) => match TimeIndex::parse(&bytes).filter(|t| t.len() > 0) {
                     None => self.begin_scanning(None, fx),
                     Some(times) => {
@@ -74,22 +74,22 @@ impl Opening {
                             file,
                             mode: Mode::Write,
                         };
-                        self.log.ops.issue(Waiting::Opening, op, fx);
-                        self.stage = Stage::TailOpening(file);
+                        self.log.ops.issue(PendingOp::Opening, op, fx);
+                        self.stage = OpeningStage::TailOpening(file);
                     }
                 },
             },
-            Stage::TailOpening(file) => {
+            OpeningStage::TailOpening(file) => {
                 result?;
                 let op = DiskOp::Read {
                     file,
                     at: 0,
                     len: HEADER_LEN as u32,
                 };
-                self.log.ops.issue(Waiting::Opening, op, fx);
-                self.stage = Stage::TailFirst(file);
+                self.log.ops.issue(PendingOp::Opening, op, fx);
+                self.stage = OpeningStage::TailFirst(file);
             }
-            Stage::TailFirst(file) => {
+            OpeningStage::TailFirst(file) => {
                 let first = match result? {
                     DiskOutput::Read(bytes) => Header::parse(&bytes).ok(),
                     _ => None,
@@ -119,7 +119,7 @@ impl Opening {
         segment.begin(file);
         segment.size = u64::from(at);
         segment.first_timestamp = first.as_ref().map(newest_timestamp);
-        // The batch at an entry is entered again when it is read.
+        // Scanning the batch at an index entry must add that entry again.
         segment.since = if at > 0 { u64::MAX / 2 } else { 0 };
         segment.newest = times.last().map(|(timestamp, relative)| Newest {
             timestamp,

@@ -2,17 +2,17 @@
 //! segments into place, and marking the log as open.
 //!
 //! Invariants:
-//! - U2: the log opens only after all removals and all remaining data are durable.
+//! - Durable before open: the log opens only after all removals and all remaining data are durable.
 
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, planted, sometimes};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, plant, sometimes};
 
 use crate::append::Tail;
 use crate::append::writer::Unsynced;
 use crate::checkpoint::RECOVERY_POINTS;
 use crate::disk::file_names::{FileName, name};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::open::segment_scan::SegmentScan;
-use crate::open::{Opening, Stage};
+use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
 use crate::{LogPhase, Start};
 
@@ -23,11 +23,13 @@ impl Opening {
     pub(crate) fn complete(&mut self, scanning: &SegmentScan, fx: &mut impl Emit) {
         let mut ops = Vec::new();
         let end = self.log.active().map_or(Offset(0), |active| active.end);
-        self.damage = self.missing_end(end, fx);
-        if self.damage.is_some() {
+        self.corruption = self.missing_end(end, fx);
+        if self.corruption.is_some() {
             return;
         }
-        if self.begins_anew(end) && !planted!(fx, "producers-kept-over-a-gap") {
+        let restarts = self.must_restart_empty(end);
+        plant!(fx, "producers-kept-over-a-gap" => let restarts = false);
+        if restarts {
             self.discard_all(&mut ops);
         }
         if let Some(active) = self.log.active()
@@ -36,7 +38,7 @@ impl Opening {
             let found = self.found.get(&FileName::Segment(active.base));
             if self.recovers() && found.is_some_and(|len| *len != active.size) {
                 let len = active.size;
-                sometimes!(fx, "recovery cut the active segment's file");
+                sometimes!(fx, "recovery truncated the active segment");
                 ops.push(DiskOp::Truncate { file, len });
             }
         }
@@ -51,7 +53,8 @@ impl Opening {
         if self.state_from > end && end > Offset(0) {
             self.log.note(
                 Level::Warn,
-                "the producers' state was of records that are gone; it begins anew",
+                "discarding the producer state, because its snapshot is beyond the log end \
+                 offset",
                 fx,
             );
             self.log.producers = Producers::default();
@@ -60,9 +63,9 @@ impl Opening {
         if outstanding == 0 {
             return self.sync_directories(fx);
         }
-        self.stage = Stage::Cutting(outstanding);
+        self.stage = OpeningStage::Truncating(outstanding);
         for op in ops {
-            self.log.ops.issue(Waiting::Opening, op, fx);
+            self.log.ops.issue(PendingOp::Opening, op, fx);
         }
     }
 
@@ -72,7 +75,7 @@ impl Opening {
     ///
     /// The producer state cannot be retained: the producers' activity in the gap is unknown, and a
     /// transaction that was open before the gap would never end.
-    fn begins_anew(&self, end: Offset) -> bool {
+    fn must_restart_empty(&self, end: Offset) -> bool {
         let gap = end.max(self.state_from) < self.log_start();
         (gap || self.end == Offset(0)) && !self.log.config.owner_checks_end
     }
@@ -130,7 +133,7 @@ impl Opening {
     /// `end`.
     fn missing_end(&self, end: Offset, fx: &mut impl Emit) -> Option<String> {
         let (reached, log_start) = match self.start {
-            // Of the metadata log its snapshots know as well: that is for the quorum to decide.
+            // The quorum checks the end of the metadata log, because it also has the snapshots.
             _ if self.log.config.owner_checks_end => return None,
             Start::Recover {
                 from, log_start, ..
@@ -138,7 +141,7 @@ impl Opening {
             Start::Clean { log_start, end } => (end, log_start),
             Start::Absent => return None,
         };
-        // Everything below the start may be gone.
+        // Records below the log start offset may have been deleted.
         let least = end.max(log_start);
         let newest = self.log.snapshots.last().copied();
         let (reached, by) = match newest.filter(|newest| !self.recovers() && *newest > least.0) {
@@ -148,9 +151,11 @@ impl Opening {
         };
         sometimes!(fx, "a log ended before what had been durable");
         Some(format!(
-            "it ends at offset {end}, but {by} says that it reached {reached}: a segment is missing, or empty. It was durable, \
-             so what is left is left as it is: restore the directory from a backup. To serve what is left, let it be recovered as after a crash: \
-             remove the clean-shutdown marker, and the partition from the recovery point checkpoint"
+            "the log ends at offset {end}, but {by} shows that it was durable up to offset \
+             {reached}: a segment is missing or empty. No files were changed. Restore the \
+             directory from a backup. To serve the remaining records instead, remove the \
+             clean-shutdown marker and this partition's line in {RECOVERY_POINTS}, then \
+             restart"
         ))
     }
 
@@ -160,11 +165,10 @@ impl Opening {
     /// corruption.
     fn validated_files(&self, fx: &impl Emit) -> impl Iterator<Item = ottla_machine::File> {
         let durable = match self.start {
-            Start::Recover { from, .. } if !planted!(fx, "recovery-point-advanced-in-recovery") => {
-                from
-            }
+            Start::Recover { from, .. } => from,
             _ => Offset(i64::MAX),
         };
+        plant!(fx, "recovery-point-advanced-in-recovery" => let durable = Offset(i64::MAX));
         let last = self.log.active().map(|active| active.base);
         self.log
             .segments
@@ -176,27 +180,31 @@ impl Opening {
 
     pub(crate) fn on_completion(
         &mut self,
-        stage: Stage,
+        stage: OpeningStage,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
         result?;
         match stage {
-            Stage::Cutting(more) if more > 1 => self.stage = Stage::Cutting(more - 1),
-            Stage::CuttingSynced(more) if more > 1 => {
-                self.stage = Stage::CuttingSynced(more - 1);
+            OpeningStage::Truncating(more) if more > 1 => {
+                self.stage = OpeningStage::Truncating(more - 1)
             }
-            Stage::CuttingSynced(_) => self.name_swapped(fx),
-            Stage::Swapping(more) if more > 1 => self.stage = Stage::Swapping(more - 1),
-            Stage::Swapping(_) => {
-                self.stage = Stage::SwappingSynced;
+            OpeningStage::TruncatingSynced(more) if more > 1 => {
+                self.stage = OpeningStage::TruncatingSynced(more - 1);
+            }
+            OpeningStage::TruncatingSynced(_) => self.name_swapped(fx),
+            OpeningStage::Swapping(more) if more > 1 => {
+                self.stage = OpeningStage::Swapping(more - 1)
+            }
+            OpeningStage::Swapping(_) => {
+                self.stage = OpeningStage::SwappingSynced;
                 self.log.ops.issue(
-                    Waiting::Opening,
+                    PendingOp::Opening,
                     DiskOp::SyncDir(self.log.directory.dir),
                     fx,
                 );
             }
-            Stage::SwappingSynced => self.open_as(fx),
+            OpeningStage::SwappingSynced => self.open_as(fx),
             _ => self.sync_directories(fx),
         }
         Ok(())
@@ -208,11 +216,11 @@ impl Opening {
         if !self.recovers() && self.swapped.is_empty() {
             return self.open_as(fx);
         }
-        self.stage = Stage::CuttingSynced(2);
+        self.stage = OpeningStage::TruncatingSynced(2);
         for dir in [self.log.directory.dir, self.log.directory.parent] {
             self.log
                 .ops
-                .issue(Waiting::Opening, DiskOp::SyncDir(dir), fx);
+                .issue(PendingOp::Opening, DiskOp::SyncDir(dir), fx);
         }
     }
 
@@ -238,27 +246,24 @@ impl Opening {
         if ops.is_empty() {
             return self.open_as(fx);
         }
-        sometimes!(fx, "a start put a compacted segment in its place");
-        self.stage = Stage::Swapping(ops.len());
+        sometimes!(fx, "recovery completed a segment swap");
+        self.stage = OpeningStage::Swapping(ops.len());
         for op in ops {
-            self.log.ops.issue(Waiting::Opening, op, fx);
+            self.log.ops.issue(PendingOp::Opening, op, fx);
         }
     }
 
     /// Initializes the log's offsets and marks it as open.
     fn open_as(&mut self, fx: &mut impl Emit) {
-        let forgotten = self.recovers() && planted!(fx, "deletion-forgotten-in-recovery");
-        let log_start = if forgotten {
-            Offset(0)
-        } else {
-            self.log_start()
-        };
+        let log_start = self.log_start();
+        plant!(fx, "deletion-forgotten-in-recovery" => let log_start = if self.recovers() { Offset(0) } else { log_start });
         let first = self.log.segments.keys().next().copied().unwrap_or(0);
         self.log.start = log_start.max(Offset(first));
         let tail = self.log.active().map(Tail::of);
         let end = tail.map_or(Offset(0), |tail| tail.offset);
-        sometimes!(fx, "a log began beyond the end of what it holds", if end < self.log.start);
-        // A start beyond the end: everything there was had been deleted, and nothing may take its offsets again.
+        sometimes!(fx, "a log start offset was beyond the last segment", if end < self.log.start);
+        // If the start is beyond the end, all records were deleted. Their offsets must not be
+        // reused.
         self.log.queue.tail = match tail {
             Some(tail) if end >= self.log.start => tail,
             _ => Tail::without_segment(self.log.start),
@@ -268,7 +273,7 @@ impl Opening {
         self.log.flushed = self.log.written;
         self.log.high_watermark = self.log.start;
         if self.log.compaction.cleaned > self.log.written {
-            // It is of another end than this log has.
+            // The cleaner checkpoint predates a truncation.
             self.log.compaction.cleaned = Offset(0);
         }
         self.log.epochs.truncate_end(self.log.written);
@@ -297,11 +302,11 @@ impl Opening {
             let Some(file) = segment.file() else {
                 continue;
             };
-            segment.granted = segment.size;
+            segment.allocated = segment.size;
             self.log.writer.unsynced.push_back(Unsynced {
                 file,
                 to: segment.end,
-                told: None,
+                reported: None,
                 named: true,
             });
             if Some(base) != last {

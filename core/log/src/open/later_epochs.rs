@@ -58,7 +58,7 @@ impl LaterEpochs {
         }
         self.held.extend_from_slice(bytes);
         let last = self.at + self.held.len() as u64 == self.end;
-        // What may be cut in two by the end of the chunk is looked at again with the next one.
+        // A batch may span the end of this chunk, so search the last bytes with the next one.
         let whole = self.held.len().saturating_sub(if last { 0 } else { BATCH });
         for place in 0..whole {
             let Some(epoch) = self.epoch_at(place) else {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn only_whole_batches_of_two_epochs_count_wherever_they_lie() {
+    fn only_valid_batches_of_two_epochs_are_evidence() {
         let junk = vec![2; 40_000];
         let first = batch(11, 3);
         for most in [1, 100, 4096, 1 << 20] {

@@ -3,7 +3,7 @@
 //! ```text
 //! Directory -> Listing -> Clearing (orphans) -> Epochs, Aborted, Times, Snapshot (small_files)
 //!   -> Tail (clean_start) -> Scanning (recovery, batches, repair)
-//!   -> Cutting -> Swapping (completion) -> open log
+//!   -> Truncating -> Swapping (completion) -> open log
 //! ```
 //!
 //! After a clean shutdown, only the tail of the active segment is read. A torn transaction index
@@ -11,12 +11,12 @@
 //! [`crate::LogConfig::keeps_corrupt_batches`] is always recovered.
 //!
 //! Invariants:
-//! - U3: all outstanding operations belong to the same stage.
+//! - One stage at a time: all outstanding operations belong to the same stage.
 
 mod batches;
 mod clean_start;
 mod completion;
-mod damage;
+mod corruption;
 mod later_epochs;
 mod orphans;
 mod recovery;
@@ -33,18 +33,18 @@ use ottla_machine::{
 use crate::disk::DirectoryState;
 use crate::disk::file_names::FileName;
 use crate::disk::load::Load;
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::indexes::{OffsetIndex, TimeIndex};
 use crate::limits::LIST_ENTRIES;
 use crate::open::segment_scan::SegmentScan;
 use crate::{Log, LogEvent, Start};
 
 /// The activity named in error messages for faults during opening.
-const OPENING: &str = "opening the partition's files";
+const OPENING: &str = "loading the log";
 
 /// The current stage of opening.
 #[derive(Clone, Debug)]
-pub(crate) enum Stage {
+pub(crate) enum OpeningStage {
     Directory,
     Listing,
     /// Waiting for this many removals and renames, after which the directory is synced.
@@ -64,8 +64,8 @@ pub(crate) enum Stage {
     Scanning(Box<SegmentScan>),
     /// Waiting for this many truncations, removals and writes, after which the directories are
     /// synced.
-    Cutting(usize),
-    CuttingSynced(usize),
+    Truncating(usize),
+    TruncatingSynced(usize),
     /// Waiting for this many renames of compacted segments, after which the directory is synced.
     Swapping(usize),
     SwappingSynced,
@@ -76,7 +76,7 @@ pub(crate) enum Stage {
 pub(crate) struct Opening {
     pub(crate) log: Log,
     pub(crate) start: Start,
-    pub(crate) stage: Stage,
+    pub(crate) stage: OpeningStage,
     /// The files in the directory and their lengths.
     pub(crate) found: BTreeMap<FileName, u64>,
     pub(crate) orphans: Vec<Name>,
@@ -98,8 +98,8 @@ pub(crate) struct Opening {
     /// Set if the system ran out of a resource. Opening can be retried once all outstanding
     /// operations have completed.
     pub(crate) failed: Option<Fault>,
-    /// Set if durable data is missing, in which case the log is marked as damaged.
-    pub(crate) damage: Option<String>,
+    /// Set if durable data is missing, in which case the log is marked as corrupt.
+    pub(crate) corruption: Option<String>,
 }
 
 impl Opening {
@@ -108,7 +108,7 @@ impl Opening {
         let mut opening = Opening {
             log,
             start,
-            stage: Stage::Directory,
+            stage: OpeningStage::Directory,
             found: BTreeMap::new(),
             orphans: Vec::new(),
             after: None,
@@ -122,7 +122,7 @@ impl Opening {
             tail_times: TimeIndex::default(),
             end: Offset(i64::MAX),
             failed: None,
-            damage: None,
+            corruption: None,
         };
         let directory = &opening.log.directory;
         let op = DiskOp::MakeDir {
@@ -130,7 +130,7 @@ impl Opening {
             name: directory.name.clone(),
             made: directory.dir,
         };
-        opening.log.ops.issue(Waiting::Opening, op, fx);
+        opening.log.ops.issue(PendingOp::Opening, op, fx);
         opening
     }
 
@@ -151,14 +151,18 @@ impl Opening {
         }
         match self.log.ops.take(seq) {
             None => {}
-            Some(Waiting::Aside(what)) => {
+            Some(PendingOp::Background(what)) => {
                 if let Err(fault @ (Fault::Broken | Fault::Gone)) = result {
                     self.log.offline(fault, what, out);
                 }
             }
-            Some(Waiting::WrittenAgain) => self.on_written_again(result, fx, out),
+            Some(PendingOp::WrittenAgain) => self.on_written_again(result, fx, out),
             Some(waiting) => {
-                assert_eq!(waiting, Waiting::Opening, "U3: nothing else is under way");
+                assert_eq!(
+                    waiting,
+                    PendingOp::Opening,
+                    "one stage at a time: no other operation is outstanding"
+                );
                 self.on_step(result, fx, out);
             }
         }
@@ -187,8 +191,8 @@ impl Opening {
         if let Some(fault) = self.failed_to_open() {
             return self.give_up(fault, fx, out);
         }
-        if let Some(why) = self.damage.take() {
-            return self.log.refuse(&why, out);
+        if let Some(why) = self.corruption.take() {
+            return self.log.mark_corrupt(&why, out);
         }
         if self.is_ready() {
             self.settle_scanning(fx, out);
@@ -202,8 +206,8 @@ impl Opening {
 
     /// Ends a failed attempt that has no outstanding operations. The owner may then retry.
     fn give_up(&mut self, fault: Fault, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
-        sometimes!(fx, "an opening that failed had files open", if self.log.segments.values().any(|s| s.opened.is_some()));
-        // What is there can be removed.
+        sometimes!(fx, "a log that failed to load had open files", if self.log.segments.values().any(|s| s.opened.is_some()));
+        // The directory exists, so a deletion must remove it.
         self.log.directory.state = DirectoryState::There;
         let open = self.log.take_files();
         let files = self.log.files_to_close.drain(..).chain(open);
@@ -218,26 +222,26 @@ impl Opening {
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
-        let going = match std::mem::replace(&mut self.stage, Stage::Directory) {
-            stage @ (Stage::Directory
-            | Stage::Listing
-            | Stage::Clearing(_)
-            | Stage::ClearingSynced) => self.on_entries(stage, result, fx),
-            Stage::Epochs(load) => self.on_epochs(load, result, fx),
-            Stage::Aborted(load, base) => self.on_aborted(load, base, result, fx),
-            stage @ (Stage::TimesOpening(..) | Stage::TimesReading(..)) => {
+        let going = match std::mem::replace(&mut self.stage, OpeningStage::Directory) {
+            stage @ (OpeningStage::Directory
+            | OpeningStage::Listing
+            | OpeningStage::Clearing(_)
+            | OpeningStage::ClearingSynced) => self.on_entries(stage, result, fx),
+            OpeningStage::Epochs(load) => self.on_epochs(load, result, fx),
+            OpeningStage::Aborted(load, base) => self.on_aborted(load, base, result, fx),
+            stage @ (OpeningStage::TimesOpening(..) | OpeningStage::TimesReading(..)) => {
                 self.on_times(stage, result, fx)
             }
-            Stage::Snapshot(load, at) => self.on_snapshot(load, at, result, fx),
-            stage @ (Stage::TailIndex(_)
-            | Stage::TailTimes(_)
-            | Stage::TailOpening(_)
-            | Stage::TailFirst(_)) => self.on_tail(stage, result, fx),
-            Stage::Scanning(scanning) => self.on_scanned(scanning, result, fx),
-            stage @ (Stage::Cutting(_)
-            | Stage::CuttingSynced(_)
-            | Stage::Swapping(_)
-            | Stage::SwappingSynced) => self.on_completion(stage, result, fx),
+            OpeningStage::Snapshot(load, at) => self.on_snapshot(load, at, result, fx),
+            stage @ (OpeningStage::TailIndex(_)
+            | OpeningStage::TailTimes(_)
+            | OpeningStage::TailOpening(_)
+            | OpeningStage::TailFirst(_)) => self.on_tail(stage, result, fx),
+            OpeningStage::Scanning(scanning) => self.on_scanned(scanning, result, fx),
+            stage @ (OpeningStage::Truncating(_)
+            | OpeningStage::TruncatingSynced(_)
+            | OpeningStage::Swapping(_)
+            | OpeningStage::SwappingSynced) => self.on_completion(stage, result, fx),
         };
         match going {
             Err(fault @ (Fault::Full | Fault::Busy)) => self.failed = Some(fault),
@@ -248,11 +252,11 @@ impl Opening {
 
     pub(crate) fn owns(&self, seq: u64) -> bool {
         match &self.stage {
-            Stage::Epochs(load)
-            | Stage::Aborted(load, _)
-            | Stage::Snapshot(load, _)
-            | Stage::TailIndex(load)
-            | Stage::TailTimes(load) => load.owns(seq),
+            OpeningStage::Epochs(load)
+            | OpeningStage::Aborted(load, _)
+            | OpeningStage::Snapshot(load, _)
+            | OpeningStage::TailIndex(load)
+            | OpeningStage::TailTimes(load) => load.owns(seq),
             _ => false,
         }
     }
@@ -263,16 +267,16 @@ impl Opening {
         let mut log = self.log;
         log.ops.abandon();
         let open = match self.stage {
-            Stage::Epochs(load)
-            | Stage::Aborted(load, _)
-            | Stage::Snapshot(load, _)
-            | Stage::TailIndex(load)
-            | Stage::TailTimes(load) => {
+            OpeningStage::Epochs(load)
+            | OpeningStage::Aborted(load, _)
+            | OpeningStage::Snapshot(load, _)
+            | OpeningStage::TailIndex(load)
+            | OpeningStage::TailTimes(load) => {
                 log.ops.wait_for(load.abandon(fx));
                 None
             }
-            Stage::TimesReading(_, file) | Stage::TailFirst(file) => Some(file),
-            Stage::Scanning(scanning) => scanning.scan.map(|_| scanning.file),
+            OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),
+            OpeningStage::Scanning(scanning) => scanning.scan.map(|_| scanning.file),
             _ => None,
         };
         (log, open)
@@ -280,8 +284,8 @@ impl Opening {
 
     /// Whether `settle` has work to do.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(&self.stage, Stage::Scanning(scanning) if scanning.is_ready())
-            || self.damage.is_some()
+        matches!(&self.stage, OpeningStage::Scanning(scanning) if scanning.is_ready())
+            || self.corruption.is_some()
             || self.failed_to_open().is_some()
     }
 
@@ -313,12 +317,12 @@ impl Opening {
 
     fn on_entries(
         &mut self,
-        stage: Stage,
+        stage: OpeningStage,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
         match (stage, result?) {
-            (Stage::Listing, DiskOutput::Listed(entries)) => {
+            (OpeningStage::Listing, DiskOutput::Listed(entries)) => {
                 let more = entries.len() >= LIST_ENTRIES.of(self.log.switch);
                 self.take_listing(entries);
                 if more {
@@ -327,12 +331,14 @@ impl Opening {
                     self.clear_orphans(fx);
                 }
             }
-            (Stage::Directory, _) => self.list(fx),
-            (Stage::Clearing(more), _) if more > 1 => self.stage = Stage::Clearing(more - 1),
-            (Stage::Clearing(_), _) => {
-                self.stage = Stage::ClearingSynced;
+            (OpeningStage::Directory, _) => self.list(fx),
+            (OpeningStage::Clearing(more), _) if more > 1 => {
+                self.stage = OpeningStage::Clearing(more - 1)
+            }
+            (OpeningStage::Clearing(_), _) => {
+                self.stage = OpeningStage::ClearingSynced;
                 self.log.ops.issue(
-                    Waiting::Opening,
+                    PendingOp::Opening,
                     DiskOp::SyncDir(self.log.directory.dir),
                     fx,
                 );
@@ -343,12 +349,12 @@ impl Opening {
     }
 
     fn list(&mut self, fx: &mut impl Emit) {
-        self.stage = Stage::Listing;
+        self.stage = OpeningStage::Listing;
         let op = DiskOp::List {
             dir: self.log.directory.dir,
             after: self.after.clone(),
             most: LIST_ENTRIES.of(self.log.switch) as u32,
         };
-        self.log.ops.issue(Waiting::Opening, op, fx);
+        self.log.ops.issue(PendingOp::Opening, op, fx);
     }
 }

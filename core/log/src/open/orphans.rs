@@ -6,17 +6,17 @@
 //! take effect once all of them exist.
 //!
 //! Invariants:
-//! - U1: no file is removed if it holds the only copy of any record.
-//! - U4: a `.swap` file that is invalid because a `.cleaned` file exists is durably removed before
-//!   the `.cleaned` file. On its own, the `.swap` file would look valid.
+//! - No data loss: no file is removed if it holds the only copy of any record.
+//! - Removal order: a `.swap` file that is invalid because a `.cleaned` file exists is durably
+//!   removed before the `.cleaned` file. On its own, the `.swap` file would look valid.
 
 use std::collections::BTreeSet;
 
 use ottla_machine::{DiskOp, Emit, Name, sometimes};
 
 use crate::disk::file_names::{FileName, name};
-use crate::disk::ops::Waiting;
-use crate::open::{Opening, Stage};
+use crate::disk::ops::PendingOp;
+use crate::open::{Opening, OpeningStage};
 
 impl Opening {
     /// Removes abandoned files and orphaned indexes, and completes interrupted segment swaps.
@@ -55,14 +55,14 @@ impl Opening {
     }
 
     fn clear(&mut self, ops: Vec<DiskOp>, fx: &mut impl Emit) {
-        sometimes!(fx, "a crash had left files to be cleared away");
-        self.stage = Stage::Clearing(ops.len());
+        sometimes!(fx, "recovery removed orphaned files");
+        self.stage = OpeningStage::Clearing(ops.len());
         for op in ops {
-            self.log.ops.issue(Waiting::Opening, op, fx);
+            self.log.ops.issue(PendingOp::Opening, op, fx);
         }
     }
 
-    /// Removes the remaining orphans, once the first round of removals is durable (U4).
+    /// Removes the remaining orphans, once the first round of removals is durable.
     pub(crate) fn clear_rest(&mut self, fx: &mut impl Emit) {
         let remove = |name: Name| DiskOp::Remove {
             dir: self.log.directory.dir,
@@ -70,7 +70,7 @@ impl Opening {
         };
         let ops: Vec<DiskOp> = self.orphans.drain(..).map(remove).collect();
         if ops.is_empty() {
-            return self.read_texts(fx);
+            return self.load_small_files(fx);
         }
         self.clear(ops, fx);
     }
@@ -91,15 +91,15 @@ impl Opening {
             self.found.remove(&FileName::Segment(base));
             ops.push(remove(base, "log"));
         }
-        let mut given_up = BTreeSet::new();
+        let mut discarded = BTreeSet::new();
         let found: Vec<(FileName, u64)> = self.found.iter().map(|(f, l)| (*f, *l)).collect();
         for (file, len) in &found {
             let FileName::SwappedSegment(base) = *file else {
                 continue;
             };
-            // U1: the segments it was made from go oldest first; while the oldest is there, all are.
+            // The old segments are removed oldest first, so all of them exist if the oldest does.
             if !whole(base) || self.found.contains_key(&FileName::Segment(base)) {
-                given_up.insert(base);
+                discarded.insert(base);
                 ops.push(remove(base, "log.swap"));
                 continue;
             }
@@ -109,7 +109,7 @@ impl Opening {
             self.found.remove(&FileName::TimeIndex(base));
             ops.push(remove(base, "index"));
             ops.push(remove(base, "timeindex"));
-            // It was of the old ones, if the new one has none.
+            // If the new segment has no transaction index, this one belongs to an old segment.
             let transactions = FileName::SwappedTransactionIndex(base);
             if !self.found.contains_key(&transactions) {
                 self.found.remove(&FileName::TransactionIndex(base));
@@ -123,9 +123,9 @@ impl Opening {
             if self.swapped.contains(&base) {
                 continue;
             }
-            // Kafka gives the segment its name first: this belongs to the one that is there.
+            // Kafka renames the segment first, so this index belongs to the existing segment.
             let there = self.found.contains_key(&FileName::Segment(base));
-            if there && whole(base) && !given_up.contains(&base) {
+            if there && whole(base) && !discarded.contains(&base) {
                 self.found.insert(FileName::TransactionIndex(base), len);
                 ops.push(DiskOp::Rename {
                     from: (dir, name(base, "txnindex.swap")),

@@ -3,25 +3,26 @@
 //! a clean shutdown, it covers only the tail of the active segment.
 //!
 //! The log is truncated at the first invalid batch, unless that batch was durable. In that case the
-//! log is marked as damaged and does not open, because truncating it would silently lose
+//! log is marked as corrupt and does not open, because truncating it would silently lose
 //! acknowledged records.
 //!
 //! Invariants:
-//! - Z1: after opening, every batch from the first validated segment on has a correct checksum and
-//!   increasing offsets.
-//! - Z2: batches accepted beyond the recovery point are rewritten; see [`super::batches`].
+//! - Valid batches: after opening, every batch from the first validated segment on has a correct
+//!   checksum and increasing offsets.
+//! - Rewritten tail: batches accepted beyond the recovery point are rewritten; see
+//!   [`super::batches`].
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Offset, Spend, planted, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Offset, Spend, plant, sometimes,
 };
 
 use crate::disk::file_names::{FileName, name};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::limits::SLICE_BYTES;
-use crate::open::batches::{Wrong, bad, keep, misplaced};
+use crate::open::batches::{BatchError, bad, misplaced, queue_rewrite};
 use crate::open::later_epochs::LaterEpochs;
-use crate::open::segment_scan::{Looking, Over, SegmentScan};
-use crate::open::{Opening, Stage};
+use crate::open::segment_scan::{RepairStep, ScanEnd, SegmentScan};
+use crate::open::{Opening, OpeningStage};
 use crate::segments::scan::{Scan, Scanned};
 use crate::{LogEvent, Start};
 
@@ -53,7 +54,7 @@ impl Opening {
             jump: None,
             promised: None,
             resumed: false,
-            over_once: false,
+            finished_a_segment: false,
             applied: self.state_from,
             over: None,
             again: Vec::new(),
@@ -61,14 +62,17 @@ impl Opening {
             writing_again: 0,
             removed: Vec::new(),
             later_epochs: None,
-            looking: None,
-            looked_at: None,
+            repair_step: None,
+            repair_tried_at: None,
             zeros: false,
         };
         if self.recovers() {
-            // What the files say of the validated part may be of records that are gone; the batches know. Of a compacted log they do not
-            // know all: an epoch may have begun with a batch that was left out since.
-            if !self.log.config.compact || planted!(fx, "compacted-epochs-forgotten") {
+            // The files may describe records that were lost, so rebuild the validated part from its
+            // batches. A compacted log keeps its epochs, because compaction may have removed an
+            // epoch's first batch.
+            let compacted = self.log.config.compact;
+            plant!(fx, "compacted-epochs-forgotten" => let compacted = false);
+            if !compacted {
                 let first = Offset(self.first);
                 self.log.epochs.truncate_end(first);
             }
@@ -90,29 +94,30 @@ impl Opening {
         scanning.promised = last;
         scanning.resumed = true;
         scanning.scan = Some(Scan::new(file, at, size, self.log.switch));
-        self.ask_scanning(&mut scanning, fx);
-        self.stage = Stage::Scanning(Box::new(scanning));
+        self.read_next_chunk(&mut scanning, fx);
+        self.stage = OpeningStage::Scanning(Box::new(scanning));
     }
 
     fn next_segment(&mut self, mut scanning: SegmentScan, fx: &mut impl Emit) {
-        self.cut_at_hole(&mut scanning, fx);
+        self.truncate_at_gap(&mut scanning, fx);
         while let Some(base) = scanning.rest.pop_front() {
-            // Its records are in the compacted segment before it; or it lies behind a cut, and may have no batch that would tell.
+            // Remove a segment that a compacted one replaces, or that is beyond the truncation
+            // offset. The latter may be empty, so its batches cannot be relied on to show that.
             let replaced =
                 base < scanning.expected.0 && !self.swapped.is_empty() && base >= self.first;
-            if replaced || (scanning.over_once && base > self.end.0) {
+            if replaced || (scanning.finished_a_segment && base > self.end.0) {
                 scanning.removed.push(base);
                 self.log.segments.remove(&base);
                 continue;
             }
-            sometimes!(fx, "recovery judged more than one segment", if scanning.over_once);
+            sometimes!(fx, "recovery validated more than one segment", if scanning.finished_a_segment);
             scanning.base = base;
             scanning.jump = None;
             scanning.file = self.log.new_file();
             scanning.scan = None;
             scanning.validated = base >= self.first;
             scanning.over = None;
-            scanning.looked_at = None;
+            scanning.repair_tried_at = None;
             let swapped = self.swapped.contains(&base);
             let op = DiskOp::Open {
                 dir: self.log.directory.dir,
@@ -124,8 +129,8 @@ impl Opening {
                     Mode::Read
                 },
             };
-            self.log.ops.issue(Waiting::Opening, op, fx);
-            self.stage = Stage::Scanning(Box::new(scanning));
+            self.log.ops.issue(PendingOp::Opening, op, fx);
+            self.stage = OpeningStage::Scanning(Box::new(scanning));
             return;
         }
         self.complete(&scanning, fx);
@@ -136,27 +141,32 @@ impl Opening {
     ///
     /// A compacted log is exempt. It may have gaps from earlier compactions, and a crash cannot add
     /// one because it syncs before it rolls.
-    fn cut_at_hole(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
+    fn truncate_at_gap(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let Start::Recover {
             from, log_start, ..
         } = self.start
         else {
             return;
         };
-        let known = scanning.validated && scanning.over_once && scanning.expected >= from;
-        // Below the log's start nothing is missed.
+        let known = scanning.validated && scanning.finished_a_segment && scanning.expected >= from;
+        // A gap below the log start offset loses nothing.
         let begins = scanning.expected.max(log_start);
-        let hole = scanning.rest.front().is_some_and(|base| *base > begins.0);
-        // A compaction may have left it, while the topic was compacted.
-        let of_old = self.log.config.compact || scanning.expected < self.log.compaction.cleaned;
-        if !known || !hole || of_old || planted!(fx, "crash-hole-kept") {
+        let gap = scanning.rest.front().is_some_and(|base| *base > begins.0);
+        // The gap may date from a time when the topic was compacted.
+        let from_compaction =
+            self.log.config.compact || scanning.expected < self.log.compaction.cleaned;
+        plant!(fx, "segments-after-crash-gap-kept" => return);
+        if !known || !gap || from_compaction {
             return;
         }
-        sometimes!(fx, "what lay behind a hole was given up");
+        sometimes!(fx, "recovery truncated a log at a gap between segments");
         let end = scanning.expected;
         self.log.note(
             Level::Warn,
-            &format!("what lay behind offset {end} was not durable; the log ends there"),
+            &format!(
+                "truncating to offset {end}: the segments after it follow a gap and were not \
+             durable"
+            ),
             fx,
         );
         for base in scanning.rest.drain(..) {
@@ -165,11 +175,11 @@ impl Opening {
         }
     }
 
-    pub(crate) fn ask_scanning(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
+    pub(crate) fn read_next_chunk(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let file = scanning.file;
         if let Some((at, len)) = scanning.scan.as_mut().and_then(Scan::ask) {
             let op = DiskOp::Read { file, at, len };
-            self.log.ops.issue(Waiting::Opening, op, fx);
+            self.log.ops.issue(PendingOp::Opening, op, fx);
         }
     }
 
@@ -180,9 +190,9 @@ impl Opening {
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
-        if let Some(looking) = scanning.looking.take() {
-            self.on_looked(&mut scanning, looking, result, fx)?;
-            self.stage = Stage::Scanning(scanning);
+        if let Some(repair_step) = scanning.repair_step.take() {
+            self.on_repair_step(&mut scanning, repair_step, result, fx)?;
+            self.stage = OpeningStage::Scanning(scanning);
             return Ok(());
         }
         match (&mut scanning.scan, result?) {
@@ -199,23 +209,23 @@ impl Opening {
             _ => return Err(Fault::Broken),
         }
         if scanning.over.is_none() {
-            self.ask_scanning(&mut scanning, fx);
+            self.read_next_chunk(&mut scanning, fx);
         }
-        self.stage = Stage::Scanning(scanning);
+        self.stage = OpeningStage::Scanning(scanning);
         Ok(())
     }
 
     /// Scans one slice.
     pub(crate) fn settle_scanning(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
-        match std::mem::replace(&mut self.stage, Stage::Directory) {
-            Stage::Scanning(mut scanning) => {
+        match std::mem::replace(&mut self.stage, OpeningStage::Directory) {
+            OpeningStage::Scanning(mut scanning) => {
                 if scanning.over.is_none() {
                     self.slice(&mut scanning, fx, out);
                 }
                 if scanning.is_ready() && scanning.over.is_some() {
                     self.on_segment_read(*scanning, fx, out);
                 } else {
-                    self.stage = Stage::Scanning(scanning);
+                    self.stage = OpeningStage::Scanning(scanning);
                 }
             }
             stage => self.stage = stage,
@@ -237,37 +247,37 @@ impl Opening {
                 } => {
                     fx.spend(Spend::Bytes, bytes.len());
                     if header.next_offset() > self.end.0 {
-                        scanning.over = Some(Over::Cut);
+                        scanning.over = Some(ScanEnd::Truncate);
                         break;
                     }
                     match self.validate_batch(scanning, &header, &bytes, replaces) {
                         Ok(()) => {
                             scanning.follow(position, &header);
-                            keep(self, scanning, position, &header, &bytes);
+                            queue_rewrite(self, scanning, position, &header, &bytes);
                             self.take_batch(scanning, &header, bytes, out);
                         }
-                        Err(Wrong::Batch(why))
-                            if scanning.looked_at == Some(position)
+                        Err(BatchError::Batch(why))
+                            if scanning.repair_tried_at == Some(position)
                                 && self.keeps_corrupt_batches(scanning, &header) =>
                         {
                             let base = header.base_offset;
-                            let text = format!("the batch at offset {base} is damaged: {why}");
+                            let text = format!("the batch at offset {base} is corrupt: {why}");
                             self.log.note(Level::Error, &text, fx);
-                            self.pass_over(scanning, &header);
+                            self.skip_corrupt_batch(scanning, &header);
                         }
                         Err(why) => {
-                            sometimes!(fx, "a whole batch was not believed");
+                            sometimes!(fx, "a complete batch failed validation");
                             scanning.over = Some(match why {
-                                Wrong::Place => {
+                                BatchError::Place => {
                                     misplaced(scanning, position, &header, self.was_durable_to())
                                 }
-                                Wrong::Batch(why) => bad(scanning, position, why),
+                                BatchError::Batch(why) => bad(scanning, position, why),
                             });
                         }
                     }
                 }
                 Scanned::Wait => break,
-                Scanned::End => scanning.over = Some(Over::End),
+                Scanned::End => scanning.over = Some(ScanEnd::End),
                 Scanned::Torn { position, why } => {
                     scanning.over = Some(bad(scanning, position, &why.to_string()));
                 }
@@ -276,7 +286,7 @@ impl Opening {
         scanning.scan = Some(scan);
         self.write_again(scanning, fx);
         if scanning.over.is_none() {
-            self.ask_scanning(scanning, fx);
+            self.read_next_chunk(scanning, fx);
         }
     }
 
@@ -292,29 +302,30 @@ impl Opening {
                 .is_none_or(|newest| newest.offset < segment.end.0)
         });
         let over = match scanning.over.take() {
-            // A time index that knows later offsets than there are was not this segment's.
-            Some(Over::End) if scanning.resumed && !newest_fits => Over::Restart,
+            // A time index with offsets beyond the segment's end is invalid.
+            Some(ScanEnd::End) if scanning.resumed && !newest_fits => ScanEnd::Restart,
             Some(over) => over,
-            None => Over::End,
+            None => ScanEnd::End,
         };
         match over {
-            Over::Restart => self.restart(scanning, fx),
-            Over::Cut => {
+            ScanEnd::Restart => self.restart(scanning, fx),
+            ScanEnd::Truncate => {
                 let text = format!(
-                    "what lay behind offset {} was another leader's and is cut off",
+                    "truncating to offset {}, where the log diverges from the leader's",
                     scanning.expected
                 );
                 self.log.note(Level::Info, &text, fx);
                 self.end_here(scanning, fx);
             }
-            Over::End if scanning.validated => {
-                scanning.over_once = true;
+            ScanEnd::End if scanning.validated => {
+                scanning.finished_a_segment = true;
                 self.next_segment(scanning, fx);
             }
-            Over::End | Over::Bad(..) if !scanning.validated => {
-                if let Over::Bad(position, why) = over {
+            ScanEnd::End | ScanEnd::Invalid(..) if !scanning.validated => {
+                if let ScanEnd::Invalid(position, why) = over {
                     let text = format!(
-                        "segment {} is damaged at {position}: {why}; producers after it are not remembered",
+                        "segment {} is corrupt at position {position}: {why}; producer state \
+                         after that position cannot be rebuilt",
                         scanning.base
                     );
                     self.log.note(Level::Warn, &text, fx);
@@ -322,24 +333,26 @@ impl Opening {
                 let op = DiskOp::Close(scanning.file);
                 self.log
                     .ops
-                    .issue(Waiting::Aside("a segment's file"), op, fx);
+                    .issue(PendingOp::Background("closing a segment"), op, fx);
                 self.next_segment(scanning, fx);
             }
-            Over::End => {}
-            Over::Bad(position, why) => self.on_bad(scanning, (position, why), fx, out),
-            Over::Damaged(why, next) => match scanning.unflipped(next) {
+            ScanEnd::End => {}
+            ScanEnd::Invalid(position, why) => {
+                self.on_invalid_batch(scanning, (position, why), fx, out)
+            }
+            ScanEnd::Corrupt(why, next) => match scanning.unflipped(next) {
                 Some(right) if self.log.config.keeps_corrupt_batches => {
                     scanning.jump = None;
-                    self.put_back(scanning, right, fx);
+                    self.repair_base_offset(scanning, right, fx);
                 }
-                _ => self.log.refuse(&why, out),
+                _ => self.log.mark_corrupt(&why, out),
             },
         }
     }
 
     /// Handles an invalid batch by attempting a repair, truncating the log or marking it as
-    /// damaged.
-    fn on_bad(
+    /// corrupt.
+    fn on_invalid_batch(
         &mut self,
         mut scanning: SegmentScan,
         (position, why): (u64, String),
@@ -350,44 +363,51 @@ impl Opening {
             let end = scanning.end();
             let before = scanning.expected.plus(-1);
             scanning.later_epochs = Some(LaterEpochs::new(position, end, before));
-            scanning.over = Some(Over::Bad(position, why));
+            scanning.over = Some(ScanEnd::Invalid(position, why));
             self.search_later_epochs(&mut scanning, fx);
-            self.stage = Stage::Scanning(Box::new(scanning));
+            self.stage = OpeningStage::Scanning(Box::new(scanning));
             return;
         }
         let (base, expected) = (scanning.base, scanning.expected);
-        let what = match scanning.zeros && scanning.looked_at == Some(position) {
+        let what = match scanning.zeros && scanning.repair_tried_at == Some(position) {
             true => format!(
-                "segment {base} has zeros from {position} on, where offset {expected} should be"
+                "segment {base} has only zeros from position {position}, where offset \
+                 {expected} is expected"
             ),
             false => format!(
-                "segment {base} is damaged at {position}, where offset {expected} should be: {why}"
+                "segment {base} is corrupt at position {position}, where offset {expected} is \
+                 expected: {why}"
             ),
         };
         let later = scanning.later_epochs.as_ref().and_then(LaterEpochs::found);
-        if scanning.looked_at != Some(position) {
-            return self.look_closer(scanning, position, fx);
+        if scanning.repair_tried_at != Some(position) {
+            return self.start_repair(scanning, position, fx);
         }
         if let Some(later) = later {
             let text = format!(
-                "{what}; a later epoch begins at {later}, so it was durable and is left as it is: restore the directory from a backup. \
-                 To lose what lies behind it, cut the file off there"
+                "{what}. The data was durable, because a later epoch starts at position \
+                 {later}, so no files were changed. Restore the directory from a backup. To \
+                 discard all records from the corrupt position on instead, truncate the file \
+                 there"
             );
-            return self.log.refuse(&text, out);
+            return self.log.mark_corrupt(&text, out);
         }
         if scanning.expected < self.was_durable_to() {
-            let cure = if self.log.config.one_epoch_per_run {
-                "; restore the directory from a backup"
+            let remedy = if self.log.config.one_epoch_per_run {
+                "Restore the directory from a backup"
             } else {
-                ". To cut the log off there, let it be recovered as after a crash: remove the clean-shutdown marker, and the partition \
-                 from the recovery point checkpoint"
+                "To truncate the log there, remove the clean-shutdown marker and this \
+                 partition's line in recovery-point-offset-checkpoint, then restart"
             };
-            let text = format!("{what}; it was durable, so it is left as it is{cure}");
-            return self.log.refuse(&text, out);
+            let text = format!("{what}. The data was durable, so no files were changed. {remedy}");
+            return self.log.mark_corrupt(&text, out);
         }
-        sometimes!(fx, "recovery cut off a torn batch");
-        self.log
-            .note(Level::Warn, &format!("{what}; the log ends there"), fx);
+        sometimes!(fx, "recovery truncated a torn batch");
+        self.log.note(
+            Level::Warn,
+            &format!("{what}; truncating the log there"),
+            fx,
+        );
         self.end_here(scanning, fx);
     }
 
@@ -410,31 +430,31 @@ impl Opening {
             .and_then(|later_epochs| later_epochs.ask(most))
         {
             let file = scanning.file;
-            scanning.looking = Some(Looking::LaterEpochs);
+            scanning.repair_step = Some(RepairStep::LaterEpochs);
             self.log
                 .ops
-                .issue(Waiting::Opening, DiskOp::Read { file, at, len }, fx);
+                .issue(PendingOp::Opening, DiskOp::Read { file, at, len }, fx);
         }
     }
 
     /// Rescans the segment from its start because its indexes were wrong.
     fn restart(&mut self, mut scanning: SegmentScan, fx: &mut impl Emit) {
-        sometimes!(fx, "the active segment's indexes did not fit it");
+        sometimes!(fx, "the active segment's indexes did not match it");
         self.log.note(
             Level::Warn,
             &format!(
-                "the indexes of segment {} do not fit it and are rebuilt",
+                "rebuilding the indexes of segment {}, which do not match its batches",
                 scanning.base
             ),
             fx,
         );
         self.log.modified = true;
-        self.read_anew(&mut scanning, fx);
-        self.stage = Stage::Scanning(Box::new(scanning));
+        self.rescan_segment(&mut scanning, fx);
+        self.stage = OpeningStage::Scanning(Box::new(scanning));
     }
 
     /// Resets the scan to the start of the current segment.
-    pub(crate) fn read_anew(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
+    pub(crate) fn rescan_segment(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         if let Some(segment) = self.log.segments.get_mut(&scanning.base) {
             segment.begin(scanning.file);
         }
@@ -443,6 +463,6 @@ impl Opening {
         scanning.promised = None;
         scanning.expected = Offset(scanning.base);
         scanning.scan = Some(Scan::new(scanning.file, 0, end, self.log.switch));
-        self.ask_scanning(scanning, fx);
+        self.read_next_chunk(scanning, fx);
     }
 }

@@ -4,19 +4,20 @@
 //! - *Length and magic* are repaired in every log. A wrong length hides all later batches. The
 //!   correct length is the one at which the checksum matches.
 //! - *Other corruption* is handled only in the durable part of a log with
-//!   [`crate::LogConfig::keeps_corrupt_batches`]. All bytes up to the next valid batch become one batch with
-//!   an invalid checksum. A base offset that is too high is corrected if a single flipped bit
-//!   explains it.
+//!   [`crate::LogConfig::keeps_corrupt_batches`]. All bytes up to the next valid batch become one
+//!   batch with an invalid checksum. A base offset that is too high is corrected if a single
+//!   flipped bit explains it.
 //!
 //! ```text
-//! invalid batch -> Closer (read its bytes) -> Repaired (overwrite the header) -> rescan from it
-//!                                          -> no repair found -> rescan from it, unchanged
+//! invalid batch -> Reading (its bytes) -> Repaired (overwrite the header) -> rescan from it
+//!                                      -> no repair found -> rescan from it, unchanged
 //! ```
 //!
 //! Invariants:
-//! - M1: no valid batch is overwritten or hidden, unless it has an earlier offset than expected.
-//!   Such a batch may be a misplaced old copy, and a reader would mistake its commits for new ones.
-//! - M2: repair is attempted at most once per position.
+//! - Valid batches stay: no valid batch is overwritten or hidden, unless it has an earlier offset
+//!   than expected. Such a batch may be a misplaced old copy, and a reader would mistake its
+//!   commits for new ones.
+//! - One attempt: repair is attempted at most once per position.
 
 use bytes::Bytes;
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, sometimes};
@@ -25,10 +26,10 @@ use ottla_record::{
 };
 
 use crate::Start;
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::limits::REPAIR_BYTES;
-use crate::open::segment_scan::{Looking, SegmentScan, unflipped};
-use crate::open::{Opening, Stage};
+use crate::open::segment_scan::{RepairStep, SegmentScan, unflipped};
+use crate::open::{Opening, OpeningStage};
 use crate::segments::scan::Scan;
 
 /// The positions at which a batch's length field and checksum field end.
@@ -44,7 +45,7 @@ const VALIDATED_BYTES: usize = 16 * REPAIR_BYTES as usize;
 
 impl Opening {
     /// Reads the bytes at the position of an invalid batch, to attempt a repair.
-    pub(crate) fn look_closer(
+    pub(crate) fn start_repair(
         &mut self,
         mut scanning: SegmentScan,
         position: u64,
@@ -56,27 +57,27 @@ impl Opening {
             at: position,
             len: left.min(REPAIR_BYTES) as u32,
         };
-        self.log.ops.issue(Waiting::Opening, op, fx);
-        scanning.looking = Some(Looking::Closer(position));
-        self.stage = Stage::Scanning(Box::new(scanning));
+        self.log.ops.issue(PendingOp::Opening, op, fx);
+        scanning.repair_step = Some(RepairStep::Reading(position));
+        self.stage = OpeningStage::Scanning(Box::new(scanning));
     }
 
     /// Handles the completion of a read or write at or after an invalid batch.
-    pub(crate) fn on_looked(
+    pub(crate) fn on_repair_step(
         &mut self,
         scanning: &mut SegmentScan,
-        looking: Looking,
+        repair_step: RepairStep,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
-        match (looking, result?) {
-            (Looking::LaterEpochs, DiskOutput::Read(bytes)) => {
+        match (repair_step, result?) {
+            (RepairStep::LaterEpochs, DiskOutput::Read(bytes)) => {
                 if let Some(later_epochs) = &mut scanning.later_epochs {
                     later_epochs.feed(&bytes);
                 }
                 self.search_later_epochs(scanning, fx);
             }
-            (Looking::Closer(position), DiskOutput::Read(bytes)) => {
+            (RepairStep::Reading(position), DiskOutput::Read(bytes)) => {
                 scanning.zeros = bytes.iter().all(|byte| *byte == 0);
                 match self.repaired(scanning, position, &bytes, fx) {
                     Some(header) => {
@@ -85,16 +86,16 @@ impl Opening {
                             at: position,
                             bytes: vec![Bytes::copy_from_slice(&header.to_bytes())],
                         };
-                        self.log.ops.issue(Waiting::Opening, op, fx);
-                        scanning.looking = Some(Looking::Repaired(position));
+                        self.log.ops.issue(PendingOp::Opening, op, fx);
+                        scanning.repair_step = Some(RepairStep::Repaired(position));
                     }
-                    None => self.read_on(scanning, position, fx),
+                    None => self.resume_scan(scanning, position, fx),
                 }
             }
-            (Looking::Moved, DiskOutput::Done) => self.read_anew(scanning, fx),
-            (Looking::Repaired(position), DiskOutput::Done) => {
+            (RepairStep::Moved, DiskOutput::Done) => self.rescan_segment(scanning, fx),
+            (RepairStep::Repaired(position), DiskOutput::Done) => {
                 scanning.later_epochs = None;
-                self.read_on(scanning, position, fx);
+                self.resume_scan(scanning, position, fx);
             }
             _ => return Err(Fault::Broken),
         }
@@ -102,26 +103,26 @@ impl Opening {
     }
 
     /// Overwrites a base offset that the following batches show to be too high with `offset`.
-    pub(crate) fn put_back(
+    pub(crate) fn repair_base_offset(
         &mut self,
         mut scanning: SegmentScan,
         (position, offset): (u64, i64),
         fx: &mut impl Emit,
     ) {
-        self.say_where(&scanning, position, offset, fx);
+        self.warn_repaired(&scanning, position, offset, fx);
         let op = DiskOp::Write {
             file: scanning.file,
             at: position,
             bytes: vec![Bytes::copy_from_slice(&offset.to_be_bytes())],
         };
-        self.log.ops.issue(Waiting::Opening, op, fx);
-        scanning.looking = Some(Looking::Moved);
-        self.stage = Stage::Scanning(Box::new(scanning));
+        self.log.ops.issue(PendingOp::Opening, op, fx);
+        scanning.repair_step = Some(RepairStep::Moved);
+        self.stage = OpeningStage::Scanning(Box::new(scanning));
     }
 
-    /// Resumes the scan at `position` and records that repair was attempted there (M2).
-    fn read_on(&mut self, scanning: &mut SegmentScan, position: u64, fx: &mut impl Emit) {
-        scanning.looked_at = Some(position);
+    /// Resumes the scan at `position` and records that repair was attempted there.
+    fn resume_scan(&mut self, scanning: &mut SegmentScan, position: u64, fx: &mut impl Emit) {
+        scanning.repair_tried_at = Some(position);
         scanning.over = None;
         scanning.scan = Some(Scan::new(
             scanning.file,
@@ -129,7 +130,7 @@ impl Opening {
             scanning.end(),
             self.log.switch,
         ));
-        self.ask_scanning(scanning, fx);
+        self.read_next_chunk(scanning, fx);
     }
 
     /// The repaired header for `position`, if one can be determined.
@@ -140,15 +141,16 @@ impl Opening {
         bytes: &[u8],
         fx: &mut impl Emit,
     ) -> Option<Header> {
-        let place = Place {
+        let place = CorruptRange {
             bytes,
             whole: position + bytes.len() as u64 == scanning.end(),
             expected: scanning.expected,
         };
         if let Some(header) = place.by_checksum() {
-            sometimes!(fx, "a batch's checksum told its length");
+            sometimes!(fx, "a batch length was repaired from the CRC");
             let text = format!(
-                "segment {} was damaged at {position}: the length of the batch there is put right, and nothing is lost",
+                "repaired the corrupt batch length in segment {} at position {position}; no \
+                 data was lost",
                 scanning.base
             );
             self.log.note(Level::Warn, &text, fx);
@@ -162,14 +164,21 @@ impl Opening {
             _ => None,
         };
         let header = place.joined(scanning.rest.front().copied().map(Offset).or(durable))?;
-        self.say_where(scanning, position, header.base_offset, fx);
+        self.warn_repaired(scanning, position, header.base_offset, fx);
         Some(header)
     }
 
-    fn say_where(&self, scanning: &SegmentScan, position: u64, offset: i64, fx: &mut impl Emit) {
+    fn warn_repaired(
+        &self,
+        scanning: &SegmentScan,
+        position: u64,
+        offset: i64,
+        fx: &mut impl Emit,
+    ) {
         let base = scanning.base;
         let text = format!(
-            "segment {base} was damaged at {position}: what lies there is the batch at offset {offset} now"
+            "segment {base} was corrupt at position {position}; rewrote the header there as a \
+             batch at offset {offset}"
         );
         self.log.note(Level::Warn, &text, fx);
     }
@@ -181,7 +190,7 @@ impl Opening {
 /// `whole` is true if `bytes` extends to the end of the file. `expected` is the smallest valid base
 /// offset.
 pub fn repair_header(bytes: &[u8], whole: bool, expected: Offset) -> Option<Header> {
-    let place = Place {
+    let place = CorruptRange {
         bytes,
         whole,
         expected,
@@ -190,7 +199,7 @@ pub fn repair_header(bytes: &[u8], whole: bool, expected: Offset) -> Option<Head
 }
 
 /// The bytes that start at an invalid batch.
-struct Place<'a> {
+struct CorruptRange<'a> {
     bytes: &'a [u8],
     /// Whether `bytes` extends to the end of the segment.
     whole: bool,
@@ -198,7 +207,7 @@ struct Place<'a> {
     expected: Offset,
 }
 
-impl Place<'_> {
+impl CorruptRange<'_> {
     /// The positions and base offsets of later valid batches. Record data may contain many false
     /// candidates, so the total number of bytes verified is bounded.
     fn next(&self) -> impl Iterator<Item = (usize, Offset)> {
@@ -245,7 +254,8 @@ impl Place<'_> {
         if let Some(found) = found.filter(|it| it.header().base_offset >= self.expected.0) {
             let header = found.header();
             if found.crc_is_right() {
-                let base_offset = unflipped(header, self.expected, next)?; // M1
+                // The batch is valid, so only its base offset may be changed.
+                let base_offset = unflipped(header, self.expected, next)?;
                 return Some(Header {
                     base_offset,
                     ..*header

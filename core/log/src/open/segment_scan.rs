@@ -30,11 +30,11 @@ pub(crate) struct SegmentScan {
     pub(crate) resumed: bool,
     /// Whether a validated segment has been read to its end. If so, the next segment must start at
     /// `expected`.
-    pub(crate) over_once: bool,
+    pub(crate) finished_a_segment: bool,
     /// The offset up to which batches have been applied to the producer state.
     pub(crate) applied: Offset,
-    pub(crate) over: Option<Over>,
-    /// The batches of this slice to rewrite at position `again_at`; see Z2 in `recovery`.
+    pub(crate) over: Option<ScanEnd>,
+    /// The batches of this slice to rewrite at position `again_at`; see [`super::batches`].
     pub(crate) again: Vec<Bytes>,
     pub(crate) again_at: u64,
     /// The number of outstanding rewrites.
@@ -43,9 +43,9 @@ pub(crate) struct SegmentScan {
     /// The search for later epochs after an invalid batch.
     pub(crate) later_epochs: Option<LaterEpochs>,
     /// The outstanding operation on an invalid batch.
-    pub(crate) looking: Option<Looking>,
+    pub(crate) repair_step: Option<RepairStep>,
     /// The last position at which repair was attempted.
-    pub(crate) looked_at: Option<u64>,
+    pub(crate) repair_tried_at: Option<u64>,
     /// Whether that position held only zeros, which indicates unused preallocated space.
     pub(crate) zeros: bool,
 }
@@ -61,11 +61,11 @@ pub(crate) struct Jump {
 
 /// An outstanding operation that investigates or repairs an invalid batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Looking {
+pub(crate) enum RepairStep {
     /// Reading the data after the batch to search for later epochs.
     LaterEpochs,
     /// Reading the bytes at this position.
-    Closer(u64),
+    Reading(u64),
     /// Writing a repaired header at this position.
     Repaired(u64),
     /// Writing a corrected base offset to an earlier batch.
@@ -74,14 +74,14 @@ pub(crate) enum Looking {
 
 /// The reason the scan of a segment ended.
 #[derive(Clone, Debug)]
-pub(crate) enum Over {
+pub(crate) enum ScanEnd {
     End,
     /// The scan reached the offset to truncate to.
-    Cut,
+    Truncate,
     Restart,
-    Bad(u64, String),
+    Invalid(u64, String),
     /// A fully written batch has since been corrupted, as shown by the later batch at this offset.
-    Damaged(String, Offset),
+    Corrupt(String, Offset),
 }
 
 /// Returns a base offset that differs from the header's by one bit and places the batch between
@@ -97,11 +97,11 @@ impl SegmentScan {
     /// segment is a compacted one that is being swapped in, and may overlap later segments.
     pub(crate) fn fits(&self, header: &Header, replaces: bool) -> bool {
         let last = header.last_offset();
-        let room = self.rest.front().filter(|_| !replaces);
+        let capacity = self.rest.front().filter(|_| !replaces);
         (header.base_offset >= self.expected.0 || !self.validated)
             && header.last_offset_delta >= 0
             && Segment::reaches(self.base, last)
-            && room.is_none_or(|next| last < *next)
+            && capacity.is_none_or(|next| last < *next)
     }
 
     /// Notes a valid batch, and records it as a jump if it follows an offset gap.
@@ -120,7 +120,7 @@ impl SegmentScan {
     /// A batch whose base offset falls inside the gap shows this, whether or not it was durable. A
     /// durable batch also shows it if its base offset is within the range of the jumping batch,
     /// unless it is a copy of that batch.
-    pub(crate) fn damage(&self, header: &Header, was_durable: bool) -> Option<String> {
+    pub(crate) fn corruption(&self, header: &Header, was_durable: bool) -> Option<String> {
         let between = |jump: &Jump| {
             let another = was_durable && header.crc != jump.header.crc;
             let upto = match another {
@@ -131,8 +131,10 @@ impl SegmentScan {
         };
         let jump = self.jump.filter(between)?;
         Some(format!(
-            "segment {} is damaged at {}: the batch there says offset {}, but it follows offset {} and whole batches from {} on follow it; \
-             it is left as it is: restore the directory from a backup, or write the right offset into the batch's first eight bytes",
+            "segment {} is corrupt at position {}: the batch there has base offset {}, but it \
+             is between offset {} and a valid batch at offset {}. No files were changed. \
+             Restore the directory from a backup, or write the correct offset to the batch's \
+             first eight bytes",
             self.base,
             jump.position,
             jump.header.base_offset,
@@ -158,6 +160,6 @@ impl SegmentScan {
             None => scan.is_ready(),
             Some(_) => !scan.is_reading(),
         });
-        read && self.looking.is_none()
+        read && self.repair_step.is_none()
     }
 }

@@ -2,26 +2,24 @@
 //! timestamps of sealed segments, and producer snapshots.
 
 use bytes::Bytes;
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, Level, Mode, Name, Offset, planted, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Mode, Name, Offset, plant, sometimes};
 
 use crate::Start;
 use crate::checkpoint::parse_epochs;
 use crate::disk::DirectoryState;
 use crate::disk::file_names::{EPOCHS, FileName, fixed, name};
 use crate::disk::load::{Load, Loading};
-use crate::disk::ops::Waiting;
+use crate::disk::ops::PendingOp;
 use crate::indexes::{TIME_ENTRY, TimeIndex};
 use crate::limits::{SNAPSHOT_BYTES, TEXT_BYTES};
-use crate::open::{Opening, Stage};
+use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
 use crate::segments::{Certainty, Newest, Segment};
 
 impl Opening {
     /// Decides which segments to validate, now that all are known, and starts loading the small
     /// files.
-    pub(super) fn read_texts(&mut self, fx: &mut impl Emit) {
+    pub(super) fn load_small_files(&mut self, fx: &mut impl Emit) {
         let metadata = self.found.contains_key(&FileName::PartitionMetadata);
         self.log.directory.state = if metadata {
             DirectoryState::There
@@ -33,11 +31,10 @@ impl Opening {
         self.first = match self.start {
             Start::Recover { show: true, .. } => bases.first().copied().unwrap_or(0),
             Start::Recover { from, .. } => {
-                let trusted = planted!(fx, "index-trusted-after-power-cut");
-                let below = |base: &&i64| **base <= from.0 || trusted;
+                let below = |base: &&i64| **base <= from.0;
                 let floor = bases.iter().rev().find(below);
                 let floor = floor.or(bases.first()).copied().unwrap_or(0);
-                // A segment put in place now reaches over others that must go.
+                // A swapped segment may overlap later segments, which the scan must remove.
                 self.swapped.iter().copied().fold(floor, i64::min)
             }
             Start::Clean { .. } | Start::Absent => {
@@ -59,7 +56,7 @@ impl Opening {
                 _ => {}
             }
         }
-        // What lies below the next segment's base belongs to the one before, as far as is known without reading it.
+        // Until a segment is read, assume that it ends at the next segment's base offset.
         for pair in bases.windows(2) {
             if let Some(segment) = self.log.segments.get_mut(&pair[0]) {
                 segment.end = Offset(pair[1]);
@@ -79,9 +76,9 @@ impl Opening {
             .get(&FileName::Epochs)
             .is_some_and(|len| *len > 0)
         {
-            self.stage = Stage::Epochs(self.load(fixed(EPOCHS), TEXT_BYTES, fx));
+            self.stage = OpeningStage::Epochs(self.load(fixed(EPOCHS), TEXT_BYTES, fx));
         } else {
-            self.next_text(fx);
+            self.load_next_file(fx);
         }
     }
 
@@ -106,18 +103,18 @@ impl Opening {
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
         match loaded(load.on_done(result, fx))? {
-            None => self.stage = Stage::Epochs(load),
+            None => self.stage = OpeningStage::Epochs(load),
             Some(bytes) => {
                 match parse_epochs(&bytes) {
                     Ok(entries) => self.log.epochs.load(entries),
                     Err(why) => {
-                        sometimes!(fx, "the leader epochs were put aside");
+                        sometimes!(fx, "a leader epoch checkpoint was invalid");
                         self.log.epochs.differ_from(Offset(0));
-                        let text = format!("{EPOCHS} is put aside, because {why}");
+                        let text = format!("ignoring invalid {EPOCHS}: {why}");
                         self.log.note(Level::Warn, &text, fx);
                     }
                 }
-                self.next_text(fx);
+                self.load_next_file(fx);
             }
         }
         Ok(())
@@ -131,20 +128,21 @@ impl Opening {
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
         match loaded(load.on_done(result, fx))? {
-            None => self.stage = Stage::Aborted(load, base),
+            None => self.stage = OpeningStage::Aborted(load, base),
             Some(bytes) => {
                 let next = self.log.segments.range(base + 1..).next();
                 let upto = next.map_or(Offset(i64::MAX), |(next, _)| Offset(*next));
                 // Only non-empty indexes are loaded, so no bytes means it could not be read.
+                plant!(fx, "unreadable-transaction-index-treated-as-empty" => if bytes.is_empty() { self.load_next_file(fx); return Ok(()) });
                 if bytes.is_empty() || !self.log.aborted.take_file(&bytes, Offset(base), upto) {
                     let text = format!(
-                        "the index of aborted transactions of segment {base} is torn: it is made anew from the records"
+                        "the transaction index of segment {base} is corrupt; rebuilding it"
                     );
                     self.log.note(Level::Warn, &text, fx);
                     self.validate_from(base);
                     self.snapshots = self.snapshots_for();
                 }
-                self.next_text(fx);
+                self.load_next_file(fx);
             }
         }
         Ok(())
@@ -154,7 +152,7 @@ impl Opening {
     /// the entire log was durable, so any invalid batch counts as corruption.
     pub(super) fn validate_from(&mut self, base: i64) {
         if let Start::Clean { log_start, end } = self.start {
-            // A clean stop leaves a snapshot of the end.
+            // A clean shutdown writes a snapshot at the log end offset.
             let newest = self
                 .log
                 .snapshots
@@ -173,10 +171,10 @@ impl Opening {
     }
 
     /// Loads the next small file, or moves on to the producer snapshots.
-    pub(super) fn next_text(&mut self, fx: &mut impl Emit) {
+    pub(super) fn load_next_file(&mut self, fx: &mut impl Emit) {
         if let Some(base) = self.aborted.pop_front() {
             let load = self.load(name(base, "txnindex"), SNAPSHOT_BYTES, fx);
-            self.stage = Stage::Aborted(load, base);
+            self.stage = OpeningStage::Aborted(load, base);
         } else if let Some(base) = self.times.pop_front() {
             let file = self.log.new_file();
             let op = DiskOp::Open {
@@ -185,8 +183,8 @@ impl Opening {
                 file,
                 mode: Mode::Read,
             };
-            self.log.ops.issue(Waiting::Opening, op, fx);
-            self.stage = Stage::TimesOpening(base, file);
+            self.log.ops.issue(PendingOp::Opening, op, fx);
+            self.stage = OpeningStage::TimesOpening(base, file);
         } else {
             self.next_snapshot(fx);
         }
@@ -194,25 +192,27 @@ impl Opening {
 
     pub(super) fn on_times(
         &mut self,
-        stage: Stage,
+        stage: OpeningStage,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
         match (stage, result?) {
-            (Stage::TimesOpening(base, file), DiskOutput::Opened { len }) => {
+            (OpeningStage::TimesOpening(base, file), DiskOutput::Opened { len }) => {
                 let op = DiskOp::Read {
                     file,
                     at: len.saturating_sub(TIME_ENTRY as u64),
                     len: TIME_ENTRY as u32,
                 };
-                self.log.ops.issue(Waiting::Opening, op, fx);
-                self.stage = Stage::TimesReading(base, file);
+                self.log.ops.issue(PendingOp::Opening, op, fx);
+                self.stage = OpeningStage::TimesReading(base, file);
             }
-            (Stage::TimesReading(base, file), DiskOutput::Read(bytes)) => {
-                self.log
-                    .ops
-                    .issue(Waiting::Aside("a time index"), DiskOp::Close(file), fx);
-                // Zeros are room never used: how it ends is not known then, and asked when it matters.
+            (OpeningStage::TimesReading(base, file), DiskOutput::Read(bytes)) => {
+                self.log.ops.issue(
+                    PendingOp::Background("closing a time index"),
+                    DiskOp::Close(file),
+                    fx,
+                );
+                // Zeros are unused preallocated space. The newest timestamp is then read on demand.
                 let used = bytes.iter().any(|byte| *byte != 0);
                 let last = TimeIndex::parse(&bytes).filter(|_| used);
                 if let (Some(segment), Some((timestamp, relative))) = (
@@ -225,7 +225,7 @@ impl Opening {
                         offset: base + i64::from(relative),
                     });
                 }
-                self.next_text(fx);
+                self.load_next_file(fx);
             }
             _ => return Err(Fault::Broken),
         }
@@ -256,7 +256,10 @@ impl Opening {
         fx: &mut impl Emit,
     ) {
         if self.recovers() && offset.0 > self.first {
-            sometimes!(fx, "a later snapshot told whose batches were gone");
+            sometimes!(
+                fx,
+                "a later snapshot restored the producers of deleted segments"
+            );
             offset = Offset(self.bases().next().unwrap_or(0));
             producers.retain_below(offset);
         }
@@ -271,7 +274,7 @@ impl Opening {
         match self.snapshots.pop() {
             Some(offset) => {
                 let load = self.load(name(offset, "snapshot"), SNAPSHOT_BYTES, fx);
-                self.stage = Stage::Snapshot(load, offset);
+                self.stage = OpeningStage::Snapshot(load, offset);
             }
             None => {
                 let first = self.bases().next();
@@ -289,8 +292,8 @@ impl Opening {
         fx: &mut impl Emit,
     ) -> Result<(), Fault> {
         match loaded(load.on_done(result, fx))? {
-            None => self.stage = Stage::Snapshot(load, offset),
-            // One that knows of what came after it is another's, or of another time: its checksum says nothing of that.
+            None => self.stage = OpeningStage::Snapshot(load, offset),
+            // A snapshot that refers to offsets beyond its own is misplaced, despite its valid CRC.
             Some(bytes) => {
                 match Producers::parse(&bytes).filter(|p| p.known_to() <= Offset(offset)) {
                     Some(producers) => {
@@ -298,17 +301,21 @@ impl Opening {
                     }
                     None => {
                         sometimes!(fx, "a producer snapshot was torn");
-                        let text =
-                            format!("the producer snapshot {offset} is torn; an older one is used");
+                        let text = format!(
+                            "producer snapshot {offset} is corrupt; falling back to an older \
+                             one"
+                        );
                         self.log.note(Level::Warn, &text, fx);
                         self.log.snapshots.remove(&offset);
                         let op = DiskOp::Remove {
                             dir: self.log.directory.dir,
                             name: name(offset, "snapshot"),
                         };
-                        self.log
-                            .ops
-                            .issue(Waiting::Aside("a torn snapshot"), op, fx);
+                        self.log.ops.issue(
+                            PendingOp::Background("removing a corrupt producer snapshot"),
+                            op,
+                            fx,
+                        );
                         self.next_snapshot(fx);
                     }
                 }

@@ -6,7 +6,7 @@
 //! result here, and retries the lookup from the start.
 //!
 //! Invariants:
-//! - K1: the cache never exceeds its limit by more than the size of the newest entry.
+//! - Bounded size: the cache never exceeds its limit by more than the size of the newest entry.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -72,7 +72,8 @@ impl Blocks {
 
     /// Inserts a block, and evicts the oldest blocks if the cache is over its limit.
     pub fn put(&mut self, key: BlockKey, bytes: Bytes) {
-        // A block may be a slice of a larger read; it is charged what it is, its readers make it their own size.
+        // Only the block's own length is charged, so callers must not pass a slice of a larger
+        // buffer.
         self.bytes += bytes.len();
         if let Some(old) = self.held.insert(key, bytes) {
             self.bytes -= old.len();
@@ -89,7 +90,7 @@ impl Blocks {
         }
         assert!(
             self.bytes <= self.limit || self.order.len() == 1,
-            "K1: {} bytes held",
+            "bounded size: {} bytes are cached",
             self.bytes
         );
     }
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_block_goes_first_and_the_newest_stays() {
+    fn oldest_block_is_evicted_first_and_newest_is_retained() {
         let mut blocks = Blocks::new(25);
         for at in 0..3 {
             blocks.put(key(at), Bytes::from_static(&[0; 10]));

@@ -5,12 +5,12 @@
 //! it and retries the read from the start.
 //!
 //! Invariants:
-//! - Q1: a read returns only written data, and nothing at or beyond `upto`.
-//! - Q2: a file range starts at a batch boundary, and its first batch is complete.
-//! - Q3: an index entry is trusted only if it points to the expected batch. Otherwise the segment
-//!   is reported as cold, and warming it rebuilds the index.
-//! - Q4: a batch whose offsets are out of order or outside its segment is reported as corruption. A
-//!   read neither skips it nor waits for it.
+//! - Written data only: a read returns only written data, and nothing at or beyond `upto`.
+//! - Batch boundaries: a file range starts at a batch boundary, and its first batch is complete.
+//! - Verified index: an index entry is trusted only if it points to the expected batch. Otherwise
+//!   the segment is reported as cold, and warming it rebuilds the index.
+//! - Visible corruption: a batch whose offsets are out of order or outside its segment is reported
+//!   as corruption. A read neither skips it nor waits for it.
 
 pub(crate) mod blocks;
 pub(crate) mod tail_cache;
@@ -77,12 +77,13 @@ impl Log {
         }
         let opened = opened(segment)?;
         let end = self.end_position(blocks, segment, opened, upto)?;
-        let room = end.saturating_sub(found.position).max(size as u64);
+        let capacity = end.saturating_sub(found.position).max(size as u64);
         let most = max_bytes.max(size) as u64;
-        let length = if room <= most {
-            room
+        let length = if capacity <= most {
+            capacity
         } else {
-            // The rest of a batch would be sent in vain. An entry that lies costs no more than that.
+            // End at an index entry, to avoid sending a partial batch that the client would
+            // discard. A wrong entry only causes such a partial batch.
             let whole = opened.index.last_until(found.position + most);
             let whole = whole.and_then(|end| end.checked_sub(found.position));
             whole.filter(|len| *len >= size as u64).unwrap_or(most)
@@ -116,7 +117,7 @@ impl Log {
         let floor = self.segments.range(..=offset.0).next_back();
         let from = floor.map_or(i64::MIN, |(base, _)| *base);
         for segment in self.segments.range(from..).map(|(_, segment)| segment) {
-            // Offsets may be missing at a segment's end; then the next one has what follows.
+            // A segment may end with an offset gap, in which case the next one has the batch.
             if let Some(found) = locate_in(blocks, segment, offset.0)? {
                 return Ok(Some((segment, found)));
             }
@@ -170,7 +171,7 @@ pub(crate) fn locate_in(
 }
 
 /// The position of a batch that starts at or before `relative`, from an index entry that has been
-/// verified against the segment (Q3).
+/// checked against the segment.
 pub(crate) fn floor(
     blocks: &Blocks,
     segment: &Segment,
@@ -201,19 +202,18 @@ pub(crate) fn walk(
         let header = header_at(blocks, file, segment, position)?;
         let size = header.size() as u64;
         if size > segment.size - position {
-            return Err(damaged(
+            return Err(corrupt(
                 segment,
                 position,
                 "the segment ends inside the batch",
             ));
         }
-        // Q4
         let offsets = header.base_offset..header.next_offset();
         if offsets.start < expected || offsets.end > segment.end.0 || offsets.is_empty() {
-            return Err(damaged(
+            return Err(corrupt(
                 segment,
                 position,
-                "the batch's offsets are not of this place",
+                "the batch's offsets are out of order or out of range",
             ));
         }
         expected = offsets.end;
@@ -225,9 +225,11 @@ pub(crate) fn walk(
     Ok(None)
 }
 
-fn damaged(segment: &Segment, position: u64, why: &str) -> Absent {
+fn corrupt(segment: &Segment, position: u64, why: &str) -> Absent {
     let base = segment.base;
-    Absent::Corrupt(format!("{base:020}.log is damaged at {position}: {why}"))
+    Absent::Corrupt(format!(
+        "{base:020}.log is corrupt at position {position}: {why}"
+    ))
 }
 
 /// The header of the batch at `position`.
@@ -242,7 +244,7 @@ fn header_at(
     while filled < HEADER_LEN {
         let at = position + filled as u64;
         if at >= segment.size {
-            return Err(damaged(
+            return Err(corrupt(
                 segment,
                 position,
                 "the segment ends inside a header",
@@ -253,16 +255,12 @@ fn header_at(
         let from = block.get(skip..).unwrap_or_default();
         let take = from.len().min(HEADER_LEN - filled);
         if take == 0 {
-            return Err(damaged(
-                segment,
-                position,
-                "the file is shorter than it was",
-            ));
+            return Err(corrupt(segment, position, "the file has been truncated"));
         }
         bytes[filled..filled + take].copy_from_slice(&from[..take]);
         filled += take;
     }
-    Header::parse(&bytes).map_err(|why| damaged(segment, position, &why.to_string()))
+    Header::parse(&bytes).map_err(|why| corrupt(segment, position, &why.to_string()))
 }
 
 /// The key of the block that contains position `at`, and the position within that block. The key

@@ -6,8 +6,8 @@
 //! from user space.
 //!
 //! Invariants:
-//! - H1: the batches are contiguous in offsets, and also in position within a file.
-//! - H2: `bytes` is the sum of the memory charged for the cached batches.
+//! - Contiguous batches: the batches are contiguous in offsets, and also in position within a file.
+//! - Exact accounting: `bytes` is the sum of the memory charged for the cached batches.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ use crate::limits::{CACHE_BATCHES, CACHE_BYTES, PLACE_BYTES};
 
 /// The cached form of a batch's bytes.
 #[derive(Clone, Debug)]
-pub(crate) enum Held {
+pub(crate) enum CachedBytes {
     /// The `len` bytes at position `at` of a buffer that multiple batches share.
     Shared {
         buffer: Bytes,
@@ -35,12 +35,12 @@ pub(crate) enum Held {
     Place,
 }
 
-impl Held {
+impl CachedBytes {
     fn charge(&self) -> usize {
         match self {
-            Held::Shared { len, .. } => *len,
-            Held::Pair { pins, .. } => *pins,
-            Held::Place => PLACE_BYTES,
+            CachedBytes::Shared { len, .. } => *len,
+            CachedBytes::Pair { pins, .. } => *pins,
+            CachedBytes::Place => PLACE_BYTES,
         }
     }
 }
@@ -53,7 +53,7 @@ pub(crate) struct Cached {
     pub(crate) file: File,
     pub(crate) position: u64,
     pub(crate) len: u32,
-    pub(crate) held: Held,
+    pub(crate) held: CachedBytes,
 }
 
 impl Cached {
@@ -78,13 +78,13 @@ impl TailCache {
             .back()
             .is_some_and(|last| last.next < batch.base)
         {
-            // The leader that is followed has left offsets out.
+            // A follower has received an offset gap from its leader.
             self.clear();
         }
         if let Some(last) = self.batches.back() {
             let follows = last.next == batch.base
                 && (last.file != batch.file || last.end() == batch.position);
-            assert!(follows, "H1: {batch:?} after {last:?}");
+            assert!(follows, "contiguous batches: {batch:?} after {last:?}");
         }
         self.bytes += batch.held.charge();
         self.batches.push_back(batch);
@@ -152,7 +152,7 @@ impl TailCache {
             if batch.next > upto || (len > left && !(i == 0 && at_least_one)) {
                 break;
             }
-            if matches!(batch.held, Held::Place) && opened != Some(batch.file) {
+            if matches!(batch.held, CachedBytes::Place) && opened != Some(batch.file) {
                 if !is_open(batch) {
                     if i == 0 {
                         return None;
@@ -177,10 +177,10 @@ impl TailCache {
         for batch in &self.batches {
             charged += batch.held.charge();
             let follows = next.is_none_or(|next| next == batch.base);
-            assert!(follows, "H1: a hole in the cache");
+            assert!(follows, "contiguous batches: the cache has a gap");
             next = Some(batch.next);
         }
-        assert_eq!(charged, self.bytes, "H2: what the batches are charged");
+        assert_eq!(charged, self.bytes, "exact accounting: the charges add up");
     }
 }
 
@@ -194,12 +194,13 @@ enum Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    /// Starts a run with `batch`. A `Held::Pair` cannot be merged and goes directly to `parts`.
+    /// Starts a run with `batch`. A `CachedBytes::Pair` cannot be merged and goes directly to
+    /// `parts`.
     fn of(batch: &'a Cached, parts: &mut Parts) -> Run<'a> {
         match &batch.held {
-            Held::Shared { buffer, at, len } => Run::Shared(buffer, *at, at + len),
-            Held::Place => Run::Place(batch.file, batch.position, batch.end()),
-            Held::Pair { head, rest, .. } => {
+            CachedBytes::Shared { buffer, at, len } => Run::Shared(buffer, *at, at + len),
+            CachedBytes::Place => Run::Place(batch.file, batch.position, batch.end()),
+            CachedBytes::Pair { head, rest, .. } => {
                 parts.push(Part::Bytes(head.clone()));
                 parts.push(Part::Bytes(rest.clone()));
                 Run::None
@@ -210,13 +211,13 @@ impl<'a> Run<'a> {
     /// Extends the run with `batch` if it is adjacent, and returns whether it was.
     fn goes_on(&mut self, batch: &Cached) -> bool {
         match (self, &batch.held) {
-            (Run::Shared(run, _, end), Held::Shared { buffer, at, len })
+            (Run::Shared(run, _, end), CachedBytes::Shared { buffer, at, len })
                 if end == at && run.as_ptr() == buffer.as_ptr() =>
             {
                 *end += len;
                 true
             }
-            (Run::Place(file, _, end), Held::Place)
+            (Run::Place(file, _, end), CachedBytes::Place)
                 if *file == batch.file && *end == batch.position =>
             {
                 *end = batch.end();
@@ -233,7 +234,7 @@ impl<'a> Run<'a> {
             Run::Place(file, position, end) => parts.push(Part::File {
                 file,
                 position,
-                // A file's positions have 31 bits: a segment is rolled before they end.
+                // A segment is rolled before its positions exceed 31 bits.
                 length: (end - position) as u32,
             }),
         }

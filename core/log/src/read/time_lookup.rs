@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Offset, planted};
+use ottla_machine::{LeaderEpoch, Offset, plant};
 use ottla_record::{Batch, Compression, Malformed, TimestampType};
 
-use crate::limits::{noted, unpack_limit};
+use crate::limits::{decompression_limit, noted};
 use crate::read::{Located, batch_at, floor, locate_in, opened, walk};
 use crate::segments::{Certainty, Segment, newest_timestamp};
 use crate::{Absent, Blocks, Found, Log};
@@ -45,9 +45,7 @@ impl Log {
         self.readable()?;
         let mut newest = Vec::new();
         for segment in self.segments.values() {
-            let sealed = segment.end != self.written;
-            let forgotten = sealed && planted!(self.switch, "max-timestamp-of-active-segment-only");
-            if segment.end <= self.start || segment.size == 0 || forgotten {
+            if segment.end <= self.start || segment.size == 0 {
                 continue;
             }
             if segment.certainty < Certainty::Matched {
@@ -59,14 +57,14 @@ impl Log {
                 newest.push((segment, here));
             }
         }
-        // Of equal ones the first.
+        // The sort is stable, so the earliest segment wins a tie.
         newest.sort_by_key(|(_, here)| Reverse(here.timestamp));
         for (segment, here) in newest {
             let located = locate_in(blocks, segment, here.offset)?;
             let fits = |it: &Located| newest_timestamp(&it.header) == here.timestamp;
             let proved = segment.certainty == Certainty::Proved || segment.end == self.written;
             if !proved && !located.as_ref().is_some_and(fits) {
-                // A sealed segment's time index says what no batch says of itself.
+                // No batch has the timestamp in this sealed segment's time index, so rebuild it.
                 return Err(Absent::Cold(Offset(segment.base)));
             }
             let Some(located) = located.filter(|it| it.header.records_count > 0) else {
@@ -87,8 +85,9 @@ impl Log {
     ) -> Result<Option<Found>, Absent> {
         let opened = opened(segment)?;
         let start = u32::try_from(self.start.0 - segment.base).unwrap_or(0);
-        let floor_of = ts.saturating_add(i64::from(planted!(self.switch, "wrong-time-index")));
-        let relative = opened.times.floor(floor_of).max(start);
+        let indexed = opened.times.floor(ts);
+        plant!(self.switch, "wrong-time-index" => let indexed = opened.times.floor(ts.saturating_add(1)));
+        let relative = indexed.max(start);
         let mut position = floor(blocks, segment, opened, relative)?;
         loop {
             let located = walk(blocks, opened.file, segment, position, |header| {
@@ -100,7 +99,7 @@ impl Log {
             if let Some(found) = self.first_in(blocks, segment, &located, ts)? {
                 return Ok(Some(found));
             }
-            // Its header promised more than its records hold.
+            // The header's maximum timestamp was larger than that of any remaining record.
             position = located.position + located.header.size() as u64;
         }
     }
@@ -158,23 +157,27 @@ impl Log {
             return Ok(see((Offset(first), header.max_timestamp, epoch)).break_value());
         }
         let file = opened(segment)?.file;
-        let damaged =
-            |why: Malformed| Absent::Corrupt(format!("batch at {}: {why}", located.position));
+        let corrupt = |why: Malformed| {
+            Absent::Corrupt(format!(
+                "corrupt batch at position {}: {why}",
+                located.position
+            ))
+        };
         let mut kept = |offset: i64, timestamp: i64| match offset >= self.start.0 {
             true => see((Offset(offset), timestamp, epoch)),
             false => ControlFlow::Continue(()),
         };
-        let packed = header.compression().map_err(damaged)? != Compression::None;
+        let packed = header.compression().map_err(corrupt)? != Compression::None;
         let bytes = batch_at(blocks, file, located, packed)?;
         if packed {
             let mut times = bytes.as_chunks().0.iter().map(time);
             let seen = times.try_for_each(|(offset, timestamp)| kept(offset, timestamp));
             return Ok(seen.break_value());
         }
-        let batch = Batch::parse(&bytes).map_err(damaged)?;
-        let records = batch.stream(0).map_err(damaged)?;
+        let batch = Batch::parse(&bytes).map_err(corrupt)?;
+        let records = batch.stream(0).map_err(corrupt)?;
         let seen = records.each(|it| kept(header.offset_of(it), header.timestamp_of(it)));
-        seen.map_err(damaged)
+        seen.map_err(corrupt)
     }
 }
 
@@ -190,14 +193,14 @@ fn time(bytes: &[u8; TIME]) -> (i64, i64) {
 /// lookup by time needs.
 pub(crate) fn times(batch: Batch<'_>) -> Result<Bytes, Malformed> {
     let header = batch.header();
-    let limit = unpack_limit(header.size());
+    let limit = decompression_limit(header.size());
     let mut times = Vec::with_capacity(noted(header, limit, TIME)?);
     batch.stream(limit)?.each(|record| {
         times.extend(header.offset_of(record).to_be_bytes());
         times.extend(header.timestamp_of(record).to_be_bytes());
         ControlFlow::<()>::Continue(())
     })?;
-    // It will be held, and be charged what it is.
+    // Drop the spare capacity, because the cache charges only for the length.
     Ok(times.into_boxed_slice().into())
 }
 

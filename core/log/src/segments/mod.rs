@@ -2,10 +2,10 @@
 //! indexes.
 //!
 //! Invariants:
-//! - G1: `size` is the position of the next batch. Everything before it is complete, written
-//!   batches.
-//! - G2: a batch gets an index entry if more than the index interval has been appended since the
-//!   last entry. The first batch gets no entry.
+//! - Complete batches: `size` is the position of the next batch. Everything before it is complete,
+//!   written batches.
+//! - Index interval: a batch gets an index entry if more than the index interval has been appended
+//!   since the last entry. The first batch gets no entry.
 
 pub(crate) mod scan;
 pub(crate) mod warming;
@@ -75,7 +75,7 @@ pub(crate) struct Segment {
     /// Bytes since the last index entry.
     pub(crate) since: u64,
     /// The file position up to which disk space is preallocated.
-    pub(crate) granted: u64,
+    pub(crate) allocated: u64,
     pub(crate) opened: Option<Opened>,
 }
 
@@ -91,7 +91,7 @@ impl Segment {
             first_seen_ms: None,
             first_timestamp: None,
             since: 0,
-            granted: size,
+            allocated: size,
             opened: None,
         }
     }
@@ -138,7 +138,7 @@ impl Segment {
         if self.since > u64::from(interval) {
             let relative = (header.last_offset() - self.base) as u32;
             if let Some(opened) = &mut self.opened {
-                // G2: a segment is rolled before its offsets or positions leave 31 bits.
+                // A segment is rolled before its relative offsets or positions exceed 31 bits.
                 opened.index.push(relative, position as u32);
             }
             self.push_time();

@@ -2,8 +2,9 @@
 //! requests chunks of the file, reading at most one chunk ahead, and yields complete batches.
 //!
 //! Invariants:
-//! - S1: `position` is the start of the next batch. All earlier batches have been yielded.
-//! - S2: the cursor holds at most two chunks and one batch.
+//! - Batch boundary: `position` is the start of the next batch. All earlier batches have been
+//!   yielded.
+//! - Bounded read-ahead: the cursor holds at most two chunks and one batch.
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{File, Switch};
@@ -99,7 +100,7 @@ impl Scan {
     /// Supplies the result of a read. A short read means that the file ends there.
     pub fn feed(&mut self, bytes: Bytes) {
         let have = self.position + self.carry.len() as u64 + bytes.len() as u64;
-        assert!(self.reading, "S2: a chunk that was asked for");
+        assert!(self.reading, "bounded read-ahead: the chunk was requested");
         self.reading = false;
         self.waiting = false;
         if have < self.asked {
@@ -109,7 +110,10 @@ impl Scan {
         if self.carry.is_empty() {
             self.carry = bytes;
         } else {
-            assert!(self.ahead.is_none(), "S2: one chunk ahead");
+            assert!(
+                self.ahead.is_none(),
+                "bounded read-ahead: at most one chunk is buffered"
+            );
             self.ahead = Some(bytes);
         }
     }
@@ -175,7 +179,7 @@ impl Scan {
             self.carry = more;
             return;
         }
-        // A batch of many chunks grows in place: nobody else holds the joined buffer.
+        // A batch that spans many chunks grows in place, because the joined buffer is not shared.
         let mut joined = match std::mem::take(&mut self.carry).try_into_mut() {
             Ok(joined) => joined,
             Err(carry) => {

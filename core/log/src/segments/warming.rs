@@ -7,11 +7,11 @@
 //! ```
 //!
 //! Invariants:
-//! - W1: an offset index is trusted if it is strictly increasing, stays within the file, and its
-//!   last entry points to the expected batch.
-//! - W2: the time index of a non-empty segment must reach the timestamp of the last indexed batch;
-//!   otherwise it is considered truncated. A segment without timestamps is therefore scanned every
-//!   time it is warmed.
+//! - Valid offset index: an offset index is trusted if it is strictly increasing, stays within the
+//!   file, and its last entry points to the expected batch.
+//! - Valid time index: the time index of a non-empty segment must reach the timestamp of the last
+//!   indexed batch; otherwise it is considered truncated. A segment without timestamps is therefore
+//!   scanned every time it is warmed.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ use ottla_record::{HEADER_LEN, Header};
 
 use crate::disk::file_names::name;
 use crate::disk::load::{Load, Loading};
-use crate::disk::ops::{Ops, Waiting};
+use crate::disk::ops::{Ops, PendingOp};
 use crate::indexes::OffsetIndex;
 use crate::indexes::TimeIndex;
 use crate::limits::{SLICE_BYTES, WARM_SEGMENTS};
@@ -29,7 +29,7 @@ use crate::segments::{Certainty, Newest, Opened, Segment, newest_timestamp};
 use crate::{Log, LogEvent, LogPhase};
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum WarmingStage {
     Opening,
     Index(Load),
     Times(Load),
@@ -41,7 +41,7 @@ enum Stage {
 #[derive(Clone, Debug)]
 pub(crate) struct Warming {
     base: i64,
-    stage: Stage,
+    stage: WarmingStage,
     opened: Opened,
 }
 
@@ -52,12 +52,12 @@ impl Warming {
 
     pub(crate) fn owns(&self, seq: u64) -> bool {
         match &self.stage {
-            Stage::Index(load) | Stage::Times(load) => load.owns(seq),
-            Stage::Opening | Stage::Last | Stage::Scanning(_) => false,
+            WarmingStage::Index(load) | WarmingStage::Times(load) => load.owns(seq),
+            WarmingStage::Opening | WarmingStage::Last | WarmingStage::Scanning(_) => false,
         }
     }
 
-    /// Checks W1 and W2 against the header that the last index entry points to.
+    /// Checks both indexes against the header that the last offset index entry points to.
     fn fits(&self, header: &Header) -> bool {
         let (entry, newest) = (self.opened.index.last(), self.opened.times.last());
         entry.is_some_and(|(last, _)| header.last_offset() == self.base + i64::from(last))
@@ -66,16 +66,16 @@ impl Warming {
 
     /// Whether `settle` has a slice to scan.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(&self.stage, Stage::Scanning(scanning) if scanning.0.is_ready())
+        matches!(&self.stage, WarmingStage::Scanning(scanning) if scanning.0.is_ready())
     }
 
     /// Cancels warming because the files are being removed. Returns the segment's file, if it is
     /// open.
     pub(crate) fn abandon(self, ops: &mut Ops, fx: &mut impl Emit) -> Option<File> {
         match self.stage {
-            Stage::Opening => return None,
-            Stage::Index(load) | Stage::Times(load) => ops.wait_for(load.abandon(fx)),
-            Stage::Last | Stage::Scanning(_) => {}
+            WarmingStage::Opening => return None,
+            WarmingStage::Index(load) | WarmingStage::Times(load) => ops.wait_for(load.abandon(fx)),
+            WarmingStage::Last | WarmingStage::Scanning(_) => {}
         }
         Some(self.opened.file)
     }
@@ -88,7 +88,7 @@ pub(crate) struct SealedSegments {
     /// The base offsets of the open segments, in the order in which they were opened.
     pub(crate) open: VecDeque<i64>,
     /// Segments that were being replaced when a reader needed them. Those readers must retry.
-    pub(crate) ask_again: Vec<i64>,
+    pub(crate) retry_readers: Vec<i64>,
 }
 
 impl Log {
@@ -96,12 +96,12 @@ impl Log {
     /// rebuilds its indexes instead. `base` comes from [`crate::Absent::Cold`].
     pub fn warm(&mut self, base: Offset, fx: &mut impl Emit) {
         let base = base.0;
-        let under_way = self
+        let in_flight = self
             .sealed
             .loading
             .iter()
             .any(|warming| warming.base == base);
-        if self.phase != LogPhase::Open || under_way {
+        if self.phase != LogPhase::Open || in_flight {
             return;
         }
         if self.defer_warming(base) {
@@ -117,7 +117,7 @@ impl Log {
         let file = self.new_file();
         self.sealed.loading.push(Warming {
             base,
-            stage: Stage::Opening,
+            stage: WarmingStage::Opening,
             opened: Opened {
                 file,
                 index: OffsetIndex::default(),
@@ -130,14 +130,14 @@ impl Log {
             file,
             mode: Mode::Read,
         };
-        self.ops.issue(Waiting::Warming(base), op, fx);
+        self.ops.issue(PendingOp::Warming(base), op, fx);
     }
 
     fn rebuild_index(&mut self, base: i64, size: u64, opened: Opened, fx: &mut impl Emit) {
         sometimes!(fx, "the index of an open segment was rebuilt");
         let mut warming = Warming {
             base,
-            stage: Stage::Opening,
+            stage: WarmingStage::Opening,
             opened,
         };
         self.begin_scan(&mut warming, size, fx);
@@ -155,25 +155,28 @@ impl Log {
         let mut warming = self.sealed.loading.swap_remove(at);
         let base = warming.base;
         let Some(size) = self.segments.get(&base).map(|segment| segment.size) else {
-            // Retention was faster.
+            // Retention has deleted the segment.
             return self.leave_warming(warming, result, fx);
         };
         match (&mut warming.stage, result) {
-            (Stage::Opening, Err(Fault::Full | Fault::Busy)) => {
+            (WarmingStage::Opening, Err(Fault::Full | Fault::Busy)) => {
                 sometimes!(fx, "an old segment could not be opened yet");
-                // Its readers ask again.
+                // Let the readers retry.
                 return out.push(LogEvent::Warm(Offset(base)));
             }
-            (Stage::Opening | Stage::Last | Stage::Scanning(_), Err(fault)) => {
+            (
+                WarmingStage::Opening | WarmingStage::Last | WarmingStage::Scanning(_),
+                Err(fault),
+            ) => {
                 return self.offline(fault, "reading a segment", out);
             }
-            (Stage::Opening, Ok(_)) => {
-                warming.stage = Stage::Index(self.load_index(base, "index", size, fx));
+            (WarmingStage::Opening, Ok(_)) => {
+                warming.stage = WarmingStage::Index(self.load_index(base, "index", size, fx));
             }
-            (Stage::Index(_) | Stage::Times(_), result) => {
+            (WarmingStage::Index(_) | WarmingStage::Times(_), result) => {
                 return self.on_index_loaded(warming, size, result, fx, out);
             }
-            (Stage::Last, Ok(output)) => {
+            (WarmingStage::Last, Ok(output)) => {
                 let header = match output {
                     DiskOutput::Read(bytes) => Header::parse(&bytes).ok(),
                     _ => None,
@@ -183,7 +186,7 @@ impl Log {
                 }
                 self.begin_scan(&mut warming, size, fx);
             }
-            (Stage::Scanning(scanning), Ok(output)) => {
+            (WarmingStage::Scanning(scanning), Ok(output)) => {
                 if let DiskOutput::Read(bytes) = output {
                     scanning.0.feed(bytes);
                 }
@@ -199,15 +202,16 @@ impl Log {
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
     ) {
-        let opened = result.is_ok() || !matches!(warming.stage, Stage::Opening);
-        if let Stage::Index(load) | Stage::Times(load) = &mut warming.stage {
+        let opened = result.is_ok() || !matches!(warming.stage, WarmingStage::Opening);
+        if let WarmingStage::Index(load) | WarmingStage::Times(load) = &mut warming.stage {
             load.on_done(result, fx);
         }
         let file = warming.opened.file;
         warming.abandon(&mut self.ops, fx);
         if opened {
             let op = DiskOp::Close(file);
-            self.ops.issue(Waiting::Aside("a removed segment"), op, fx);
+            self.ops
+                .issue(PendingOp::Background("closing a deleted segment"), op, fx);
         }
     }
 
@@ -220,7 +224,7 @@ impl Log {
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
-        let (Stage::Index(load) | Stage::Times(load)) = &mut warming.stage else {
+        let (WarmingStage::Index(load) | WarmingStage::Times(load)) = &mut warming.stage else {
             return;
         };
         let bytes = match load.on_done(result, fx) {
@@ -232,21 +236,23 @@ impl Log {
             Loading::TooLong(_) | Loading::Failed(_) => None,
         };
         let base = warming.base;
-        if matches!(warming.stage, Stage::Index(_)) {
+        if matches!(warming.stage, WarmingStage::Index(_)) {
             match bytes.and_then(|bytes| OffsetIndex::parse(&bytes, size)) {
                 Some(index) => {
                     warming.opened.index = index;
-                    warming.stage = Stage::Times(self.load_index(base, "timeindex", size, fx));
+                    warming.stage =
+                        WarmingStage::Times(self.load_index(base, "timeindex", size, fx));
                 }
                 None => {
-                    sometimes!(fx, "an old segment had no index that fits");
+                    sometimes!(fx, "a sealed segment had no valid index");
                     self.begin_scan(&mut warming, size, fx);
                 }
             }
             return self.sealed.loading.push(warming);
         }
         let times = bytes.and_then(|bytes| TimeIndex::parse(&bytes));
-        let times = times.filter(|times| size == 0 || times.last().is_some()); // W2
+        // A non-empty segment must have a time index entry.
+        let times = times.filter(|times| size == 0 || times.last().is_some());
         match (times, warming.opened.index.last()) {
             (None, _) => self.begin_scan(&mut warming, size, fx),
             (Some(times), None) => {
@@ -255,20 +261,20 @@ impl Log {
             }
             (Some(times), Some((_, position))) => {
                 warming.opened.times = times;
-                warming.stage = Stage::Last;
+                warming.stage = WarmingStage::Last;
                 let op = DiskOp::Read {
                     file: warming.opened.file,
                     at: u64::from(position),
                     len: HEADER_LEN as u32,
                 };
-                self.ops.issue(Waiting::Warming(base), op, fx);
+                self.ops.issue(PendingOp::Warming(base), op, fx);
             }
         }
         self.sealed.loading.push(warming);
     }
 
     fn load_index(&mut self, base: i64, suffix: &str, size: u64, fx: &mut impl Emit) -> Load {
-        // A batch has 61 bytes and at most one entry of 12.
+        // A batch has at least 61 bytes and at most one index entry, of at most 12 bytes.
         let limit = u32::try_from(size / 4).unwrap_or(u32::MAX).max(1 << 16);
         let first = self.ops.reserve(Load::SEQS);
         let owner = self.ops.owner();
@@ -287,21 +293,21 @@ impl Log {
     fn begin_scan(&mut self, warming: &mut Warming, size: u64, fx: &mut impl Emit) {
         self.note(
             Level::Info,
-            &format!("the indexes of segment {} are rebuilt", warming.base),
+            &format!("rebuilding the indexes of segment {}", warming.base),
             fx,
         );
         let file = warming.opened.file;
         let mut scan = Scan::new(file, 0, size, self.switch);
         self.ask_warming(warming.base, &mut scan, fx);
         let segment = Segment::empty(warming.base, file);
-        warming.stage = Stage::Scanning(Box::new((scan, segment)));
+        warming.stage = WarmingStage::Scanning(Box::new((scan, segment)));
     }
 
     fn ask_warming(&mut self, base: i64, scan: &mut Scan, fx: &mut impl Emit) {
         if let Some((at, len)) = scan.ask() {
             let file = scan.file();
             let op = DiskOp::Read { file, at, len };
-            self.ops.issue(Waiting::Warming(base), op, fx);
+            self.ops.issue(PendingOp::Warming(base), op, fx);
         }
     }
 
@@ -311,7 +317,7 @@ impl Log {
             return;
         };
         let mut warming = self.sealed.loading.swap_remove(at);
-        let Stage::Scanning(mut scanning) = warming.stage else {
+        let WarmingStage::Scanning(mut scanning) = warming.stage else {
             return;
         };
         let (scan, segment) = scanning.as_mut();
@@ -330,18 +336,18 @@ impl Log {
                     segment.add(&header, self.config.index_interval_bytes);
                 }
                 Scanned::Wait => break false,
-                // Whatever comes after is not indexed, and so not found; it is not touched either.
+                // Any data after an invalid batch is left unchanged but is not indexed.
                 Scanned::Batch { .. } | Scanned::End | Scanned::Torn { .. } => break true,
             }
         };
         self.ask_warming(warming.base, scan, fx);
         if !ended {
-            warming.stage = Stage::Scanning(scanning);
+            warming.stage = WarmingStage::Scanning(scanning);
             return self.sealed.loading.push(warming);
         }
         let (scan, mut segment) = *scanning;
         segment.push_time();
-        warming.stage = Stage::Last;
+        warming.stage = WarmingStage::Last;
         self.on_rebuilt(warming, segment, scan.end(), fx, out);
     }
 
@@ -438,7 +444,7 @@ impl Log {
         let durable = self.sealed.open.iter().copied().filter(durable);
         let durable: Vec<i64> = durable.collect();
         let surplus = durable.len().saturating_sub(WARM_SEGMENTS.of(self.switch));
-        sometimes!(fx, "a log had more segments open than it keeps", if surplus > 0);
+        sometimes!(fx, "a log had too many open segments", if surplus > 0);
         for base in &durable[..surplus] {
             self.sealed.open.retain(|warm| warm != base);
             let opened = self.segments.get_mut(base).and_then(|s| s.opened.take());
@@ -450,6 +456,7 @@ impl Log {
     /// outlives its readers.
     pub fn close(&mut self, file: File, fx: &mut impl Emit) {
         let op = DiskOp::Close(file);
-        self.ops.issue(Waiting::Aside("a segment's file"), op, fx);
+        self.ops
+            .issue(PendingOp::Background("closing a segment"), op, fx);
     }
 }

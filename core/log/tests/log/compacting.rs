@@ -388,7 +388,7 @@ fn a_full_disk_or_damage_leaves_the_log_as_it_is() {
     model.world.run();
     let (_, note) = &model.world.fx.notes[notes];
     assert!(
-        note.contains("segment 0 is damaged") && note.contains("checksum"),
+        note.contains("segment 0 is corrupt") && note.contains("CRC mismatch"),
         "{note}"
     );
     assert_eq!(model.world.log.cleaned(), Offset(0));
@@ -420,7 +420,7 @@ fn a_batch_that_lies_about_its_place_supersedes_nothing() {
             .clean(world.now, 1 << 20, Deletions::Expire, &mut world.fx);
         world.run();
         let (_, note) = &world.fx.notes[notes];
-        assert!(note.contains("not of this place"), "{note}");
+        assert!(note.contains("out of order or out of range"), "{note}");
         assert_eq!(world.log.cleaned(), Offset(0));
     }
 }

@@ -423,8 +423,9 @@ fn a_batch_whose_offset_was_harmed_does_not_cost_those_behind_it() {
         let mut world = World::over(disk.clone(), settings.clone(), recover, 1);
         world.run();
         assert_eq!(world.log.phase(), LogPhase::Corrupt);
-        let said =
-            format!("at {fourth}: the batch there says offset 1048579, but it follows offset 2");
+        let said = format!(
+            "{fourth}: the batch there has base offset 1048579, but it is between offset 2"
+        );
         assert!(
             matches!(world.events.last(), Some(LogEvent::Corrupt(why)) if why.contains(&said)),
             "{:?}",
@@ -609,7 +610,7 @@ fn recovery_from_arbitrary_bytes_ends_with_a_log() {
         world.run();
         // One number that is damaged in whole batches is told, not cut off.
         if let Some(LogEvent::Corrupt(why)) = world.events.last() {
-            assert!(why.contains("write the right offset"), "{why}");
+            assert!(why.contains("write the correct offset"), "{why}");
             damaged += 1;
             continue;
         }
@@ -707,7 +708,7 @@ fn a_missing_end_that_had_been_durable_is_refused() {
         let mut world = World::over(disk.clone(), config(), recover, 1);
         world.run();
         let told = world.events.last();
-        assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("reached 30")));
+        assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("up to offset 30")));
         // Who says that it may be cut has what is left.
         let recover = Start::Recover {
             from: Offset(0),

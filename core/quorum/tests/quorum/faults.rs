@@ -60,7 +60,7 @@ fn after_a_failed_sync_nothing_is_told_although_the_next_would_succeed() {
         world.run();
         let why = world.offline.clone().expect("offline");
         assert!(
-            why.contains("sync") && why.contains("the disk failed: check it"),
+            why.contains("sync") && why.contains("disk I/O failed"),
             "{why}"
         );
         assert_eq!(world.committed.len(), before, "seed {seed}");

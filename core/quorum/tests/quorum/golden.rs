@@ -176,7 +176,7 @@ fn a_bit_that_flipped_below_a_later_epoch_is_refused_and_nothing_is_cut_off() {
         world.run();
         let why = world.offline.clone().expect("it cannot lead");
         assert!(
-            why.contains("a later epoch begins at") && why.contains("restore"),
+            why.contains("a later epoch starts at") && why.contains("Restore"),
             "{why}"
         );
         assert_eq!(world.disk.bytes(&path).expect("there"), damaged);

@@ -19,8 +19,8 @@ impl Opening {
     }
 
     /// Whether a batch with a checksum mismatch stays in the log; see
-    /// [`crate::LogConfig::keeps_corrupt_batches`]. The batch must have been durable and have valid offsets
-    /// for its position.
+    /// [`crate::LogConfig::keeps_corrupt_batches`]. The batch must have been durable and have valid
+    /// offsets for its position.
     pub(crate) fn keeps_corrupt_batches(&self, scanning: &SegmentScan, header: &Header) -> bool {
         self.log.config.keeps_corrupt_batches
             && !scanning.resumed
@@ -30,7 +30,7 @@ impl Opening {
 
     /// Skips a corrupt batch that stays in the log. It occupies its offsets, but does not affect
     /// leader epochs or producer state.
-    pub(crate) fn pass_over(&mut self, scanning: &mut SegmentScan, header: &Header) {
+    pub(crate) fn skip_corrupt_batch(&mut self, scanning: &mut SegmentScan, header: &Header) {
         if !scanning.validated {
             return;
         }
