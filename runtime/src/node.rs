@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use ottla_broker::config::ListenerAddress;
 use ottla_broker::limits::END_OFFSETS_WAIT_MS;
-use ottla_broker::{Broker, BrokerCommand, BrokerReply, Cause, StartBroker};
+use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
 use ottla_io::{
     CommandSender, DiskFaults, Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles,
     NetworkFaults, RealFiles, Setup, tcp,
@@ -407,14 +407,14 @@ impl Node {
         }))
     }
 
-    fn ended(&self, cause: Cause, served: bool) -> Result<Stopped, Failure> {
+    fn ended(&self, cause: StopReason, served: bool) -> Result<Stopped, Failure> {
         match cause {
-            Cause::Asked { clean: true } => Ok(Stopped::Clean),
-            Cause::Asked { clean: false } => Ok(Stopped::Unclean),
-            Cause::Offline(message) => Err(Failure::Broken(message)),
-            Cause::Refused(message) if served => Err(Failure::Broken(message)),
+            StopReason::Requested { clean: true } => Ok(Stopped::Clean),
+            StopReason::Requested { clean: false } => Ok(Stopped::Unclean),
+            StopReason::Offline(message) => Err(Failure::Broken(message)),
+            StopReason::Refused(message) if served => Err(Failure::Broken(message)),
             // Before the node serves clients, only the contents of the disk can cause this.
-            Cause::Refused(message) => Err(Failure::Misuse(match self.data.first() {
+            StopReason::Refused(message) => Err(Failure::Misuse(match self.data.first() {
                 Some(claim) => format!("data directory {}: {message}", claim.path.display()),
                 None => message,
             })),

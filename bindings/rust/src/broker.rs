@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
 use std::time::{Duration, Instant};
 
-use ottla_broker::{BrokerCommand, SPARED_CLIENT};
+use ottla_broker::{BrokerCommand, FAULT_EXEMPT_CLIENT_ID};
 use ottla_io::{NetworkFaults, Port};
 
 use crate::baseline::{Baseline, Inventory};
@@ -175,7 +175,8 @@ impl Broker {
             let listeners = first..member.configuration.listeners.client.len();
             let found = member.look(move |broker| {
                 broker.connections().any(|(listener, client_id)| {
-                    listeners.contains(&usize::from(listener)) && client_id != SPARED_CLIENT
+                    listeners.contains(&usize::from(listener))
+                        && client_id != FAULT_EXEMPT_CLIENT_ID
                 })
             })?;
             if found {

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_broker::SPARED_CLIENT;
+use ottla_broker::FAULT_EXEMPT_CLIENT_ID;
 use ottla_protocol::{ApiKey, Reader, ResponseHeader};
 
 use crate::error::{Error, ErrorKind};
@@ -46,7 +46,7 @@ impl Clients {
 
     /// Asks the broker; the body of its answer.
     pub(crate) fn ask(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
-        let frame = ottla_protocol::request(key, version, 0, Some(SPARED_CLIENT), body)
+        let frame = ottla_protocol::request(key, version, 0, Some(FAULT_EXEMPT_CLIENT_ID), body)
             .map_err(|error| Error::invalid(format!("cannot encode the {key} request: {error}")))?;
         let failed = |error: io::Error| match error.kind() {
             Io::WouldBlock | Io::TimedOut => {

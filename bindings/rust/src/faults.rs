@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ottla_broker::{BrokerCommand, Harm, RequestFault};
+use ottla_broker::{BrokerCommand, FaultAction, RequestFault};
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::broker::Broker;
@@ -75,18 +75,18 @@ impl Broker {
                 "error must be a Kafka error name such as NOT_LEADER_OR_FOLLOWER, not {error:?}"
             ))
         })?;
-        self.harm(Harm::Refuse(*code), api, requests)
+        self.inject(FaultAction::Reject(*code), api, requests)
     }
 
     /// Delays requests before handling them.
     pub fn delay(&self, api: &str, by: Duration, requests: Requests) -> Result<(), Error> {
-        self.harm(Harm::Delay(by), api, requests)
+        self.inject(FaultAction::Delay(by), api, requests)
     }
 
     /// Handles requests, then closes the connection instead of responding. A retry that is not
     /// idempotent takes effect twice.
     pub fn lose_answer(&self, api: &str, requests: Requests) -> Result<(), Error> {
-        self.harm(Harm::LoseAnswer, api, requests)
+        self.inject(FaultAction::DropResponse, api, requests)
     }
 
     /// Closes the connections of clients with this `client.id`. They can reconnect.
@@ -176,14 +176,14 @@ impl Broker {
         members.try_for_each(|member| member.set_paused(paused))
     }
 
-    fn harm(&self, harm: Harm, api: &str, requests: Requests) -> Result<(), Error> {
+    fn inject(&self, action: FaultAction, api: &str, requests: Requests) -> Result<(), Error> {
         let key = ApiKey::ALL.iter().find(|key| is_called(key.name(), api));
         if key.is_none() && api != "*" {
             return Err(Error::invalid(format!(
                 "api must be a Kafka API name such as Produce, or * for all, not {api:?}"
             )));
         }
-        let mut fault = RequestFault::new(harm);
+        let mut fault = RequestFault::new(action);
         fault.api = key.copied();
         fault.times = requests.times;
         fault.topic = requests.topic;

@@ -47,10 +47,10 @@ mod tests;
 mod waiter;
 
 pub use boot::{MetaProperties, clean_shutdown};
-pub use messages::{BrokerCommand, BrokerReply, Cause, QuorumSettings, StartBroker};
+pub use messages::{BrokerCommand, BrokerReply, QuorumSettings, StartBroker, StopReason};
 pub use metadata_node::MetadataLogView;
 pub use node::Broker;
 pub use ottla_log::{LogPhase, ProducerView};
 pub use ottla_shard::{LOGS, PartitionId, ReplicaView};
 pub use quorum_view::{QuorumNode, QuorumReplica, QuorumView};
-pub use request_faults::{Harm, RequestFault, SPARED_CLIENT};
+pub use request_faults::{FAULT_EXEMPT_CLIENT_ID, FaultAction, RequestFault};

@@ -60,14 +60,14 @@ pub enum BrokerReply {
     /// Clients are served.
     Ready,
     /// It has ended; nothing comes after this.
-    Stopped(Cause),
+    Stopped(StopReason),
 }
 
 /// Why a broker has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum StopReason {
     /// A requested shutdown. `clean` means that the next start may trust the files.
-    Asked {
+    Requested {
         /// Whether all was written and marked in time.
         clean: bool,
     },

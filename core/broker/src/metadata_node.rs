@@ -153,8 +153,8 @@ impl MetadataNode {
             ..MetadataNode::log_settings(&settings.statics)
         };
         let mut quorum = Quorum::new(identity, place, log);
-        if settings.quorum.among_others() {
-            quorum = quorum.among(settings.quorum.clone(), rng.child(2));
+        if settings.quorum.is_multi_node() {
+            quorum = quorum.with_peers(settings.quorum.clone(), rng.child(2));
         }
         quorum.start(fx);
         let view = ControllerView {

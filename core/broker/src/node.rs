@@ -29,7 +29,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ottla_channel::Connections;
+use ottla_channel::ConnectionIds;
 use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
@@ -46,7 +46,7 @@ use crate::boot::founding::Founding;
 use crate::boot::{BOOT, Boot};
 use crate::failure_detector::FailureDetector;
 use crate::front::Front;
-use crate::messages::{BrokerCommand, BrokerReply, Cause, StartBroker};
+use crate::messages::{BrokerCommand, BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
 use crate::metrics::end_offsets::EndOffsets;
 use crate::peers::Peers;
@@ -180,9 +180,9 @@ impl Broker {
                 }
             }
             MetadataNodeEvent::Closed => self.on_closed(fx),
-            MetadataNodeEvent::Refused(why) => self.end(Cause::Refused(why), fx),
+            MetadataNodeEvent::Refused(why) => self.end(StopReason::Refused(why), fx),
             MetadataNodeEvent::Warning(text) => fx.note(Level::Warn, text),
-            MetadataNodeEvent::Offline(why) => self.end(Cause::Offline(why), fx),
+            MetadataNodeEvent::Offline(why) => self.end(StopReason::Offline(why), fx),
             MetadataNodeEvent::Ask(to, call) => self.peers_mut().ask(now, &to, call),
             MetadataNodeEvent::Leading => {
                 self.front_mut().context.controller_is_elsewhere = false;
@@ -239,7 +239,7 @@ impl Broker {
                 fx.note(Level::Error, text);
                 self.metadata_node_mut().fail(now, id, fx);
             }
-            _ => self.end(Cause::Offline(why), fx),
+            _ => self.end(StopReason::Offline(why), fx),
         }
     }
 
@@ -432,7 +432,7 @@ impl Machine for Broker {
     fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if self.stop_by.is_some_and(|by| by <= now.mono) {
             sometimes!(fx, "a stop ran out of time");
-            self.end(Cause::Asked { clean: false }, fx);
+            self.end(StopReason::Requested { clean: false }, fx);
         }
         if matches!(self.life, Life::Ended) {
             return;
@@ -518,7 +518,7 @@ fn is_peers(event: &Event<Broker>) -> bool {
         Event::Opened(conn, _)
         | Event::Received(conn, _)
         | Event::Sent(conn, _)
-        | Event::Closed(conn, _) => Connections::is_own(*conn),
+        | Event::Closed(conn, _) => ConnectionIds::is_outgoing(*conn),
         Event::Command(_) | Event::Done(..) => false,
     }
 }

@@ -24,7 +24,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings, Versions};
+use ottla_channel::{
+    Channel, ChannelSettings, Completed, ConnectionIds, Failure, OutboundRequest, Versions,
+};
 use ottla_controller::{Request, Response};
 use ottla_machine::{
     CloseReason, Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Ticket, Time,
@@ -101,7 +103,7 @@ struct Said {
     fetches: FetchSettings,
 }
 
-impl Call for Said {
+impl OutboundRequest for Said {
     fn key(&self) -> ApiKey {
         match &self.what {
             PeerCall::Raft(_, request) => raft::key(request),
@@ -152,7 +154,7 @@ impl Call for Said {
         }
     }
 
-    fn patience_ms(&self) -> i64 {
+    fn timeout_ms(&self) -> i64 {
         match &self.what {
             PeerCall::Raft(_, PeerRequest::Fetch { max_wait_ms, .. }) => {
                 limits::RAFT_PATIENCE_MS + i64::from(*max_wait_ms)
@@ -192,8 +194,8 @@ pub(crate) struct Peers {
     unsupported: BTreeSet<(Endpoint, i16)>,
     /// The number of channels that have been created.
     created: u64,
-    names: Connections,
-    ended: Vec<Ended<Said>>,
+    names: ConnectionIds,
+    ended: Vec<Completed<Said>>,
     rng: Rng,
     /// Spoken to since the last settle.
     stirred: bool,
@@ -216,7 +218,7 @@ impl Peers {
             by_conn: BTreeMap::new(),
             unsupported: BTreeSet::new(),
             created: 0,
-            names: Connections::default(),
+            names: ConnectionIds::default(),
             ended: Vec::new(),
             rng,
             stirred: false,
@@ -231,7 +233,7 @@ impl Peers {
     /// Asks the node that listens there; it is sent when the turn ends.
     pub fn ask(&mut self, now: Now, to: &Endpoint, what: PeerCall) {
         let lane = Lane::of(&what);
-        let settings = || Settings {
+        let settings = || ChannelSettings {
             to: to.clone(),
             client_id: match lane {
                 Lane::Probes => PROBE_CLIENT.into(),
@@ -306,7 +308,7 @@ impl Peers {
 
     /// The next call that has ended.
     pub fn answered(&mut self, fx: &mut impl Emit) -> Option<PeerAnswered> {
-        let Ended { call, result } = self.ended.pop()?;
+        let Completed { call, result } = self.ended.pop()?;
         if let Err(Failure::Unsupported { offered }) = result {
             if let PeerCall::Raft(number, request) = &call.what
                 && let Some(response) = raft::without_pre_vote(request, offered)
@@ -399,7 +401,7 @@ impl Peers {
         self.stirred = false;
         for (key, channel) in &mut self.channels {
             let before = channel.conn();
-            channel.work(now, &mut self.names, fx, &mut self.ended);
+            channel.poll(now, &mut self.names, fx, &mut self.ended);
             if let Some(conn) = channel.conn().filter(|conn| Some(*conn) != before) {
                 self.by_conn.insert(conn, key.clone());
             }

@@ -6,7 +6,7 @@
 
 use ottla_machine::Time;
 use ottla_protocol::ErrorCode;
-use ottla_quorum::{PeerAnswer, PeerResponse, QuorumSettings};
+use ottla_quorum::{PeerResponse, QuorumSettings, ResponseBody};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QuorumContact {
@@ -38,7 +38,7 @@ impl QuorumContact {
     pub fn on_response(&mut self, now: Time, response: &PeerResponse) {
         let is_fetch = matches!(
             response.body,
-            PeerAnswer::Fetch { .. } | PeerAnswer::FetchSnapshot { .. }
+            ResponseBody::Fetch { .. } | ResponseBody::FetchSnapshot { .. }
         );
         if is_fetch && response.error == ErrorCode::None {
             self.expires = Some(now.after_ms(self.follower_grace_ms));

@@ -23,7 +23,7 @@ use crate::pending_request::{Call, Home};
 use crate::request_context::RequestContext;
 
 /// The client id whose requests never fail: the owner's own.
-pub const SPARED_CLIENT: &str = "ottla-embedded";
+pub const FAULT_EXEMPT_CLIENT_ID: &str = "ottla-embedded";
 
 /// Errors of a whole fetch, not of its partitions.
 const OF_SESSIONS: [ErrorCode; 3] = [
@@ -34,20 +34,20 @@ const OF_SESSIONS: [ErrorCode; 3] = [
 
 /// What happens to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
+pub enum FaultAction {
     /// It is not done, and this is the answer.
-    Refuse(ErrorCode),
+    Reject(ErrorCode),
     /// It is begun so much later.
     Delay(Duration),
     /// It is done, but instead of an answer the connection ends.
-    LoseAnswer,
+    DropResponse,
 }
 
 /// What happens to some of the requests that come.
 #[derive(Clone, Debug)]
 pub struct RequestFault {
     /// What happens to them.
-    pub harm: Harm,
+    pub action: FaultAction,
     /// To those of this API; none: to those of every API.
     pub api: Option<ApiKey>,
     /// To those of this client id.
@@ -68,9 +68,9 @@ type WithTopics = fn(ApiKey, i16, &[u8], &dyn Fn(&str, Uuid) -> bool) -> Option<
 
 impl RequestFault {
     /// It happens to every request.
-    pub fn new(harm: Harm) -> RequestFault {
+    pub fn new(action: FaultAction) -> RequestFault {
         RequestFault {
-            harm,
+            action,
             api: None,
             client_id: None,
             topic: None,
@@ -209,7 +209,7 @@ impl RequestFaults {
     /// A request has come.
     pub fn meet(&mut self, now: Now, context: &mut RequestContext, call: Call) -> Fate {
         let client_id = client_id(&call);
-        if client_id == SPARED_CLIENT || client_id == PROBE_CLIENT {
+        if client_id == FAULT_EXEMPT_CLIENT_ID || client_id == PROBE_CLIENT {
             return Fate::Done(call);
         }
         if self.is_meant(&call, &client_id) && is_incremental(&call) {
@@ -221,22 +221,22 @@ impl RequestFaults {
             return Fate::Done(call);
         };
         let fault = self.faults[at].clone();
-        let fate = match fault.harm {
-            Harm::Refuse(_) if is_silent(&call) => Fate::Answered(call.home, Reply::Close),
-            Harm::Refuse(code) => match fault.refuse_part(context, &call, code) {
+        let fate = match fault.action {
+            FaultAction::Reject(_) if is_silent(&call) => Fate::Answered(call.home, Reply::Close),
+            FaultAction::Reject(code) => match fault.refuse_part(context, &call, code) {
                 Some(rest) => Fate::Done(rest),
                 None => match fault.refuse(context, &call, code) {
                     Some(reply) => Fate::Answered(call.home, reply),
                     None => return Fate::Done(call),
                 },
             },
-            Harm::Delay(time) => {
+            FaultAction::Delay(time) => {
                 self.delays += 1;
                 self.delayed
                     .insert((now.mono.after(time), self.delays), call);
                 Fate::Delayed
             }
-            Harm::LoseAnswer => Fate::Done(Call {
+            FaultAction::DropResponse => Fate::Done(Call {
                 home: call.home.unheard(),
                 ..call
             }),
@@ -253,7 +253,7 @@ impl RequestFaults {
     /// Whether a fetch may be refused. One of a session names only what has changed; told that its session is gone, the client names all.
     fn is_meant(&self, call: &Call, client_id: &str) -> bool {
         let means = |fault: &RequestFault| {
-            matches!(fault.harm, Harm::Refuse(_))
+            matches!(fault.action, FaultAction::Reject(_))
                 && fault.api.is_none_or(|api| api == ApiKey::Fetch)
                 && fault.client_id.as_ref().is_none_or(|id| id == client_id)
         };

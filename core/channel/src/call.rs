@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_protocol::{ApiKey, EncodeError, Reader, Writer};
 
 /// An outgoing request. It is encoded once the API version has been negotiated.
-pub trait Call {
+pub trait OutboundRequest {
     /// The API key.
     fn key(&self) -> ApiKey;
     /// The versions in which the request can be encoded and its response decoded.
@@ -15,12 +15,12 @@ pub trait Call {
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
     /// The timeout, counted from the call. On a channel that is not pipelined, it starts again when
     /// the request is sent.
-    fn patience_ms(&self) -> i64;
+    fn timeout_ms(&self) -> i64;
 }
 
 /// A completed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ended<C> {
+pub struct Completed<C> {
     /// The call.
     pub call: C,
     /// The version and body of the response.
@@ -33,18 +33,18 @@ pub enum Failure {
     /// The connection was refused: the node is not running.
     Refused,
     /// The connection failed or broke. The request may have been processed.
-    Lost,
+    Disconnected,
     /// The call timed out. The request may have been processed.
-    Late,
+    TimedOut,
     /// No version that the node supports can carry the request. It was not sent.
     Unsupported {
         /// The node's lowest and highest version of the API, if it has the API.
         offered: Option<(i16, i16)>,
     },
     /// The response was unexpected or could not be decoded.
-    Garbled,
+    Malformed,
     /// Too many calls are pending.
-    Full,
+    QueueFull,
 }
 
 /// Decodes a response, and rejects trailing bytes.

@@ -12,14 +12,14 @@ use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader, ResponseHeader, request};
 
 use crate::call::read_all;
-use crate::{Call, Connections, Ended, Failure, Versions, limits};
+use crate::{Completed, ConnectionIds, Failure, OutboundRequest, Versions, limits};
 
 /// The version in which a node is asked for its versions, and that which every node has.
 const GREETINGS: [i16; 2] = [3, 0];
 
 /// The target node and the client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct ChannelSettings {
     /// The node's address.
     pub to: Endpoint,
     /// The client id sent in request headers.
@@ -56,7 +56,7 @@ struct Waiting<C> {
 /// An outgoing connection that reconnects on demand.
 #[derive(Clone, Debug)]
 pub struct Channel<C> {
-    settings: Settings,
+    settings: ChannelSettings,
     state: State,
     rng: Rng,
     /// Failures since the last answer.
@@ -71,9 +71,9 @@ pub struct Channel<C> {
     asked: bool,
 }
 
-impl<C: Call> Channel<C> {
+impl<C: OutboundRequest> Channel<C> {
     /// A channel that has not connected yet.
-    pub fn new(settings: Settings, rng: Rng) -> Channel<C> {
+    pub fn new(settings: ChannelSettings, rng: Rng) -> Channel<C> {
         Channel {
             settings,
             state: State::Resting(Time::ZERO),
@@ -134,19 +134,19 @@ impl<C: Call> Channel<C> {
         self.len() == 0
     }
 
-    /// Queues a call. The next [`Channel::work`] sends it, or a later one once the node is
+    /// Queues a call. The next [`Channel::poll`] sends it, or a later one once the node is
     /// reachable.
-    pub fn call(&mut self, now: Now, call: C, ended: &mut Vec<Ended<C>>) {
-        if self.len() >= limits::CALLS {
-            let result = Err(Failure::Full);
-            return ended.push(Ended { call, result });
+    pub fn call(&mut self, now: Now, call: C, ended: &mut Vec<Completed<C>>) {
+        if self.len() >= limits::MAX_PENDING_REQUESTS {
+            let result = Err(Failure::QueueFull);
+            return ended.push(Completed { call, result });
         }
         if let State::Resting(until) = self.state
-            && until.after_ms(limits::MOST_PAUSE_MS) <= now.mono
+            && until.after_ms(limits::RECONNECT_BACKOFF_MAX_MS) <= now.mono
         {
             self.failures = 0; // old failures must not lengthen the next backoff
         }
-        let until = now.mono.after_ms(call.patience_ms());
+        let until = now.mono.after_ms(call.timeout_ms());
         self.waiting.push_back(Waiting { call, until });
     }
 
@@ -155,7 +155,7 @@ impl<C: Call> Channel<C> {
         if let State::Connecting(asked, _) = self.state
             && asked == conn
         {
-            let until = now.mono.after_ms(limits::SETUP_MS);
+            let until = now.mono.after_ms(limits::SETUP_TIMEOUT_MS);
             self.state = State::Greeting(conn, until, GREETINGS[0]);
         }
     }
@@ -167,7 +167,7 @@ impl<C: Call> Channel<C> {
         conn: Conn,
         bytes: Bytes,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Ended<C>>,
+        ended: &mut Vec<Completed<C>>,
     ) {
         if self.conn() != Some(conn) {
             return;
@@ -180,41 +180,47 @@ impl<C: Call> Channel<C> {
                 _ => self.on_answer(now, frame, ended),
             };
             if read.is_none() {
-                return self.fail(now, Failure::Garbled, fx, ended);
+                return self.fail(now, Failure::Malformed, fx, ended);
             }
         }
         if self.announced().is_some_and(is_absurd) {
-            self.fail(now, Failure::Garbled, fx, ended);
+            self.fail(now, Failure::Malformed, fx, ended);
         }
     }
 
     /// Handles a closed connection or a failed connection attempt.
-    pub fn on_closed(&mut self, now: Now, conn: Conn, why: CloseReason, ended: &mut Vec<Ended<C>>) {
+    pub fn on_closed(
+        &mut self,
+        now: Now,
+        conn: Conn,
+        why: CloseReason,
+        ended: &mut Vec<Completed<C>>,
+    ) {
         if self.conn() != Some(conn) {
             return; // it was given up
         }
         let failure = match why {
             CloseReason::Refused => Failure::Refused,
-            _ => Failure::Lost,
+            _ => Failure::Disconnected,
         };
         self.rest(now, failure, ended);
     }
 
     /// Expires overdue calls, connects if calls are queued, and sends what it can. The owner calls
     /// this at the end of every turn.
-    pub fn work<M: Machine>(
+    pub fn poll<M: Machine>(
         &mut self,
         now: Now,
-        names: &mut Connections,
+        names: &mut ConnectionIds,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Ended<C>>,
+        ended: &mut Vec<Completed<C>>,
     ) {
         self.end_late(now, fx, ended);
         match self.state {
             State::Resting(until) if until <= now.mono && !self.waiting.is_empty() => {
-                let conn = names.name();
+                let conn = names.allocate();
                 fx.push(Effect::Connect(conn, self.settings.to.clone()));
-                self.state = State::Connecting(conn, now.mono.after_ms(limits::SETUP_MS));
+                self.state = State::Connecting(conn, now.mono.after_ms(limits::SETUP_TIMEOUT_MS));
             }
             State::Greeting(conn, _, version) if self.correlation_id == 0 => {
                 self.greet(conn, version, fx);
@@ -225,7 +231,7 @@ impl<C: Call> Channel<C> {
         self.receive(fx);
     }
 
-    /// When [`Channel::work`] is due next.
+    /// When [`Channel::poll`] is due next.
     pub fn deadline(&self) -> Option<Time> {
         let calls = self
             .waiting
@@ -292,7 +298,7 @@ impl<C: Call> Channel<C> {
         now: Now,
         conn: Conn,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Ended<C>>,
+        ended: &mut Vec<Completed<C>>,
     ) {
         let State::Open(_, versions) = &self.state else {
             return;
@@ -316,12 +322,12 @@ impl<C: Call> Channel<C> {
                 let failure = Failure::Unsupported { offered };
                 self.outcome = Some((now.mono, Err(failure)));
                 let (call, result) = (waiting.call, Err(failure));
-                ended.push(Ended { call, result });
+                ended.push(Completed { call, result });
                 continue;
             };
             if !self.settings.pipelined {
                 // The time in the queue must not shorten the time that the node has to respond.
-                waiting.until = now.mono.after_ms(call.patience_ms());
+                waiting.until = now.mono.after_ms(call.timeout_ms());
             }
             self.correlation_id = correlation_id;
             fx.send(conn, frame.bytes.into());
@@ -334,7 +340,7 @@ impl<C: Call> Channel<C> {
     }
 
     /// H2; `None`: it is no answer.
-    fn on_answer(&mut self, now: Now, frame: Bytes, ended: &mut Vec<Ended<C>>) -> Option<()> {
+    fn on_answer(&mut self, now: Now, frame: Bytes, ended: &mut Vec<Completed<C>>) -> Option<()> {
         let sent = self.sent.front()?;
         let key = sent.waiting.call.key();
         let mut reader = Reader::new(&frame);
@@ -346,7 +352,7 @@ impl<C: Call> Channel<C> {
         let body = frame.slice(reader.position()..);
         let sent = self.sent.pop_front()?;
         (self.failures, self.outcome) = (0, Some((now.mono, Ok(()))));
-        ended.push(Ended {
+        ended.push(Completed {
             call: sent.waiting.call,
             result: Ok((sent.version, body)),
         });
@@ -379,7 +385,12 @@ impl<C: Call> Channel<C> {
     }
 
     /// H3; and a node that does not accept, or greet, in time.
-    fn end_late<M: Machine>(&mut self, now: Now, fx: &mut Effects<M>, ended: &mut Vec<Ended<C>>) {
+    fn end_late<M: Machine>(
+        &mut self,
+        now: Now,
+        fx: &mut Effects<M>,
+        ended: &mut Vec<Completed<C>>,
+    ) {
         let setup = match self.state {
             State::Connecting(_, until) | State::Greeting(_, until, _) => until <= now.mono,
             State::Resting(_) | State::Open(..) => false,
@@ -387,14 +398,14 @@ impl<C: Call> Channel<C> {
         let in_flight = self.sent.iter().any(|sent| sent.waiting.until <= now.mono);
         if setup || in_flight {
             sometimes!(fx, "a node did not answer in time");
-            return self.fail(now, Failure::Late, fx, ended);
+            return self.fail(now, Failure::TimedOut, fx, ended);
         }
         let late = |waiting: &Waiting<C>| waiting.until <= now.mono;
         if self.waiting.iter().any(late) {
             for waiting in std::mem::take(&mut self.waiting) {
                 if late(&waiting) {
-                    let (call, result) = (waiting.call, Err(Failure::Late));
-                    ended.push(Ended { call, result });
+                    let (call, result) = (waiting.call, Err(Failure::TimedOut));
+                    ended.push(Completed { call, result });
                 } else {
                     self.waiting.push_back(waiting);
                 }
@@ -407,7 +418,7 @@ impl<C: Call> Channel<C> {
         now: Now,
         failure: Failure,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Ended<C>>,
+        ended: &mut Vec<Completed<C>>,
     ) {
         if let Some(conn) = self.conn() {
             fx.close(conn, CloseMode::Now);
@@ -416,23 +427,23 @@ impl<C: Call> Channel<C> {
     }
 
     /// H1: nothing of the old connection is waited for.
-    fn rest(&mut self, now: Now, failure: Failure, ended: &mut Vec<Ended<C>>) {
+    fn rest(&mut self, now: Now, failure: Failure, ended: &mut Vec<Completed<C>>) {
         if !self.is_empty() {
             self.outcome = Some((now.mono, Err(failure)));
         }
         let sent = self.sent.drain(..).map(|sent| sent.waiting);
         for Waiting { call, .. } in sent.chain(self.waiting.drain(..)) {
             let result = Err(failure);
-            ended.push(Ended { call, result });
+            ended.push(Completed { call, result });
         }
         // Half of the pause is drawn, so that those who lost a node together do not come back together. Who was there a moment ago is tried at once: that tells
         // whether its process is gone.
         let was_there = self.failures == 0 && matches!(self.state, State::Open(..));
         let pause = match failure {
-            Failure::Lost if was_there => 0,
-            _ => limits::PAUSE_MS << self.failures.min(10),
+            Failure::Disconnected if was_there => 0,
+            _ => limits::RECONNECT_BACKOFF_MS << self.failures.min(10),
         };
-        let pause = pause.min(limits::MOST_PAUSE_MS);
+        let pause = pause.min(limits::RECONNECT_BACKOFF_MAX_MS);
         let drawn = self.rng.below(pause as u64 / 2 + 1) as i64;
         self.state = State::Resting(now.mono.after_ms(pause / 2 + drawn));
         self.failures += 1;
@@ -447,5 +458,5 @@ const READ_AHEAD: usize = 64 << 10;
 
 /// Whether nobody sends an answer of this length.
 fn is_absurd(length: i32) -> bool {
-    !(4..=limits::ANSWER_BYTES).contains(&length)
+    !(4..=limits::MAX_RESPONSE_BYTES).contains(&length)
 }

@@ -1,8 +1,8 @@
 //! An outgoing Kafka protocol connection. It connects on demand, negotiates API versions, and can
 //! pipeline requests. A broker uses channels to reach other nodes.
 //!
-//! The inputs are the owner's [`Call`]s and the driver's connection events. All effects concern
-//! that connection. The outcome of each call is returned as [`Ended`].
+//! The inputs are the owner's [`OutboundRequest`]s and the driver's connection events. All effects concern
+//! that connection. The outcome of each call is returned as [`Completed`].
 //!
 //! | state | event | next |
 //! |---|---|---|
@@ -25,8 +25,8 @@ mod channel;
 pub mod limits;
 mod versions;
 
-pub use call::{Call, Ended, Failure};
-pub use channel::{Channel, Settings};
+pub use call::{Completed, Failure, OutboundRequest};
+pub use channel::{Channel, ChannelSettings};
 pub use versions::Versions;
 
 use ottla_machine::Conn;
@@ -34,19 +34,19 @@ use ottla_machine::Conn;
 /// Allocates ids for outgoing connections. They are odd, so they never collide with the ids of
 /// connections that the driver accepts.
 #[derive(Clone, Debug, Default)]
-pub struct Connections {
+pub struct ConnectionIds {
     named: u64,
 }
 
-impl Connections {
+impl ConnectionIds {
     /// Returns a new connection id.
-    pub fn name(&mut self) -> Conn {
+    pub fn allocate(&mut self) -> Conn {
         self.named += 1;
         Conn(2 * self.named - 1)
     }
 
     /// Whether the connection is outgoing.
-    pub fn is_own(conn: Conn) -> bool {
+    pub fn is_outgoing(conn: Conn) -> bool {
         conn.0 % 2 == 1
     }
 }

@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use bytes::BytesMut;
-use ottla_channel::{Call, Channel, Connections, Ended, Failure, Settings, limits};
+use ottla_channel::{
+    Channel, ChannelSettings, Completed, ConnectionIds, Failure, OutboundRequest, limits,
+};
 use ottla_machine::{
     CloseReason, Conn, Effect, Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Rng, Time,
     WallMs, Want,
@@ -37,7 +39,7 @@ fn beat(generation: i32) -> Beat {
     Beat(generation, 0..=4)
 }
 
-impl Call for Beat {
+impl OutboundRequest for Beat {
     fn key(&self) -> ApiKey {
         ApiKey::Heartbeat
     }
@@ -51,7 +53,7 @@ impl Call for Beat {
         };
         request.encode(w, version)
     }
-    fn patience_ms(&self) -> i64 {
+    fn timeout_ms(&self) -> i64 {
         1000
     }
 }
@@ -59,8 +61,8 @@ impl Call for Beat {
 /// The node at the other end, and the time.
 struct World {
     channel: Channel<Beat>,
-    names: Connections,
-    ended: Vec<Ended<Beat>>,
+    names: ConnectionIds,
+    ended: Vec<Completed<Beat>>,
     now: Now,
     conn: Option<Conn>,
     want: Option<Want>,
@@ -81,7 +83,7 @@ impl World {
     }
 
     fn with_pipelining(pipelined: bool) -> World {
-        let settings = Settings {
+        let settings = ChannelSettings {
             to: Endpoint {
                 host: "there".into(),
                 port: 9092,
@@ -92,7 +94,7 @@ impl World {
         };
         World {
             channel: Channel::new(settings, Rng::new([7; 32])),
-            names: Connections::default(),
+            names: ConnectionIds::default(),
             ended: Vec::new(),
             now: Now {
                 mono: Time::ZERO,
@@ -122,7 +124,7 @@ impl World {
         loop {
             let mut fx = Effects::new();
             self.channel
-                .work(self.now, &mut self.names, &mut fx, &mut self.ended);
+                .poll(self.now, &mut self.names, &mut fx, &mut self.ended);
             let mut moved = self.perform(fx);
             moved |= self.deliver(most);
             if !moved {
@@ -340,7 +342,7 @@ fn who_is_not_there_is_told_at_once_and_tried_again_after_a_pause() {
     world.run(usize::MAX);
     assert_eq!(world.results(), [], "not before the pause is over");
     world.listens = true;
-    world.pass(limits::PAUSE_MS);
+    world.pass(limits::RECONNECT_BACKOFF_MS);
     world.run(usize::MAX);
     assert_eq!(world.results(), [(2, Ok(3))]);
 }
@@ -365,16 +367,16 @@ fn failures_of_long_ago_hold_nobody_up() {
     world.listens = false;
     for failed in 0..4 {
         world.call(beat(failed));
-        world.pass(limits::MOST_PAUSE_MS);
+        world.pass(limits::RECONNECT_BACKOFF_MAX_MS);
         world.run(usize::MAX);
     }
     assert_eq!(world.results().len(), 4);
-    world.pass(2 * limits::MOST_PAUSE_MS);
+    world.pass(2 * limits::RECONNECT_BACKOFF_MAX_MS);
     for failed in 4..6 {
         world.call(beat(failed));
         world.run(usize::MAX);
         assert_eq!(world.results(), [(failed, Err(Failure::Refused))]);
-        world.pass(limits::PAUSE_MS);
+        world.pass(limits::RECONNECT_BACKOFF_MS);
     }
 }
 
@@ -396,10 +398,10 @@ fn a_late_answer_ends_the_connection_and_what_stands_behind_it() {
             .is_some_and(|at| at <= world.now.mono)
     );
     world.run(usize::MAX);
-    let late = Err(Failure::Late);
+    let late = Err(Failure::TimedOut);
     assert_eq!(world.results(), [(1, late), (2, late)]);
     world.answers = true;
-    world.pass(limits::MOST_PAUSE_MS);
+    world.pass(limits::RECONNECT_BACKOFF_MAX_MS);
     world.call(beat(3));
     world.run(usize::MAX);
     assert_eq!(world.results(), [(3, Ok(3))]);
@@ -421,7 +423,7 @@ fn what_nobody_asked_for_ends_the_connection() {
         world.run(usize::MAX);
         say(&mut world);
         world.run(usize::MAX);
-        assert_eq!(world.results(), [(1, Err(Failure::Garbled))]);
+        assert_eq!(world.results(), [(1, Err(Failure::Malformed))]);
         assert_eq!(world.conn, None);
     }
 }
@@ -449,7 +451,7 @@ fn every_call_ends_once_whatever_the_network_does() {
             world.run(1 + draw.below(40) as usize);
             over.extend(world.results().into_iter().map(|(call, _)| call));
         }
-        world.pass(limits::SETUP_MS);
+        world.pass(limits::SETUP_TIMEOUT_MS);
         world.run(usize::MAX);
         over.extend(world.results().into_iter().map(|(call, _)| call));
         over.sort_unstable();

@@ -39,7 +39,7 @@ impl CommittedBatch {
 
     /// Its records: offset, key and value.
     pub fn records(&self) -> Result<Vec<(Offset, Bytes, Bytes)>, Malformed> {
-        let records = Batch::parse(&self.bytes)?.records(limits::BATCH_UNPACKED)?;
+        let records = Batch::parse(&self.bytes)?.records(limits::BATCH_DECOMPRESSED_BYTES)?;
         records
             .iter()
             .map(|record| {

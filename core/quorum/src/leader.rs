@@ -111,7 +111,7 @@ impl Quorum {
     }
 
     /// Whether startup used an older snapshot because the newest was corrupt.
-    pub fn passed_over_a_snapshot(&self) -> bool {
+    pub fn skipped_corrupt_snapshot(&self) -> bool {
         self.snapshots.damaged.is_some()
     }
 

@@ -66,7 +66,7 @@ pub use committed::CommittedBatch;
 pub use leader::{AppendError, Replica, View};
 pub use quorum_state::QuorumState;
 pub use raft::{
-    OTHER_HISTORY, Peer, PeerAnswer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey,
+    OTHER_HISTORY, Peer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey, ResponseBody,
     Unreachable,
 };
 pub use snapshot::{Snapshot, SnapshotId};
@@ -134,7 +134,7 @@ pub enum QuorumEvent {
     /// A snapshot that was begun here is durable.
     SnapshotTaken(SnapshotId),
     /// A snapshot that was begun here will not be finished, and why. Another may be begun.
-    SnapshotGivenUp(String),
+    SnapshotAborted(String),
     /// These records are committed.
     Committed(CommittedBatch),
     /// This node is leader. All records of earlier epochs have been delivered as committed.
@@ -159,9 +159,9 @@ pub enum QuorumEvent {
     /// follows, as at startup.
     Reset,
     /// Send this request to another node, and return the response with this number.
-    Ask(Peer, u64, PeerRequest),
+    SendRequest(Peer, u64, PeerRequest),
     /// The response to another node's request.
-    Answer(Ticket, PeerResponse),
+    SendResponse(Ticket, PeerResponse),
     /// The log is closed and everything in it is durable.
     Closed,
     /// The quorum has failed permanently, with an error message.

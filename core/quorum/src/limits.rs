@@ -7,7 +7,7 @@ use ottla_machine::limits::{STEP_BYTES, STEP_RECORDS};
 pub const BATCH_BYTES: usize = 8 << 20;
 
 /// A metadata batch unpacks to at most this much: Kafka's own are not packed, foreign ones may be.
-pub const BATCH_UNPACKED: usize = 40 << 20;
+pub const BATCH_DECOMPRESSED_BYTES: usize = 40 << 20;
 
 /// The maximum snapshot size, ten times that of 100,000 partitions.
 pub const SNAPSHOT_BYTES: u32 = 256 << 20;
@@ -35,14 +35,14 @@ pub const FETCH_BYTES: Limit = Limit::new(
 );
 
 /// And a piece of a snapshot.
-pub const PIECE_BYTES: Limit =
+pub const SNAPSHOT_CHUNK_BYTES: Limit =
     Limit::new("bytes of a piece of a metadata snapshot", BATCH_BYTES, 4096);
 
 /// An observer is forgotten after this many milliseconds without a fetch, as in Kafka.
-pub const OBSERVER_MS: u64 = 300_000;
+pub const OBSERVER_SESSION_MS: u64 = 300_000;
 
 /// The backoff after a full disk or corrupt data from the leader, in milliseconds.
-pub const TROUBLE_MS: i64 = 500;
+pub const ERROR_BACKOFF_MS: i64 = 500;
 
 /// The cache of old record positions for lagging followers: a few index intervals each.
 pub const BLOCKS_BYTES: usize = 256 << 10;
@@ -51,12 +51,12 @@ pub const BLOCKS_BYTES: usize = 256 << 10;
 pub const REPLICAS: usize = 10_000;
 
 /// The retry interval of voter change requests, in milliseconds. Other changes may be in progress.
-pub const JOIN_AGAIN_MS: i64 = 200;
+pub const VOTER_CHANGE_RETRY_MS: i64 = 200;
 
 /// The maximum delay before a starting voter without a leader runs for election, in milliseconds.
 /// Of voters that start together, one usually goes first. Kafka waits one to two times
 /// `controller.quorum.election.timeout.ms`.
-pub const FIRST_MS: u64 = 250;
+pub const FIRST_ELECTION_JITTER_MS: u64 = 250;
 
 /// The committed offset in `quorum-state` is rewritten at most this often, in milliseconds.
-pub const COMMITTED_PAUSE_MS: i64 = 100;
+pub const COMMITTED_OFFSET_INTERVAL_MS: i64 = 100;

@@ -233,7 +233,7 @@ impl Quorum {
     pub(crate) fn read_control(&mut self, bytes: &[u8]) -> Result<(), String> {
         let text = |why: &dyn std::fmt::Display| why.to_string();
         let records = Batch::parse(bytes)
-            .and_then(|batch| batch.records(limits::BATCH_UNPACKED))
+            .and_then(|batch| batch.records(limits::BATCH_DECOMPRESSED_BYTES))
             .map_err(|e| text(&e))?;
         for record in records.iter() {
             let record = record.map_err(|e| text(&e))?;

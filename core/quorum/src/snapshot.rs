@@ -184,7 +184,7 @@ impl Reading {
         let damaged = |why: &dyn std::fmt::Display| format!("cannot be read at byte {at} ({why})");
         let control = batch.header().is_control();
         let records = batch
-            .records(limits::BATCH_UNPACKED)
+            .records(limits::BATCH_DECOMPRESSED_BYTES)
             .map_err(|why| damaged(&why))?;
         let mut first = batch.header().base_offset == 0;
         for one in records.iter() {

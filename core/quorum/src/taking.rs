@@ -233,7 +233,7 @@ impl Quorum {
             (Step::Dropping, _) => self.remove_part(id, fx),
             (step, Err(Fault::Full | Fault::Busy)) if step != Step::Syncing => {
                 if self.is_receiving() {
-                    self.pause_fetching(now, limits::TROUBLE_MS);
+                    self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                 }
                 self.give_up_snapshot("there is no room for it", fx, out);
             }
@@ -300,7 +300,7 @@ impl Quorum {
         let (id, file, step) = (taking.id, taking.file, taking.step);
         sometimes!(fx, "a snapshot was given up");
         if !self.is_receiving() {
-            out.push(QuorumEvent::SnapshotGivenUp(why.to_owned()));
+            out.push(QuorumEvent::SnapshotAborted(why.to_owned()));
         }
         if taking.has_file() {
             self.step_snapshot(Step::Dropping, DiskOp::Close(file), fx);

@@ -262,7 +262,7 @@ impl Reading<'_> {
         let batch = CommittedBatch::new(found.bytes.clone()).map_err(|why| why.to_string())?;
         if batch.control {
             let records = Batch::parse(&found.bytes)
-                .and_then(|batch| batch.records(ottla_quorum::limits::BATCH_UNPACKED))
+                .and_then(|batch| batch.records(ottla_quorum::limits::BATCH_DECOMPRESSED_BYTES))
                 .map_err(|why| why.to_string())?;
             for record in records.iter() {
                 let record = record.map_err(|why| why.to_string())?;

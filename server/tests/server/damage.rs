@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use bytes::Bytes;
-use ottla_broker::{BrokerReply, Cause};
+use ottla_broker::{BrokerReply, StopReason};
 use ottla_io::{Host, RealFiles};
 use ottla_record::{Batches, Builder, BuilderSettings, Header};
 use ottla_testdisk::{Files, recorded, sample};
@@ -114,7 +114,9 @@ fn say(host: &Host, files: &Files, known: &BTreeMap<Place, Vec<i64>>) -> FromMac
             }
             broker.stop();
         }
-        BrokerReply::Stopped(Cause::Refused(why) | Cause::Offline(why)) => said.refused = Some(why),
+        BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why)) => {
+            said.refused = Some(why)
+        }
         BrokerReply::Stopped(cause) => panic!("nobody has asked: {cause:?}"),
     }
     said.notes = notes.lock().expect("nobody panicked").clone();

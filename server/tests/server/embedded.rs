@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_broker::config::ListenerAddress;
-use ottla_broker::{Broker, BrokerCommand, BrokerReply, Cause, StartBroker};
+use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
 use ottla_io::{Files, FromMachine, Handle, Host, Setup, tcp};
 use ottla_machine::{Dir, Time};
 use ottla_metadata::config::StaticConfig;
@@ -85,7 +85,7 @@ impl Embedded {
 
     /// Waits until it has stopped; whether that was clean. It need not be when the start was not, and not every log was looked at since.
     pub fn ended(self) -> bool {
-        let BrokerReply::Stopped(Cause::Asked { clean }) = self.told() else {
+        let BrokerReply::Stopped(StopReason::Requested { clean }) = self.told() else {
             panic!("it was asked to stop")
         };
         self.handle.join();

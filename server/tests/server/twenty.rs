@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ottla_broker::config::ListenerAddress;
-use ottla_broker::{Broker, BrokerCommand, BrokerReply, Cause, StartBroker};
+use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
 use ottla_io::{Files, FromMachine, Handle, Host, Memory, MemoryFiles, RealFiles, Setup, tcp};
 use ottla_machine::{Dir, Time};
 use ottla_media::Media;
@@ -129,7 +129,7 @@ fn live(dir: &TempDir, numbers: Range<u8>) -> BTreeSet<SocketAddr> {
         assert!(handle.send(BrokerCommand::Stop { by: Time::NEVER }));
         assert_eq!(
             told(&handle),
-            BrokerReply::Stopped(Cause::Asked { clean: true })
+            BrokerReply::Stopped(StopReason::Requested { clean: true })
         );
         handle.join();
         addresses.insert(address);

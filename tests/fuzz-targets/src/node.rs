@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use ottla_broker::config::ListenerAddress;
-use ottla_broker::{Broker, BrokerCommand, BrokerReply, Cause, StartBroker};
+use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
 use ottla_log::LogJob;
 use ottla_machine::{
     CloseReason, Conn, Effect, Effects, Event, Job, Machine, Now, Op, Output, Part, Peer, Time,
@@ -356,7 +356,7 @@ pub(crate) static SERVING: LazyLock<Node> = LazyLock::new(|| {
 static STOPPED: LazyLock<Disk> = LazyLock::new(|| {
     let mut node = SERVING.again();
     stop(&mut node);
-    let clean = BrokerReply::Stopped(Cause::Asked { clean: true });
+    let clean = BrokerReply::Stopped(StopReason::Requested { clean: true });
     assert_eq!(node.told, Some(clean));
     node.disk.killed()
 });
@@ -455,10 +455,10 @@ pub fn boot(bytes: &[u8]) {
         stop(&mut node);
     }
     match node.told {
-        Some(BrokerReply::Stopped(Cause::Refused(why) | Cause::Offline(why))) => {
+        Some(BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why))) => {
             assert!(!why.is_empty() && !why.contains('\n'), "T5: {why}");
         }
-        Some(BrokerReply::Stopped(Cause::Asked { .. })) => {}
+        Some(BrokerReply::Stopped(StopReason::Requested { .. })) => {}
         other => panic!("T5: {other:?}"),
     }
 }

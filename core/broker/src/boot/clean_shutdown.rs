@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub const FILE: &str = ".kafka_cleanshutdown";
 
 /// A file that says the same of a life that ended anyhow: nothing that was promised under this broker epoch is missing (`node::keeping`).
-pub const KEPT: &str = ".ottla_kept_epoch";
+pub const DURABLE_EPOCH_FILE: &str = ".ottla_kept_epoch";
 
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -76,7 +76,7 @@ pub struct BootSettings {
     /// Whether a fresh directory may be another cluster's: other nodes know.
     pub asks: bool,
     /// Whether there are other nodes: they are told what a crash has left of this one's promises.
-    pub among_others: bool,
+    pub is_multi_node: bool,
     /// The values of the bootstrap feature records.
     pub features: Vec<Bytes>,
 }
@@ -279,11 +279,11 @@ impl Boot {
                     return self.read_bootstrap(true, Offset(0), fx);
                 }
                 let (dir, marker) = (self.root, name(clean_shutdown::FILE));
-                let marker = match self.settings.among_others {
+                let marker = match self.settings.is_multi_node {
                     // Should this life end before it is registered, nothing was promised since.
                     true => DiskOp::Rename {
                         from: (dir, marker),
-                        to: (dir, name(clean_shutdown::KEPT)),
+                        to: (dir, name(clean_shutdown::DURABLE_EPOCH_FILE)),
                     },
                     false => DiskOp::Remove { dir, name: marker },
                 };
@@ -298,7 +298,7 @@ impl Boot {
     }
 
     fn read_kept(&mut self, fx: &mut impl Emit) -> Booting {
-        let load = self.load(clean_shutdown::KEPT, SMALL_FILE, fx);
+        let load = self.load(clean_shutdown::DURABLE_EPOCH_FILE, SMALL_FILE, fx);
         self.go(Stage::Kept(load))
     }
 

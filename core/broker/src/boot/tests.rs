@@ -36,7 +36,7 @@ fn rng(seed: u64) -> Rng {
 fn settings() -> BootSettings {
     BootSettings {
         asks: false,
-        among_others: false,
+        is_multi_node: false,
         node: NodeId(1),
         cluster_id: None,
         endpoint: Some(VoterEndpoint {
@@ -222,14 +222,18 @@ fn the_marker_is_gone_for_good_before_anybody_hears_of_it() {
 #[test]
 fn a_life_that_kept_its_promises_is_known_by_its_epoch_after_a_crash() {
     let (mut disk, _) = formatted();
-    disk.put("", clean_shutdown::KEPT, &clean_shutdown::print(77));
+    disk.put(
+        "",
+        clean_shutdown::DURABLE_EPOCH_FILE,
+        &clean_shutdown::print(77),
+    );
     let mut crashed = disk.clone();
     let booted = ready(boot(&mut crashed, settings(), 1, |_| {}));
     assert_eq!((booted.clean, booted.stopped_epoch), (false, Some(77)));
     // A clean stop knows better, also when the next life ends before it is registered.
     disk.put("", clean_shutdown::FILE, &clean_shutdown::print(78));
     let settings = BootSettings {
-        among_others: true,
+        is_multi_node: true,
         ..settings()
     };
     for clean in [true, false] {

@@ -38,7 +38,7 @@ impl MetadataNode {
             .settings
             .statics
             .integer("broker.heartbeat.interval.ms");
-        let is_alone = self.elsewhere.is_none() && !self.settings.quorum.among_others();
+        let is_alone = self.elsewhere.is_none() && !self.settings.quorum.is_multi_node();
         let keeps_session = (!is_alone).then_some(interval);
         for request in self.membership.begin(now, &self.settings, keeps_session) {
             self.ask(now, request, fx);

@@ -119,7 +119,7 @@ impl MetadataNode {
                     self.snapshots.on_taken();
                     Ok(())
                 }
-                QuorumEvent::SnapshotGivenUp(why) => {
+                QuorumEvent::SnapshotAborted(why) => {
                     self.on_snapshot_given_up(now, &why);
                     Ok(())
                 }
@@ -134,13 +134,13 @@ impl MetadataNode {
                     Ok(())
                 }
                 QuorumEvent::Offline(why) => Err(why),
-                QuorumEvent::Ask(peer, number, request) => {
+                QuorumEvent::SendRequest(peer, number, request) => {
                     let call = PeerCall::Raft(number, request);
                     self.tells
                         .push_back(MetadataNodeEvent::Ask(peer.endpoint, call));
                     Ok(())
                 }
-                QuorumEvent::Answer(ticket, response) => {
+                QuorumEvent::SendResponse(ticket, response) => {
                     self.tells
                         .push_back(MetadataNodeEvent::Raft(ticket, response));
                     Ok(())
@@ -209,7 +209,7 @@ impl MetadataNode {
         );
         // Others fetch, and are seen to.
         let fresh = |since: Time| {
-            !self.settings.quorum.among_others() || since.after_ms(SHOWN_MS) > now.mono
+            !self.settings.quorum.is_multi_node() || since.after_ms(SHOWN_MS) > now.mono
         };
         if self
             .shown

@@ -178,7 +178,7 @@ impl MetadataNode {
     pub(super) fn settle_snapshot(&mut self, now: Now, fx: &mut impl Emit) {
         if self.quorum.takes_snapshots() && self.snapshots.since.is_none() {
             self.snapshots.since = Some(now.mono);
-            if self.quorum.passed_over_a_snapshot() {
+            if self.quorum.skipped_corrupt_snapshot() {
                 // One that is whole takes its place: Apache Kafka would believe the other.
                 self.snapshots.bytes = self.snapshots.most_bytes;
             }

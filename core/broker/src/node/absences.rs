@@ -81,7 +81,7 @@ impl Broker {
         let start = self.start.as_ref()?;
         match self.life {
             Life::Booting(_) if self.founding.is_some() => Some(Waits::ToBelong),
-            Life::Opening | Life::Serving if start.quorum.among_others() => {
+            Life::Opening | Life::Serving if start.quorum.is_multi_node() => {
                 let node = self.metadata_node.as_ref()?;
                 if node.is_catching_up() {
                     return Some(Waits::ToCatchUp);
@@ -210,10 +210,10 @@ impl Broker {
 fn word(why: Failure) -> &'static str {
     match why {
         Failure::Refused => "nobody listens there",
-        Failure::Lost => "no connection comes about: is the name right?",
-        Failure::Late | Failure::Full => "no answer",
+        Failure::Disconnected => "no connection comes about: is the name right?",
+        Failure::TimedOut | Failure::QueueFull => "no answer",
         Failure::Unsupported { offered: Some(_) } => "its release is not supported",
-        Failure::Unsupported { offered: None } | Failure::Garbled => {
+        Failure::Unsupported { offered: None } | Failure::Malformed => {
             "that is no controller's listener"
         }
     }

@@ -4,7 +4,7 @@ use ottla_machine::{Effects, Emit, Endpoint, Level, Now, Rng};
 
 use crate::Broker;
 use crate::boot::founding::{Belongs, Founder, Founding, Verdict};
-use crate::messages::Cause;
+use crate::messages::StopReason;
 use crate::peers::{PeerCall, Peers};
 
 use super::{Life, fetch_settings};
@@ -27,7 +27,7 @@ impl Broker {
         self.connect();
         let node = self.front_mut().context.config.node_id;
         let quorum = &self.start.as_ref().expect("a boot follows a start").quorum;
-        let servers = quorum.know_the_cluster(node);
+        let servers = quorum.discovery_endpoints(node);
         let founder = match (quorum.controller, quorum.voters.is_empty()) {
             (false, _) => Founder::Never,
             (true, true) => Founder::IfListed,
@@ -71,7 +71,7 @@ impl Broker {
                 "this node is the only voter of cluster {own}, but controller.quorum.bootstrap.servers lists controllers of cluster {theirs}: \
                  remove them from that setting to keep serving cluster {own}, or use another data directory to join cluster {theirs}"
             );
-            self.end(Cause::Refused(why), fx);
+            self.end(StopReason::Refused(why), fx);
         }
     }
 
@@ -102,7 +102,7 @@ impl Broker {
         };
         let joins = match founding.on_answer(now, from, answer) {
             Verdict::Waits => return,
-            Verdict::Refused(why) => return self.end(Cause::Refused(why), fx),
+            Verdict::Refused(why) => return self.end(StopReason::Refused(why), fx),
             Verdict::Joins(cluster) if self.metadata_node.is_some() => {
                 return self.on_bootstrap_servers_checked(&cluster, fx);
             }

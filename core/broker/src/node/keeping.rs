@@ -36,7 +36,7 @@ impl Broker {
         let start = self.start.as_ref().expect("it was started");
         // Of several directories one may come back older than the others.
         let [(dir, _)] = self.dirs[..] else { return };
-        let alone = !start.quorum.among_others() || start.dirs.len() > 1;
+        let alone = !start.quorum.is_multi_node() || start.dirs.len() > 1;
         if alone || !start.settings.is("log.flush.on.ack") {
             return;
         }
@@ -45,7 +45,8 @@ impl Broker {
             slot: 0,
             generation: 0,
         };
-        let name = Name::new(clean_shutdown::KEPT).expect("our own file names are names");
+        let name =
+            Name::new(clean_shutdown::DURABLE_EPOCH_FILE).expect("our own file names are names");
         let bytes = clean_shutdown::print(epoch).into();
         let (seq, names) = (self.keeping.next_seq, &mut self.names);
         self.keeping.rewrite = Some(Rewrite::begin(owner, seq, dir, name, bytes, names, fx));

@@ -13,7 +13,7 @@ use crate::Broker;
 use crate::boot::{Boot, BootSettings, Booted, Booting};
 use crate::config::{BrokerConfig, ListenerAddress};
 use crate::front::Front;
-use crate::messages::{BrokerReply, Cause, StartBroker};
+use crate::messages::{BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
 use crate::quorum_contact::QuorumContact;
 
@@ -28,7 +28,7 @@ impl Broker {
         self.quorum_contact = QuorumContact::new(&start.quorum);
         let Some(root) = start.dirs.first().copied() else {
             let why = "no log directory is configured: name one in log.dirs";
-            return self.end(Cause::Refused(why.to_owned()), fx);
+            return self.end(StopReason::Refused(why.to_owned()), fx);
         };
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());
         let others = others.skip(1).collect();
@@ -45,8 +45,8 @@ impl Broker {
                 .voters
                 .is_empty()
                 .then(|| endpoint(&start.controller)),
-            asks: !start.quorum.know_the_cluster(config.node_id).is_empty(),
-            among_others: start.quorum.among_others(),
+            asks: !start.quorum.discovery_endpoints(config.node_id).is_empty(),
+            is_multi_node: start.quorum.is_multi_node(),
             features: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
         };
         self.front = Some(Front::new(
@@ -88,7 +88,7 @@ impl Broker {
                     let marked = *marked + 1;
                     self.mark(marked, fx);
                 }
-                Progress::Failed(_) => self.end(Cause::Asked { clean: false }, fx),
+                Progress::Failed(_) => self.end(StopReason::Requested { clean: false }, fx),
             },
             _ => {}
         }
@@ -99,7 +99,7 @@ impl Broker {
             Booting::Going => {}
             Booting::Asking => self.ask_around(now, fx),
             Booting::Ready(booted) => self.on_booted(now, booted, fx),
-            Booting::Refused(why) => self.end(Cause::Refused(why), fx),
+            Booting::Refused(why) => self.end(StopReason::Refused(why), fx),
         }
     }
 
@@ -159,7 +159,7 @@ impl Broker {
             Rng::new(start.seed).child(3),
             fx,
         ));
-        if start.quorum.among_others() {
+        if start.quorum.is_multi_node() {
             self.front_mut().serve_nodes(now, fx);
         }
         self.life = Life::Opening;

@@ -11,7 +11,7 @@ use super::Life;
 use crate::Broker;
 use crate::boot::{BOOT, clean_shutdown};
 use crate::limits;
-use crate::messages::{BrokerReply, Cause};
+use crate::messages::{BrokerReply, StopReason};
 use crate::metadata_node::MetadataNode;
 
 /// The first number of the operations that write the marker: booting uses small ones.
@@ -28,7 +28,7 @@ impl Broker {
         let early = matches!(self.life, Life::New | Life::Booting(_) | Life::Opening);
         sometimes!(fx, "the broker was stopped before it served", if early);
         match self.life {
-            Life::New | Life::Booting(_) => self.end(Cause::Asked { clean: false }, fx),
+            Life::New | Life::Booting(_) => self.end(StopReason::Requested { clean: false }, fx),
             Life::Opening => {
                 self.front_mut().stop();
                 self.leave(now, fx);
@@ -130,7 +130,7 @@ impl Broker {
         let clean = self.shard_clean || planted!(fx, "clean-marker-after-unclean-stop");
         if !matches!(self.life, Life::Closing) || !clean || (epoch < 0 && is_broker) {
             sometimes!(fx, "a stop was not clean");
-            return self.end(Cause::Asked { clean: false }, fx);
+            return self.end(StopReason::Requested { clean: false }, fx);
         }
         self.mark(0, fx);
     }
@@ -143,7 +143,7 @@ impl Broker {
             generation: 0,
         };
         let Some((dir, _)) = self.dirs.iter().rev().nth(marked).copied() else {
-            return self.end(Cause::Asked { clean: true }, fx);
+            return self.end(StopReason::Requested { clean: true }, fx);
         };
         let name = Name::new(clean_shutdown::FILE).expect("our own file names are names");
         let bytes = clean_shutdown::print(self.metadata_node_mut().broker_epoch()).into();
@@ -159,7 +159,7 @@ impl Broker {
         self.life = Life::Marking(marked, rewrite);
     }
 
-    pub(super) fn end(&mut self, cause: Cause, fx: &mut Effects<Broker>) {
+    pub(super) fn end(&mut self, cause: StopReason, fx: &mut Effects<Broker>) {
         if matches!(self.life, Life::Ended) {
             return;
         }

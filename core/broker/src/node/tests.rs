@@ -216,7 +216,8 @@ impl World {
     }
 
     fn refused(mut self, words: &[&str]) {
-        let BrokerReply::Stopped(Cause::Refused(why) | Cause::Offline(why)) = self.told() else {
+        let BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why)) = self.told()
+        else {
             panic!("{words:?}: {:?}", self.told)
         };
         assert!(!why.contains('\n') && !why.ends_with('.'), "{why}");
@@ -232,7 +233,7 @@ impl World {
 }
 
 fn stopped(clean: bool) -> BrokerReply {
-    BrokerReply::Stopped(Cause::Asked { clean })
+    BrokerReply::Stopped(StopReason::Requested { clean })
 }
 
 /// What a power cut would leave if it took everything it may.
@@ -373,7 +374,7 @@ fn a_stop_is_possible_at_any_moment_of_a_start() {
             }
             world.told.retain(|tell| *tell != BrokerReply::Ready);
             let end = world.stop();
-            let BrokerReply::Stopped(Cause::Asked { clean }) = end else {
+            let BrokerReply::Stopped(StopReason::Requested { clean }) = end else {
                 panic!("{end:?}")
             };
             let left = durable(&world.disk.media);
@@ -399,7 +400,7 @@ fn whatever_fails_the_node_ends_with_a_sentence_and_the_next_start_goes_on() {
                 }
                 match tell {
                     BrokerReply::Ready => {}
-                    BrokerReply::Stopped(Cause::Refused(why) | Cause::Offline(why)) => {
+                    BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why)) => {
                         assert!(!why.contains('\n') && !why.ends_with('.'), "{why}");
                         assert!(fault != Fault::Full || why.contains("room"), "{why}");
                         ended.insert(why);

@@ -42,8 +42,8 @@ pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult 
             }
         }
         Err(Failure::Refused) => ProbeResult::Refused,
-        Err(Failure::Lost) => ProbeResult::Dropped,
-        Err(Failure::Late | Failure::Full) => ProbeResult::Silent,
-        Err(Failure::Unsupported { .. } | Failure::Garbled) => ProbeResult::Stranger,
+        Err(Failure::Disconnected) => ProbeResult::Dropped,
+        Err(Failure::TimedOut | Failure::QueueFull) => ProbeResult::Silent,
+        Err(Failure::Unsupported { .. } | Failure::Malformed) => ProbeResult::Stranger,
     }
 }

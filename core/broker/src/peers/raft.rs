@@ -16,7 +16,9 @@ use ottla_protocol::messages::{
     fetch_snapshot_response, vote_request, vote_response,
 };
 use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Records, Uuid, Writer};
-use ottla_quorum::{PeerAnswer, PeerRequest, PeerResponse, ReplicaKey, SnapshotId, VoterEndpoint};
+use ottla_quorum::{
+    PeerRequest, PeerResponse, ReplicaKey, ResponseBody, SnapshotId, VoterEndpoint,
+};
 
 use super::voters;
 
@@ -71,7 +73,7 @@ pub(super) fn without_pre_vote(
             Some((_, 1)),
         ) => Some(PeerResponse {
             epoch: *epoch,
-            body: PeerAnswer::Vote { granted: true },
+            body: ResponseBody::Vote { granted: true },
             ..PeerResponse::refusal(ErrorCode::UnsupportedVersion)
         }),
         _ => None,
@@ -557,7 +559,7 @@ fn write_voted(
                 error_code: response.error.code(),
                 leader_id,
                 leader_epoch: response.epoch.0,
-                vote_granted: matches!(response.body, PeerAnswer::Vote { granted: true }),
+                vote_granted: matches!(response.body, ResponseBody::Vote { granted: true }),
             }],
         }],
         node_endpoints: at
@@ -588,7 +590,7 @@ fn write_fetched_snapshot(
         unaligned_records: Some(Records::Bytes(&[])),
         ..fetch_snapshot_response::PartitionSnapshot::default()
     };
-    if let PeerAnswer::FetchSnapshot {
+    if let ResponseBody::FetchSnapshot {
         snapshot,
         size,
         position,
@@ -640,7 +642,7 @@ fn write_fetched(
         records: Some(Records::Bytes(&[])),
         ..fetch_response::PartitionData::default()
     };
-    if let PeerAnswer::Fetch {
+    if let ResponseBody::Fetch {
         diverging,
         snapshot,
         high_watermark,
@@ -697,7 +699,7 @@ pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<P
             let Some(it) = partition else { return whole };
             let leader = (it.leader_id, it.leader_epoch);
             let granted = it.vote_granted;
-            said(it.error_code, leader, ends, PeerAnswer::Vote { granted })
+            said(it.error_code, leader, ends, ResponseBody::Vote { granted })
         }
         ApiKey::BeginQuorumEpoch => {
             let response = BeginQuorumEpochResponse::decode(&mut r, version).ok()?;
@@ -707,7 +709,7 @@ pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<P
             let partition = only(&response.topics, |it| (&it.topic_name, &it.partitions));
             let Some(it) = partition else { return whole };
             let leader = (it.leader_id, it.leader_epoch);
-            said(it.error_code, leader, ends, PeerAnswer::Nothing)
+            said(it.error_code, leader, ends, ResponseBody::Empty)
         }
         ApiKey::EndQuorumEpoch => {
             let response = EndQuorumEpochResponse::decode(&mut r, version).ok()?;
@@ -717,7 +719,7 @@ pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<P
             let partition = only(&response.topics, |it| (&it.topic_name, &it.partitions));
             let Some(it) = partition else { return whole };
             let leader = (it.leader_id, it.leader_epoch);
-            said(it.error_code, leader, ends, PeerAnswer::Nothing)
+            said(it.error_code, leader, ends, ResponseBody::Empty)
         }
         ApiKey::FetchSnapshot => {
             let response = FetchSnapshotResponse::decode(&mut r, version).ok()?;
@@ -727,7 +729,7 @@ pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<P
             let partition = only(&response.topics, |it| (&it.name, &it.partitions));
             let Some(it) = partition else { return whole };
             let leader = (it.current_leader.leader_id, it.current_leader.leader_epoch);
-            let answer = PeerAnswer::FetchSnapshot {
+            let answer = ResponseBody::FetchSnapshot {
                 snapshot: SnapshotId {
                     end: Offset(it.snapshot_id.end_offset),
                     epoch: LeaderEpoch(it.snapshot_id.epoch),
@@ -765,7 +767,7 @@ fn read_fetched(version: i16, body: &Bytes) -> Option<PeerResponse> {
     if snapshot.end_offset > i64::MAX / 2 {
         return None; // malformed: a log that starts there would overflow its offsets
     }
-    let answer = PeerAnswer::Fetch {
+    let answer = ResponseBody::Fetch {
         diverging: (diverging.end_offset >= 0)
             .then_some((LeaderEpoch(diverging.epoch), Offset(diverging.end_offset))),
         snapshot: (snapshot.end_offset >= 0).then_some(SnapshotId {
@@ -789,7 +791,7 @@ fn said<'e>(
     error_code: i16,
     (leader_id, leader_epoch): (i32, i32),
     mut endpoints: impl Iterator<Item = (i32, &'e str, u16)>,
-    body: PeerAnswer,
+    body: ResponseBody,
 ) -> PeerResponse {
     let leader = (leader_id >= 0).then_some(NodeId(leader_id));
     let at = endpoints.find(|(id, ..)| *id == leader_id);

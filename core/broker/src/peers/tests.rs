@@ -5,7 +5,7 @@ use ottla_machine::{Effect, LeaderEpoch, Offset, Part, WallMs};
 use ottla_protocol::messages::ApiVersionsResponse;
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::{Reader, RequestHeader, Uuid};
-use ottla_quorum::{PeerAnswer, ReplicaKey};
+use ottla_quorum::{ReplicaKey, ResponseBody};
 
 use super::*;
 use crate::pending_request::{self, Home};
@@ -272,7 +272,7 @@ fn voter_without_pre_vote_lets_the_election_begin() {
     let Some(PeerAnswered::Raft(7, Ok(response))) = pair.answered() else {
         panic!("the pre-vote must not count as unanswered");
     };
-    assert_eq!(response.body, PeerAnswer::Vote { granted: true });
+    assert_eq!(response.body, ResponseBody::Vote { granted: true });
     assert_eq!((response.epoch, pair.notes.len()), (LeaderEpoch(4), 0));
 
     let mut pair = Pair::new(0);

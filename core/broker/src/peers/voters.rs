@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Writer};
 use ottla_quorum::{
-    KRAFT_VERSION, PeerAnswer, PeerRequest, PeerResponse, ReplicaKey, VoterEndpoint,
+    KRAFT_VERSION, PeerRequest, PeerResponse, ReplicaKey, ResponseBody, VoterEndpoint,
 };
 
 use super::raft::{Asked, asked_of, endpoint};
@@ -138,7 +138,7 @@ pub(super) fn write_response(
 ) -> Result<(), EncodeError> {
     let error_code = response.error.code();
     let why = match &response.body {
-        PeerAnswer::Refused(why) => Some(Cow::Borrowed(why.as_str())),
+        ResponseBody::Rejected(why) => Some(Cow::Borrowed(why.as_str())),
         _ if response.error == ErrorCode::BrokerNotAvailable => Some(
             "the quorum of this node is closed: say where its controller listens, by listeners and controller.listener.names".into(),
         ),

@@ -23,7 +23,7 @@ use ottla_protocol::ErrorCode;
 use crate::raft::election::Candidacy;
 use crate::raft::others::Purpose;
 use crate::raft::role::Role;
-use crate::{PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey};
+use crate::{PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody};
 
 /// What the other voters have responded since this node started.
 #[derive(Clone, Debug, Default)]
@@ -180,10 +180,10 @@ impl Quorum {
             (ErrorCode::UnsupportedVersion, _) => {
                 survey.without_pre_vote.insert(from);
             }
-            (ErrorCode::None, PeerAnswer::Vote { granted: true }) => {
+            (ErrorCode::None, ResponseBody::Vote { granted: true }) => {
                 survey.empty.insert(from);
             }
-            (ErrorCode::None, PeerAnswer::Vote { granted: false }) => survey.found_history = true,
+            (ErrorCode::None, ResponseBody::Vote { granted: false }) => survey.found_history = true,
             (
                 ErrorCode::None | ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownLeaderEpoch,
                 _,
@@ -195,15 +195,15 @@ impl Quorum {
     }
 
     /// The response to a vote request while this node is catching up.
-    pub(crate) fn abstain(&self, asked: &Candidacy) -> (ErrorCode, PeerAnswer) {
+    pub(crate) fn abstain(&self, asked: &Candidacy) -> (ErrorCode, ResponseBody) {
         let both_empty = asked.end_offset == Offset(0) && self.tail().1 == Offset(0);
         if both_empty && !asked.pre_vote {
             // The candidate finished its survey first. It retries, and this node's ends soon.
-            return (ErrorCode::BrokerNotAvailable, PeerAnswer::Nothing);
+            return (ErrorCode::BrokerNotAvailable, ResponseBody::Empty);
         }
         (
             ErrorCode::None,
-            PeerAnswer::Vote {
+            ResponseBody::Vote {
                 granted: both_empty,
             },
         )

@@ -26,7 +26,7 @@ use crate::open::DIR;
 use crate::raft::others::Purpose;
 use crate::raft::role::Role;
 use crate::{
-    KRAFT_VERSION, Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey,
+    KRAFT_VERSION, Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody,
     Voter, VoterEndpoint, VoterSet,
 };
 
@@ -103,8 +103,8 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         let (error, body) = match result {
-            Ok(()) => (ErrorCode::None, PeerAnswer::Nothing),
-            Err((error, why)) => (error, PeerAnswer::Refused(why)),
+            Ok(()) => (ErrorCode::None, ResponseBody::Empty),
+            Err((error, why)) => (error, ResponseBody::Rejected(why)),
         };
         self.answer(ticket, error, body, fx, out);
     }

@@ -15,7 +15,7 @@ use ottla_protocol::ErrorCode;
 use crate::committed::Anchor;
 use crate::raft::others::Purpose;
 use crate::raft::role::Role;
-use crate::{PeerAnswer, PeerResponse, Quorum, QuorumEvent, limits};
+use crate::{PeerResponse, Quorum, QuorumEvent, ResponseBody, limits};
 
 /// The end of every error about a history that does not continue this node's.
 pub const OTHER_HISTORY: &str = "The controllers were probably started on empty or outdated disks. \
@@ -79,7 +79,8 @@ impl Quorum {
     pub(crate) fn store_committed(&mut self, now: Now) {
         if self.store_committed_deadline() <= now.mono {
             self.state.committed = self.high_watermark;
-            self.others.store_committed_at = now.mono.after_ms(limits::COMMITTED_PAUSE_MS);
+            self.others.store_committed_at =
+                now.mono.after_ms(limits::COMMITTED_OFFSET_INTERVAL_MS);
         }
     }
 
@@ -125,7 +126,7 @@ impl Quorum {
         }
         let (
             ErrorCode::None,
-            PeerAnswer::Fetch {
+            ResponseBody::Fetch {
                 diverging,
                 snapshot,
                 records,

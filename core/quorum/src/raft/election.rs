@@ -12,7 +12,7 @@ use ottla_protocol::ErrorCode;
 
 use crate::raft::others::{Purpose, is};
 use crate::raft::role::{Ballot, Role};
-use crate::{Peer, PeerAnswer, PeerRequest, Quorum, QuorumEvent, ReplicaKey, Voter};
+use crate::{Peer, PeerRequest, Quorum, QuorumEvent, ReplicaKey, ResponseBody, Voter};
 
 /// A request for a vote.
 #[derive(Clone, Copy, Debug)]
@@ -173,7 +173,7 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
-        let mut body = PeerAnswer::Vote { granted: false };
+        let mut body = ResponseBody::Vote { granted: false };
         if asked.epoch < self.state.epoch {
             return self.answer(ticket, ErrorCode::FencedLeaderEpoch, body, fx, out);
         }
@@ -194,7 +194,7 @@ impl Quorum {
                 self.others.role = Role::Unattached { until };
             }
         }
-        if let PeerAnswer::Vote { granted: says } = &mut body {
+        if let ResponseBody::Vote { granted: says } = &mut body {
             *says = granted;
         }
         self.answer(ticket, ErrorCode::None, body, fx, out);

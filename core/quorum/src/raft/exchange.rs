@@ -8,12 +8,12 @@ use crate::raft::election::Candidacy;
 use crate::raft::others::{Asked, Piece, Purpose};
 use crate::raft::role::{Role, Wanted};
 use crate::{
-    Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, Unreachable,
+    Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody, Unreachable,
     VoterEndpoint,
 };
 
 impl Quorum {
-    /// Takes in what another node asks. Answered by [`QuorumEvent::Answer`], unless the quorum is closed or offline before.
+    /// Takes in what another node asks. Answered by [`QuorumEvent::SendResponse`], unless the quorum is closed or offline before.
     pub fn on_request(
         &mut self,
         now: Now,
@@ -26,7 +26,7 @@ impl Quorum {
             // A node that is alone serves nobody, and one that opens its log, or cannot keep a vote, can say nothing.
             if !matches!(self.stage, Stage::Closed | Stage::Offline) {
                 let refusal = PeerResponse::refusal(self.while_opening(&request));
-                out.push(QuorumEvent::Answer(ticket, refusal));
+                out.push(QuorumEvent::SendResponse(ticket, refusal));
             }
             return;
         }
@@ -62,7 +62,7 @@ impl Quorum {
                 } else {
                     ErrorCode::InvalidVoterKey
                 };
-                self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
+                self.answer(ticket, error, ResponseBody::Empty, fx, out);
             }
             PeerRequest::EndQuorumEpoch {
                 leader,
@@ -74,7 +74,7 @@ impl Quorum {
                 if error == ErrorCode::None {
                     self.on_resignation(now, leader, &preferred_candidates);
                 }
-                self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
+                self.answer(ticket, error, ResponseBody::Empty, fx, out);
             }
             leaders => self.on_request_to_leader(now, ticket, leaders, fx, out),
         }
@@ -128,7 +128,7 @@ impl Quorum {
         }
     }
 
-    /// Takes in the answer to [`QuorumEvent::Ask`] `number`. Unknown numbers are dropped.
+    /// Takes in the answer to [`QuorumEvent::SendRequest`] `number`. Unknown numbers are dropped.
     pub fn on_response(
         &mut self,
         now: Now,
@@ -197,12 +197,12 @@ impl Quorum {
             _ => false,
         };
         match (asked.purpose, &response.body, asked.to.id) {
-            (Purpose::PreVote, PeerAnswer::Vote { granted }, Some(from)) => {
+            (Purpose::PreVote, ResponseBody::Vote { granted }, Some(from)) => {
                 if matches!(self.others.role, Role::Prospective(_)) {
                     self.on_vote(now, from, Some(*granted));
                 }
             }
-            (Purpose::Vote, PeerAnswer::Vote { granted }, Some(from)) => {
+            (Purpose::Vote, ResponseBody::Vote { granted }, Some(from)) => {
                 if matches!(self.others.role, Role::Candidate(_)) {
                     self.on_vote(now, from, Some(*granted));
                 }

@@ -14,7 +14,7 @@ use crate::raft::continuity::Continuity;
 use crate::raft::others::{Asked, Purpose};
 use crate::raft::role::{Following, Role};
 use crate::{
-    CommittedBatch, Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, SnapshotId,
+    CommittedBatch, Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ResponseBody, SnapshotId,
     limits,
 };
 
@@ -210,7 +210,7 @@ impl Quorum {
             );
             self.on_leader_gone(now);
         }
-        let PeerAnswer::Fetch {
+        let ResponseBody::Fetch {
             diverging,
             snapshot,
             high_watermark,
@@ -284,7 +284,7 @@ impl Quorum {
             if let Err(refusal) = log.append_as_follower(now, batch.bytes.clone()) {
                 let text = format!("{DIR}: {}; it is fetched again", refusal.message);
                 fx.note(Level::Warn, text);
-                self.pause_fetching(now, limits::TROUBLE_MS);
+                self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                 break;
             }
             if let Err(why) = self.note_voters(&batch) {

@@ -43,7 +43,7 @@ impl Quorum {
             return;
         };
         sometimes!(fx, "a node asked for its place among the voters");
-        let again = now.mono.after_ms(limits::JOIN_AGAIN_MS);
+        let again = now.mono.after_ms(limits::VOTER_CHANGE_RETRY_MS);
         if let Role::Follower(following) = &mut self.others.role {
             following.join_at = Some(again);
         }

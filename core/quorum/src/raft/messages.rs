@@ -2,9 +2,9 @@
 //! the metadata partition, and voter changes. The broker converts them to and from Kafka's
 //! messages, adds the cluster id, and rejects other clusters.
 //!
-//! Each [`QuorumEvent::Ask`](crate::QuorumEvent::Ask) gets exactly one `Quorum::on_response` with
+//! Each [`QuorumEvent::SendRequest`](crate::QuorumEvent::SendRequest) gets exactly one `Quorum::on_response` with
 //! its number, in any order. Each `Quorum::on_request` gets exactly one
-//! [`QuorumEvent::Answer`](crate::QuorumEvent::Answer) with its ticket, in the same call or later.
+//! [`QuorumEvent::SendResponse`](crate::QuorumEvent::SendResponse) with its ticket, in the same call or later.
 
 use bytes::Bytes;
 use ottla_machine::{Endpoint, LeaderEpoch, NodeId, Offset};
@@ -150,16 +150,16 @@ pub struct PeerResponse {
     /// Where that leader listens: `NodeEndpoints`.
     pub leader_endpoint: Option<Endpoint>,
     /// The API-specific fields.
-    pub body: PeerAnswer,
+    pub body: ResponseBody,
 }
 
-/// The API-specific part of a response. Any error response may hold [`PeerAnswer::Nothing`].
+/// The API-specific part of a response. Any error response may hold [`ResponseBody::Empty`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerAnswer {
+pub enum ResponseBody {
     /// To BeginQuorumEpoch and EndQuorumEpoch, and to a change of the voters.
-    Nothing,
+    Empty,
     /// A rejected voter change, with an error message.
-    Refused(String),
+    Rejected(String),
     /// To Vote.
     Vote {
         /// `VoteGranted`.
@@ -205,7 +205,7 @@ impl PeerResponse {
             leader: None,
             epoch: LeaderEpoch::NONE,
             leader_endpoint: None,
-            body: PeerAnswer::Nothing,
+            body: ResponseBody::Empty,
         }
     }
 }

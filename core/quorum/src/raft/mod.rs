@@ -35,5 +35,5 @@ mod transitions;
 mod upgrading;
 
 pub use continuity::OTHER_HISTORY;
-pub use messages::{Peer, PeerAnswer, PeerRequest, PeerResponse, ReplicaKey, Unreachable};
+pub use messages::{Peer, PeerRequest, PeerResponse, ReplicaKey, ResponseBody, Unreachable};
 pub use settings::QuorumSettings;

@@ -14,8 +14,8 @@ use crate::committed::Anchor;
 use crate::raft::catching_up::Survey;
 use crate::raft::role::{Role, Wanted};
 use crate::{
-    Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, QuorumSettings, QuorumState,
-    ReplicaKey, SnapshotId, Voter, VoterEndpoint, VoterSet, limits,
+    Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, QuorumSettings, QuorumState, ReplicaKey,
+    ResponseBody, SnapshotId, Voter, VoterEndpoint, VoterSet, limits,
 };
 
 /// What an outstanding request is for.
@@ -201,7 +201,7 @@ impl Others {
 impl Quorum {
     /// The same among other nodes. Without this call the node is alone: it is the only voter, and leads at once.
     #[must_use]
-    pub fn among(mut self, settings: QuorumSettings, rng: Rng) -> Quorum {
+    pub fn with_peers(mut self, settings: QuorumSettings, rng: Rng) -> Quorum {
         let names_others = settings.names_others();
         self.others = Others::new(settings, rng, true);
         // The configuration says where voters listen; that listener has the same name on every node.
@@ -321,7 +321,7 @@ impl Quorum {
             epoch: self.state.epoch,
         };
         self.others.asked.insert(number, asked);
-        self.say(QuorumEvent::Ask(to, number, request), fx, out);
+        self.say(QuorumEvent::SendRequest(to, number, request), fx, out);
     }
 
     /// The node to which an outstanding request went.
@@ -340,7 +340,7 @@ impl Quorum {
         &mut self,
         ticket: Ticket,
         error: ErrorCode,
-        body: PeerAnswer,
+        body: ResponseBody,
         fx: &impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
@@ -356,7 +356,7 @@ impl Quorum {
             leader_endpoint,
             body,
         };
-        self.say(QuorumEvent::Answer(ticket, response), fx, out);
+        self.say(QuorumEvent::SendResponse(ticket, response), fx, out);
     }
 
     /// Q1.
@@ -386,7 +386,7 @@ impl Quorum {
     /// `quorum-state` could not be written. The node is silent until it can be, unless only the
     /// committed offset was new.
     pub(crate) fn on_no_room_for_state(&mut self, now: Now) {
-        let again = now.mono.after_ms(limits::TROUBLE_MS);
+        let again = now.mono.after_ms(limits::ERROR_BACKOFF_MS);
         self.state.committed = self.state.committed.min(self.others.kept.committed);
         self.others.store_committed_at = again;
         if self.state != self.others.kept || !self.others.held.is_empty() {

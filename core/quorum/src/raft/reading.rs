@@ -7,7 +7,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Offset, Part, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::others::{FetchInWork, Reading};
-use crate::{PeerAnswer, Quorum, QuorumEvent};
+use crate::{Quorum, QuorumEvent, ResponseBody};
 
 impl Quorum {
     /// Answers with whole batches from there on, as far as they are written here: at least one, if there is one.
@@ -18,7 +18,7 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         if let Some(error) = self.refuses_as_leader(fetch.epoch) {
-            return self.answer(fetch.ticket, error, PeerAnswer::Nothing, fx, out);
+            return self.answer(fetch.ticket, error, ResponseBody::Empty, fx, out);
         }
         let (from, most) = (fetch.wanted.offset, fetch.wanted.max_bytes.max(0) as usize);
         let log = self.log();
@@ -46,7 +46,7 @@ impl Quorum {
             }
             Err(_) => {
                 let error = ErrorCode::KafkaStorageError;
-                self.answer(fetch.ticket, error, PeerAnswer::Nothing, fx, out);
+                self.answer(fetch.ticket, error, ResponseBody::Empty, fx, out);
             }
         }
     }
@@ -84,7 +84,7 @@ impl Quorum {
             (Ok(DiskOutput::Read(bytes)), None) => self.answer_records(&fetch, bytes, fx, out),
             _ => {
                 let error = ErrorCode::KafkaStorageError;
-                self.answer(fetch.ticket, error, PeerAnswer::Nothing, fx, out);
+                self.answer(fetch.ticket, error, ResponseBody::Empty, fx, out);
             }
         }
     }
@@ -107,7 +107,7 @@ impl Quorum {
         fx: &impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
-        let body = PeerAnswer::Fetch {
+        let body = ResponseBody::Fetch {
             diverging: None,
             snapshot: None,
             high_watermark: self.told_high_watermark(),

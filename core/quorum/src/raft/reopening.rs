@@ -49,7 +49,7 @@ impl Quorum {
             log.end_epoch();
         }
         self.resign(now, fx, out);
-        self.pause_fetching(now, limits::TROUBLE_MS);
+        self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
     }
 
     fn close_for(&mut self, why: Reopening, now: Now, fx: &mut impl Emit) {

@@ -14,7 +14,7 @@ use crate::raft::changing::Change;
 use crate::raft::others::{FetchInWork, Purpose, is};
 use crate::raft::role::{Leadership, Progress, Role, WaitingFetch, Wanted};
 use crate::{
-    Peer, PeerAnswer, PeerRequest, Quorum, QuorumEvent, Replica, ReplicaKey, SnapshotId, limits,
+    Peer, PeerRequest, Quorum, QuorumEvent, Replica, ReplicaKey, ResponseBody, SnapshotId, limits,
 };
 
 impl Quorum {
@@ -101,7 +101,7 @@ impl Quorum {
         if let Role::Leader(leadership) = &mut self.others.role {
             leadership.progress.retain(|key, progress| {
                 let silent = now.mono.since(progress.fetched_at).as_millis();
-                voters.contains(&key.id) || silent < u128::from(limits::OBSERVER_MS)
+                voters.contains(&key.id) || silent < u128::from(limits::OBSERVER_SESSION_MS)
             });
         }
     }
@@ -243,7 +243,7 @@ impl Quorum {
         let abstains = self.state.catching_up && wanted.replica.is_anonymous();
         let abstains = abstains.then_some(ErrorCode::BrokerNotAvailable);
         if let Some(error) = abstains.or(self.refuses_as_leader(epoch)) {
-            return self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
+            return self.answer(ticket, error, ResponseBody::Empty, fx, out);
         }
         let (diverging, snapshot) = self.judge(&wanted);
         if diverging.is_some() || snapshot.is_some() {
@@ -341,7 +341,7 @@ impl Quorum {
             };
             return self.answer_with_records(fetch, fx, out);
         }
-        let body = PeerAnswer::Fetch {
+        let body = ResponseBody::Fetch {
             diverging,
             snapshot,
             high_watermark: self.told_high_watermark(),
@@ -364,11 +364,11 @@ impl Quorum {
         let changes = leadership.changes.iter();
         for ticket in changes.filter_map(Change::ticket) {
             let error = ErrorCode::NotLeaderOrFollower;
-            self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
+            self.answer(ticket, error, ResponseBody::Empty, fx, out);
         }
         for waiting in leadership.waiting {
             let error = ErrorCode::NotLeaderOrFollower;
-            self.answer(waiting.ticket, error, PeerAnswer::Nothing, fx, out);
+            self.answer(waiting.ticket, error, ResponseBody::Empty, fx, out);
         }
     }
 

@@ -47,12 +47,12 @@ impl Default for QuorumSettings {
 
 impl QuorumSettings {
     /// Whether the quorum has or may get other nodes.
-    pub fn among_others(&self) -> bool {
+    pub fn is_multi_node(&self) -> bool {
         self.open || self.names_others()
     }
 
     /// The controllers from which `node` learns the cluster id when its directory is empty.
-    pub fn know_the_cluster(&self, node: NodeId) -> Vec<Endpoint> {
+    pub fn discovery_endpoints(&self, node: NodeId) -> Vec<Endpoint> {
         let voters = self.voters.iter().filter(|(id, _)| *id != node);
         let servers = self.bootstrap_servers.iter();
         servers.chain(voters.map(|(_, at)| at)).cloned().collect()

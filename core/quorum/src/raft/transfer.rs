@@ -12,7 +12,7 @@ use ottla_protocol::ErrorCode;
 use crate::raft::others::{Piece, Purpose, Serving};
 use crate::raft::role::Role;
 use crate::{
-    Peer, PeerAnswer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, SnapshotId,
+    Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody, SnapshotId,
     limits,
 };
 
@@ -27,14 +27,14 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         if let Some(error) = self.refuses_as_leader(epoch) {
-            return self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
+            return self.answer(ticket, error, ResponseBody::Empty, fx, out);
         }
         self.note_progress(now, replica, None);
         let known =
             self.snapshots.newest == Some(piece.id) || self.snapshots.others.contains(&piece.id);
         if !known || piece.id == SnapshotId::BOOTSTRAP {
             let error = ErrorCode::SnapshotNotFound;
-            return self.answer(ticket, error, PeerAnswer::Nothing, fx, out);
+            return self.answer(ticket, error, ResponseBody::Empty, fx, out);
         }
         let file = self.names.file();
         let op = DiskOp::Open {
@@ -83,7 +83,7 @@ impl Quorum {
             }
             (Ok(DiskOutput::Read(bytes)), Some(size)) => {
                 self.close_aside(file, fx);
-                let body = PeerAnswer::FetchSnapshot {
+                let body = ResponseBody::FetchSnapshot {
                     snapshot: piece.id,
                     size,
                     position: piece.position,
@@ -93,13 +93,13 @@ impl Quorum {
             }
             (Ok(_), _) => {
                 self.close_aside(file, fx);
-                (ErrorCode::PositionOutOfRange, PeerAnswer::Nothing)
+                (ErrorCode::PositionOutOfRange, ResponseBody::Empty)
             }
             (Err(_), size) => {
                 if size.is_some() {
                     self.close_aside(file, fx);
                 }
-                (ErrorCode::SnapshotNotFound, PeerAnswer::Nothing)
+                (ErrorCode::SnapshotNotFound, ResponseBody::Empty)
             }
         };
         self.answer(ticket, error, body, fx, out);
@@ -138,7 +138,7 @@ impl Quorum {
             epoch: self.state.epoch,
             snapshot,
             position,
-            max_bytes: limits::PIECE_BYTES.of(fx.switch()) as i32,
+            max_bytes: limits::SNAPSHOT_CHUNK_BYTES.of(fx.switch()) as i32,
         };
         let purpose = Purpose::FetchSnapshot(snapshot, position);
         self.ask(from, purpose, request, fx, out);
@@ -157,7 +157,7 @@ impl Quorum {
             return;
         }
         match response.body {
-            PeerAnswer::FetchSnapshot {
+            ResponseBody::FetchSnapshot {
                 snapshot,
                 size,
                 position,
@@ -175,7 +175,7 @@ impl Quorum {
                         snapshot.file_name()
                     );
                     fx.note(Level::Warn, text);
-                    self.pause_fetching(now, limits::TROUBLE_MS);
+                    self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                     self.give_up_snapshot("it came damaged", fx, out);
                 }
             }

@@ -126,7 +126,7 @@ impl Quorum {
         let until = if self.votes_alone() || !self.may_stand() {
             now.mono
         } else {
-            let drawn = self.others.rng.below(limits::FIRST_MS) as i64;
+            let drawn = self.others.rng.below(limits::FIRST_ELECTION_JITTER_MS) as i64;
             now.mono.after_ms(drawn)
         };
         self.others.role = Role::Unattached { until };

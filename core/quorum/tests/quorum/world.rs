@@ -349,7 +349,7 @@ impl World {
                     kept.expect("Q7: it is whole");
                     self.taken.push(id);
                 }
-                QuorumEvent::SnapshotGivenUp(why) => self.given_up.push(why),
+                QuorumEvent::SnapshotAborted(why) => self.given_up.push(why),
                 QuorumEvent::Committed(batch) => {
                     let end = self.snapshot.as_ref().map_or(Offset(0), |(id, _)| id.end);
                     let next = self.committed.last().map_or(end, |batch| batch.next_offset);
@@ -376,8 +376,8 @@ impl World {
                 | QuorumEvent::Truncated(_)
                 | QuorumEvent::Reset
                 | QuorumEvent::Offered { .. }
-                | QuorumEvent::Ask(..)
-                | QuorumEvent::Answer(..)) => panic!("it is alone: {event:?}"),
+                | QuorumEvent::SendRequest(..)
+                | QuorumEvent::SendResponse(..)) => panic!("it is alone: {event:?}"),
                 QuorumEvent::Offline(why) => self.offline = Some(why),
             }
         }

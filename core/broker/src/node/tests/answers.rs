@@ -117,7 +117,7 @@ impl World {
                 }
             }
             // It was never there.
-            Effect::Close(conn, _) if Connections::is_own(conn) => {}
+            Effect::Close(conn, _) if ConnectionIds::is_outgoing(conn) => {}
             Effect::Close(conn, _) => {
                 let client = self.clients.get_mut(&conn).expect("a connection");
                 assert!(!client.closed, "closed once");

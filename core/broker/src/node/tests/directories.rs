@@ -158,7 +158,7 @@ fn a_power_cut_at_any_moment_leaves_directories_to_start_from() {
 #[test]
 fn somebody_elses_directory_is_refused_by_name() {
     let mut world = World::with(lived_in("b"), 1, several(1, &NAMES));
-    let BrokerReply::Stopped(Cause::Refused(why)) = world.told() else {
+    let BrokerReply::Stopped(StopReason::Refused(why)) = world.told() else {
         panic!("{:?}", world.told)
     };
     assert!(
