@@ -20,7 +20,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
-use ottla_machine::{NodeId, Parts, Switch, Time, Want, planted};
+use ottla_machine::{NodeId, Parts, Switch, Time, Want, plant};
 
 use crate::counters::Client;
 use crate::limits;
@@ -287,13 +287,7 @@ impl Connection {
 
     /// The request of this response slot is answered.
     pub fn answer(&mut self, slot: u64, reply: Reply) {
-        let slot = if planted!(self.switch, "reply-out-of-seat-order") {
-            let mut slots = self.slots.iter();
-            let working = slots.position(|slot| matches!(slot, ResponseSlot::Working(_)));
-            self.first + working.unwrap_or(0) as u64
-        } else {
-            slot
-        };
+        plant!(self.switch, "responses-out-of-order" => let slot = if self.ended { slot } else { self.first });
         let Some(place) = self.slot(slot) else { return };
         assert!(
             matches!(place, ResponseSlot::Working(_)),

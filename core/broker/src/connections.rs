@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{
-    CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Peer, Switch, Time, Timers,
-    planted, sometimes,
+    CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Peer, Switch, Time, Timers, plant,
+    sometimes,
 };
 
 use crate::Broker;
@@ -184,9 +184,8 @@ impl Connections {
             self.exceeding = None;
         }
         let (charged, waiting) = connection.on_closed();
-        if !planted!(self.switch, "memory-budget-leak") {
-            self.held -= charged;
-        }
+        plant!(self.switch, "memory-budget-leak" => return waiting);
+        self.held -= charged;
         waiting
     }
 
@@ -223,6 +222,7 @@ impl Connections {
 
     /// See [`Connection::watch_for_close`].
     pub fn watch_for_close(&mut self, conn: Conn, is_unsafe_late: impl Fn(&[u8]) -> bool) {
+        plant!(self.switch, "late-marker-applied" => return);
         if let Some(connection) = self.all.get_mut(&conn) {
             connection.watch_for_close(is_unsafe_late);
         }
@@ -376,11 +376,8 @@ impl Connections {
                 continue;
             };
             let busy = connection.is_busy();
-            let active = if busy && !planted!(fx, "waiting-connection-closed-as-idle") {
-                now.mono
-            } else {
-                connection.active
-            };
+            plant!(fx, "waiting-connection-closed-as-idle" => let busy = false);
+            let active = if busy { now.mono } else { connection.active };
             let until = active.after_ms(self.idle_ms);
             if until > now.mono {
                 self.idle.set(conn, Some(until));

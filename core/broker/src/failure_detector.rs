@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Conn, Endpoint, NodeId, Time};
+use ottla_machine::{Conn, Endpoint, NodeId, Switch, Time, plant};
 use ottla_metadata::{Broker, Image};
 
 /// The client id of controllers' probes. They must not use up faults that are meant for clients.
@@ -66,6 +66,7 @@ pub(crate) struct FailureDetector {
     heartbeat_connections: BTreeMap<Conn, NodeId>,
     /// No probe is due before this.
     due: Option<Time>,
+    switch: Switch,
 }
 
 #[derive(Clone, Debug)]
@@ -87,6 +88,14 @@ struct Address {
 }
 
 impl FailureDetector {
+    /// Creates a detector that monitors no broker yet.
+    pub fn new(switch: Switch) -> FailureDetector {
+        FailureDetector {
+            switch,
+            ..FailureDetector::default()
+        }
+    }
+
     /// Monitors the unfenced brokers other than `own`. A new broker epoch starts without trust.
     pub fn on_image(&mut self, now: Time, own: NodeId, image: &Image) {
         self.brokers.retain(|id, known| {
@@ -115,7 +124,7 @@ impl FailureDetector {
     pub fn on_closed(&mut self, now: Time, conn: Conn) {
         let broker = self.heartbeat_connections.remove(&conn);
         if let Some(monitored) = broker.and_then(|id| self.brokers.get_mut(&id)) {
-            monitored.suspect(now);
+            monitored.suspect(now, self.switch);
             self.due = Some(now);
         }
     }
@@ -124,7 +133,7 @@ impl FailureDetector {
     pub fn on_leading(&mut self, now: Time) {
         for (id, monitored) in &mut self.brokers {
             if !self.heartbeat_connections.values().any(|it| it == id) {
-                monitored.suspect(now);
+                monitored.suspect(now, self.switch);
                 self.due = Some(now);
             }
         }
@@ -160,7 +169,9 @@ impl FailureDetector {
             return false;
         };
         self.due = Some(now);
-        monitored.on_probed(now, probe, result)
+        let is_dead = monitored.on_probed(now, probe, result);
+        plant!(self.switch, "refusal-fences-live-broker" => let is_dead = probe.suspicion.is_some() && result == ProbeResult::Refused);
+        is_dead
     }
 
     /// When [`FailureDetector::due_probes`] must be called next.
@@ -200,11 +211,13 @@ impl Monitored {
             .map_or(Time::ZERO, |it| it.after_ms(HEARTBEAT_GRACE_MS))
     }
 
-    fn suspect(&mut self, now: Time) {
+    fn suspect(&mut self, now: Time, switch: Switch) {
         let probe_at = self.alive_until().max(now);
+        plant!(switch, "refusal-fences-live-broker" => let probe_at = now);
         self.suspicion = Some(now);
         for address in self.addresses.values_mut() {
             address.needs_refusal = address.trusted_until > now;
+            plant!(switch, "refusal-fences-live-broker" => address.needs_refusal = true);
             if address.needs_refusal {
                 address.probe_at = probe_at;
             }

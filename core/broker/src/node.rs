@@ -34,7 +34,7 @@ use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
     Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op, Output,
-    Time, planted, sometimes,
+    Time, plant, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
@@ -325,10 +325,7 @@ impl Broker {
                     continue;
                 };
                 node.request(now, ticket, request, travels, fx);
-                if planted!(fx, "metadata-applied-before-committed") {
-                    let image = self.metadata_node_mut().decided().clone();
-                    self.on_image(now, Arc::new(image));
-                }
+                plant!(fx, "metadata-applied-before-committed" => { let image = node.decided().clone(); self.on_image(now, image.into()) });
             }
             moved |= self.carry_peers(now, fx);
             while let Some(tell) = self.metadata_node.as_mut().and_then(MetadataNode::tell) {

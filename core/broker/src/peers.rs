@@ -29,7 +29,8 @@ use ottla_channel::{
 };
 use ottla_controller::{Request, Response};
 use ottla_machine::{
-    CloseReason, Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Ticket, Time,
+    CloseReason, Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Switch, Ticket,
+    Time, plant,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
@@ -101,11 +102,13 @@ struct Said {
     to: Endpoint,
     cluster_id: Arc<str>,
     fetches: FetchSettings,
+    versions: RangeInclusive<i16>,
+    timeout_ms: i64,
 }
 
-impl OutboundRequest for Said {
+impl PeerCall {
     fn key(&self) -> ApiKey {
-        match &self.what {
+        match self {
             PeerCall::Raft(_, request) => raft::key(request),
             PeerCall::Controller(_, request) => controller::key(request),
             PeerCall::Forwarded(it) => it.call.key,
@@ -118,7 +121,7 @@ impl OutboundRequest for Said {
     }
 
     fn versions(&self) -> RangeInclusive<i16> {
-        match &self.what {
+        match self {
             PeerCall::Raft(_, request) => raft::versions(request),
             PeerCall::Controller(_, request) => controller::versions(request),
             PeerCall::Forwarded(it) => it.call.version..=it.call.version,
@@ -129,6 +132,39 @@ impl OutboundRequest for Said {
             PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
             PeerCall::Probe(_) => probes::VERSIONS,
         }
+    }
+
+    fn timeout_ms(&self, fetches: &FetchSettings) -> i64 {
+        match self {
+            PeerCall::Raft(_, PeerRequest::Fetch { max_wait_ms, .. }) => {
+                limits::RAFT_PATIENCE_MS + i64::from(*max_wait_ms)
+            }
+            PeerCall::Raft(_, PeerRequest::AddVoter { .. } | PeerRequest::RemoveVoter { .. }) => {
+                limits::RAFT_PATIENCE_MS + i64::from(voters::TIMEOUT_MS)
+            }
+            PeerCall::Raft(..) | PeerCall::Cluster(_) | PeerCall::Probe(_) => {
+                limits::RAFT_PATIENCE_MS
+            }
+            PeerCall::Controller(..) => limits::CONTROLLER_PATIENCE_MS,
+            PeerCall::Forwarded(_) => limits::FORWARDED_PATIENCE_MS,
+            PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
+            PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
+                limits::CONTROLLER_PATIENCE_MS
+            }
+            PeerCall::Replicate(..) => {
+                limits::FORWARDED_PATIENCE_MS + i64::from(fetches.wait_max_ms)
+            }
+        }
+    }
+}
+
+impl OutboundRequest for Said {
+    fn key(&self) -> ApiKey {
+        self.what.key()
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        self.versions.clone()
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -155,26 +191,7 @@ impl OutboundRequest for Said {
     }
 
     fn timeout_ms(&self) -> i64 {
-        match &self.what {
-            PeerCall::Raft(_, PeerRequest::Fetch { max_wait_ms, .. }) => {
-                limits::RAFT_PATIENCE_MS + i64::from(*max_wait_ms)
-            }
-            PeerCall::Raft(_, PeerRequest::AddVoter { .. } | PeerRequest::RemoveVoter { .. }) => {
-                limits::RAFT_PATIENCE_MS + i64::from(voters::TIMEOUT_MS)
-            }
-            PeerCall::Raft(..) | PeerCall::Cluster(_) | PeerCall::Probe(_) => {
-                limits::RAFT_PATIENCE_MS
-            }
-            PeerCall::Controller(..) => limits::CONTROLLER_PATIENCE_MS,
-            PeerCall::Forwarded(_) => limits::FORWARDED_PATIENCE_MS,
-            PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
-            PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
-                limits::CONTROLLER_PATIENCE_MS
-            }
-            PeerCall::Replicate(..) => {
-                limits::FORWARDED_PATIENCE_MS + i64::from(self.fetches.wait_max_ms)
-            }
-        }
+        self.timeout_ms
     }
 }
 
@@ -199,6 +216,7 @@ pub(crate) struct Peers {
     rng: Rng,
     /// Spoken to since the last settle.
     stirred: bool,
+    switch: Switch,
 }
 
 impl Peers {
@@ -208,6 +226,7 @@ impl Peers {
         client_id: Arc<str>,
         fetches: FetchSettings,
         rng: Rng,
+        switch: Switch,
     ) -> Peers {
         Peers {
             cluster_id,
@@ -222,6 +241,7 @@ impl Peers {
             ended: Vec::new(),
             rng,
             stirred: false,
+            switch,
         }
     }
 
@@ -233,6 +253,13 @@ impl Peers {
     /// Asks the node that listens there; it is sent when the turn ends.
     pub fn ask(&mut self, now: Now, to: &Endpoint, what: PeerCall) {
         let lane = Lane::of(&what);
+        let pipelined = lane.is_pipelined();
+        let timeout_ms = what.timeout_ms(&self.fetches);
+        let versions = what.versions();
+        plant!(self.switch, "late-marker-applied" => let pipelined = true);
+        plant!(self.switch, "late-marker-applied" => let timeout_ms = if lane == Lane::Markers { 5_000 } else { timeout_ms });
+        plant!(self.switch, "markers-need-version-2" => let versions = if lane == Lane::Markers { 2..=2 } else { versions });
+        plant!(self.switch, "auto-join-needs-version-1" => let versions = if what.key() == ApiKey::AddRaftVoter { 1..=1 } else { versions });
         let settings = || ChannelSettings {
             to: to.clone(),
             client_id: match lane {
@@ -240,7 +267,7 @@ impl Peers {
                 _ => Arc::clone(&self.client_id),
             },
             software_version: env!("CARGO_PKG_VERSION").into(),
-            pipelined: lane.is_pipelined(),
+            pipelined,
         };
         let channel = self.channels.entry((to.clone(), lane)).or_insert_with(|| {
             self.created += 1;
@@ -251,6 +278,8 @@ impl Peers {
             to: to.clone(),
             cluster_id: Arc::clone(&self.cluster_id),
             fetches: self.fetches,
+            versions,
+            timeout_ms,
         };
         channel.call(now, said, &mut self.ended);
         self.stirred = true;
@@ -313,6 +342,7 @@ impl Peers {
             if let PeerCall::Raft(number, request) = &call.what
                 && let Some(response) = raft::without_pre_vote(request, offered)
             {
+                plant!(fx, "pre-vote-needs-version-2" => return Some(PeerAnswered::Raft(*number, Err(Unreachable))));
                 return Some(PeerAnswered::Raft(*number, Ok(response)));
             }
             self.log_unsupported(&call, offered, fx);

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ottla_log::Origin;
-use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, planted, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, plant, sometimes};
 use ottla_protocol::Uuid;
 use ottla_record::{Builder, BuilderSettings, control_batch};
 
@@ -191,28 +191,21 @@ impl Quorum {
         }
     }
 
-    /// Whether R5 is left out, and with it what Q3 says of a follower.
-    pub(crate) fn is_hasty(&self) -> bool {
-        planted!(self.others.switch, "follower-tells-what-is-not-durable")
-    }
-
     /// Q3, Q4: the high watermark follows what is flushed; what it passes is told.
     pub(crate) fn advance(&mut self, _now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let reached = match &self.others.role {
             _ if !self.others.any => self.log().flushed(),
             Role::Leader(_) => self.reached_by_majority(fx),
             Role::Follower(_) => {
-                let leader = self.others.leader_high_watermark;
-                if self.is_hasty() {
-                    self.log().assigned().min(leader)
-                } else {
-                    self.log().flushed().min(leader) // R5
-                }
+                let durable = self.log().flushed();
+                plant!(fx, "follower-commits-unsynced-records" => let durable = self.log().assigned());
+                durable.min(self.others.leader_high_watermark)
             }
             _ => return,
         };
-        let counts = planted!(fx, "earlier-epochs-committed-by-counting");
-        if self.epoch_start.is_some_and(|start| reached <= start) && !counts {
+        let covers_own_epoch = self.epoch_start.is_none_or(|start| start < reached);
+        plant!(fx, "earlier-epochs-committed-by-counting" => let covers_own_epoch = true);
+        if !covers_own_epoch {
             return;
         }
         if self.others.any && reached <= self.high_watermark {

@@ -58,7 +58,7 @@ use std::collections::{BTreeSet, VecDeque};
 use ottla_log::{Dirty, Log, LogEvent, Rewrite};
 use ottla_machine::{
     Dir, DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Names, NodeId, Now, Offset, Op, Owner,
-    Ticket, Time, sometimes,
+    Ticket, Time, plant, sometimes,
 };
 use ottla_protocol::Uuid;
 
@@ -323,8 +323,9 @@ impl Quorum {
         if let Some(log) = &self.log {
             log.check();
             let flushed = log.flushed();
-            let open = matches!(self.stage, Stage::Leading | Stage::Member) && !self.is_hasty();
+            let open = matches!(self.stage, Stage::Leading | Stage::Member);
             let ahead = open && self.high_watermark > flushed;
+            plant!(self.others.switch, "follower-commits-unsynced-records" => let ahead = false);
             assert!(!ahead, "Q3: {} > {flushed}", self.high_watermark);
         }
         // What was read of a log that does not go on where its snapshot ends is about to be forgotten.

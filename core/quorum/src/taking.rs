@@ -19,7 +19,7 @@
 
 use bytes::Bytes;
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Mode, Now, Offset, Spend, planted, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Mode, Now, Offset, Spend, plant, sometimes,
 };
 
 use crate::open::{DIR, Stage, name};
@@ -85,9 +85,7 @@ impl Quorum {
             return false;
         }
         self.open_part(now, id, false, fx);
-        if planted!(fx, "log-removed-before-its-snapshot-is-durable") {
-            self.forget_log(now, id, fx, &mut Vec::new());
-        }
+        plant!(fx, "log-removed-before-its-snapshot-is-durable" => self.forget_log(now, id, fx, &mut Vec::new()));
         true
     }
 
@@ -135,7 +133,8 @@ impl Quorum {
         };
         let reading = taking.received.as_mut();
         let fits = reading.is_some_and(|it| it.feed(&bytes).is_ok() && (!over || it.is_whole()));
-        if fits || planted!(fx, "leaders-snapshot-not-checked") {
+        plant!(fx, "leaders-snapshot-not-checked" => let fits = true);
+        if fits {
             let reading = taking.received.as_mut();
             out.push(QuorumEvent::Offered {
                 values: reading.map(Reading::take_values).unwrap_or_default(),
@@ -283,9 +282,8 @@ impl Quorum {
             self.give_up_snapshot("it would be longer than can be read again", fx, out);
         } else if !taking.sealed {
             taking.step = Step::Ready;
-        } else if planted!(fx, "snapshot-not-synced") {
-            self.step_snapshot(Step::Closing, DiskOp::Close(file), fx);
         } else {
+            plant!(fx, "snapshot-not-synced" => return self.step_snapshot(Step::Closing, DiskOp::Close(file), fx));
             self.step_snapshot(Step::Syncing, DiskOp::Sync(file), fx);
         }
     }

@@ -10,7 +10,7 @@
 
 use std::borrow::Cow;
 
-use ottla_machine::Now;
+use ottla_machine::{Now, plant};
 use ottla_metadata::levels::{METADATA_VERSION, READABLE, TRANSACTION_VERSION};
 use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::api_versions_response::{
@@ -117,6 +117,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
 fn usable_versions(context: &RequestContext, api: &Api) -> Option<(i16, i16)> {
     let (first, last) = advertised(api);
     let is_forwarded = context.controller_is_elsewhere && forwarded::is_controllers(api.key);
+    plant!(context.switch, "forwarded-in-unsupported-version" => let is_forwarded = false);
     let Some(controller) = context
         .controller_versions
         .as_ref()

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ottla_coordinator::{MemberIdentity, Request, Response, partition_of};
-use ottla_machine::{Now, Ticket, Time, planted};
+use ottla_machine::{Now, Ticket, Time};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{PartitionId, ShardCommand};
 
@@ -15,11 +15,9 @@ pub(super) const TOPIC: &str = "__consumer_offsets";
 /// Asks the coordinator of a group.
 pub(super) fn ask(context: &mut RequestContext, pending: Ticket, group: &str, request: Request) {
     let topic = context.image.topic_named(TOPIC);
-    let astray = matches!(request, Request::FetchOffsets { .. })
-        && planted!(context.switch, "offsets-looked-for-in-another-partition");
     let partition = topic.map(|topic| PartitionId {
         topic_id: topic.id,
-        index: partition_of(group, topic.partitions.len() as i32 + i32::from(astray)),
+        index: partition_of(group, topic.partitions.len() as i32),
     });
     match partition {
         Some(partition) => ask_partition(context, pending, partition, request),

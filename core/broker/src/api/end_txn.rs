@@ -7,7 +7,7 @@
 //! epoch, and the response carries the next one (KIP-890).
 
 use ottla_coordinator::transaction::{LAST_EPOCH, Request, Response};
-use ottla_machine::{Now, ProducerId};
+use ottla_machine::{Now, ProducerId, plant};
 use ottla_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
@@ -41,13 +41,9 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             .settle(pending, refused(ErrorCode::InvalidRequest));
         return Ok(when_complete(context, now, pending));
     }
-    // Ids are many, but not so many that every transaction could bring one along.
-    let mut fresh = None;
-    if version >= FIRST_WITH_EPOCHS && request.producer_epoch >= LAST_EPOCH {
-        fresh = context.producer_ids.take();
-        // Without an id the response is COORDINATOR_LOAD_IN_PROGRESS, and the retry needs one.
-        init_producer_id::lease(context, now);
-    }
+    // Only the last epoch needs a new producer id, so other transactions do not use one up.
+    let rotates = version >= FIRST_WITH_EPOCHS && request.producer_epoch >= LAST_EPOCH;
+    let fresh = rotates.then(|| next_producer_id(context, now)).flatten();
     let end = Request::End {
         id: (**id).into(),
         producer: (ProducerId(request.producer_id), request.producer_epoch),
@@ -57,6 +53,15 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     };
     ask(context, pending, id, end);
     Ok(when_complete(context, now, pending))
+}
+
+/// Takes a leased producer id. Without one the response is COORDINATOR_LOAD_IN_PROGRESS, so this
+/// also leases a block for the retry.
+fn next_producer_id(context: &mut RequestContext, now: Now) -> Option<ProducerId> {
+    let id = context.producer_ids.take();
+    plant!(context.switch, "end-txn-does-not-lease-ids" => return id);
+    init_producer_id::lease(context, now);
+    id
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {

@@ -4,6 +4,7 @@
 mod configs;
 
 use bytes::Bytes;
+use ottla_machine::plant;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
@@ -46,6 +47,7 @@ pub(super) fn check_syntax(call: &Call) -> Result<(), DecodeError> {
 /// Decides what the controller gets of a request. `None`: nothing, and the client has its response.
 pub(crate) fn prepare(context: &mut RequestContext, call: Call) -> Option<Forwarded> {
     let validated = configs::validate(&call, context.config.node_id);
+    plant!(context.switch, "broker-config-forwarded-unvalidated" => let validated = None);
     let Some((rejected, valid)) = validated.filter(|(rejected, _)| !rejected.is_empty()) else {
         return Some(Forwarded::whole(call));
     };

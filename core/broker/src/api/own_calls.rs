@@ -3,7 +3,7 @@
 
 pub(crate) mod markers;
 
-use ottla_machine::{Now, Part, Parts};
+use ottla_machine::{Now, Part, Parts, plant};
 use ottla_protocol::messages::{AddPartitionsToTxnResponse, ResponseHeader};
 use ottla_protocol::{ErrorCode, Reader};
 use ottla_shard::{AddPartition, CallId, PartitionCall, ShardCommand};
@@ -72,7 +72,9 @@ pub(crate) fn on_response(
             markers::on_response(context, now, leader, &decisions, response);
         }
         Purpose::Verification(call) => {
-            let result = match verification_error(response) {
+            let error = verification_error(response);
+            plant!(context.switch, "txn-commit-gets-produce-errors" => let error = super::produce::producer_error(error, i16::MAX));
+            let result = match error {
                 ErrorCode::None => Ok(()),
                 error => Err(error),
             };

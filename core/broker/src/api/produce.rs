@@ -13,7 +13,7 @@
 
 use std::borrow::Cow;
 
-use ottla_machine::{Level, Now, planted};
+use ottla_machine::{Level, Now, plant};
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_protocol::messages::produce_response::{
@@ -51,9 +51,8 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         id: id.into(),
         verify_only: transaction_version(context, version, FIRST_THAT_JOINS) < 2,
     });
-    let waits_for_others = request.acks == -1
-        && (has_followers(context, &request)
-            || planted!(context.switch, "timeout-for-what-is-stored"));
+    let waits_for_others = request.acks == -1 && has_followers(context, &request);
+    plant!(context.switch, "produce-times-out-on-local-write" => let waits_for_others = request.acks == -1);
     let deadline = waits_for_others.then(|| now.mono.after_ms(request.timeout_ms.into()));
     let pending = context.pending.open(call, deadline);
     for topic in &request.topic_data {
@@ -176,8 +175,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     response.node_endpoints = leaders.into_iter().map(endpoint).collect();
     match (request.acks, worst) {
         (0, None) => Reply::Silent,
-        (0, Some(_)) if planted!(context.switch, "acks-0-error-does-not-close") => Reply::Silent,
         (0, Some(code)) => {
+            plant!(context.switch, "acks-0-error-does-not-close" => return Reply::Silent);
             context.note(
                 Level::Info,
                 format!("a connection was closed: {code} for a batch with acks=0"),
@@ -190,7 +189,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 
 /// Translates an error of the transaction coordinator, which verifies the first batch of a
 /// transaction, into one that a producer of this version handles.
-fn producer_error(error: ErrorCode, version: i16) -> ErrorCode {
+pub(super) fn producer_error(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         // Every client retries NOT_ENOUGH_REPLICAS, and does so without a metadata refresh.
         ErrorCode::NetworkException

@@ -10,7 +10,7 @@
 //! Version notes: 3: static members. 5: protocol type and name in request and response.
 
 use ottla_coordinator::{Request, Response, SyncGroup};
-use ottla_machine::{Now, planted};
+use ottla_machine::{Now, plant};
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
@@ -72,10 +72,10 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     let answer = answers.into_iter().next().flatten();
     let synced = match heard(answer, ErrorCode::UnknownServerError) {
         Response::Synced(synced) => synced,
-        Response::Refused(ErrorCode::CoordinatorLoadInProgress)
-            if !planted!(context.switch, "sync-says-that-it-loads") =>
-        {
-            Err(ErrorCode::RebalanceInProgress)
+        Response::Refused(ErrorCode::CoordinatorLoadInProgress) => {
+            let error = ErrorCode::RebalanceInProgress;
+            plant!(context.switch, "sync-group-reports-loading" => let error = ErrorCode::CoordinatorLoadInProgress);
+            Err(error)
         }
         Response::Refused(error) => Err(error),
         _ => return Reply::Close,

@@ -7,7 +7,7 @@
 //! implicitly (KIP-890). 6: topics by id.
 
 use ottla_coordinator::{CommitOffsets, Request, Response, Transactional};
-use ottla_machine::{Now, ProducerId};
+use ottla_machine::{Now, ProducerId, plant};
 use ottla_protocol::messages::TxnOffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -123,7 +123,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     if let Some(Some(Answer::Shard(ottla_shard::Answer::Group(Response::Refused(error))))) =
         answers.first_mut()
     {
-        *error = commit_error(*error, version);
+        let translated = commit_error(*error, version);
+        plant!(context.switch, "txn-commit-gets-produce-errors" => let translated = if *error == ErrorCode::NotEnoughReplicas { *error } else { translated });
+        *error = translated;
     }
     // It was read once before, so it can be read again.
     let Ok(request) = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)

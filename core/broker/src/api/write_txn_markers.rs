@@ -10,7 +10,7 @@
 //!
 //! Version notes: 2: the `transaction.version` of the decision.
 
-use ottla_machine::{NodeId, Now, ProducerId};
+use ottla_machine::{NodeId, Now, ProducerId, plant};
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -83,6 +83,7 @@ pub(crate) fn is_request(frame: &[u8]) -> bool {
 /// Whether the broker that sent this request has sent markers on a newer connection. A broker uses
 /// one connection for markers at a time, and resends whatever was in flight when it replaces it.
 fn is_superseded(context: &mut RequestContext, call: &Call) -> bool {
+    plant!(context.switch, "late-marker-applied" => return false);
     let Some(conn) = call.home.conn() else {
         return false;
     };

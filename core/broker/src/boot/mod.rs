@@ -29,7 +29,7 @@ use bytes::Bytes;
 use ottla_log::checkpoint::{CHECKPOINT_BYTES, Offsets, RECOVERY_POINTS, parse_offsets};
 use ottla_log::{Load, Loading, Progress, Rewrite};
 use ottla_machine::{
-    Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, NodeId, Now, Offset, Owner, Rng, planted,
+    Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, NodeId, Now, Offset, Owner, Rng, plant,
     sometimes,
 };
 use ottla_metadata::METADATA_TOPIC;
@@ -275,9 +275,7 @@ impl Boot {
             }
             Loading::Done(bytes) => {
                 self.stopped_epoch = clean_shutdown::parse(&bytes);
-                if planted!(fx, "clean-marker-deleted-too-late") {
-                    return self.read_bootstrap(true, Offset(0), fx);
-                }
+                plant!(fx, "clean-marker-deleted-too-late" => return self.read_bootstrap(true, Offset(0), fx));
                 let (dir, marker) = (self.root, name(clean_shutdown::FILE));
                 let marker = match self.settings.is_multi_node {
                     // Should this life end before it is registered, nothing was promised since.

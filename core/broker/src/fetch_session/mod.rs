@@ -36,7 +36,7 @@ mod round;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{Rng, Switch, Ticket, Time, Timers, planted};
+use ottla_machine::{Rng, Switch, Ticket, Time, Timers, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::config::BrokerConfig;
@@ -190,8 +190,8 @@ impl Sessions {
         if session.by_id != by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        let in_step = session.epoch == fetch.session_epoch
-            || planted!(session.switch, "fetch-session-epoch-not-checked");
+        let in_step = session.epoch == fetch.session_epoch;
+        plant!(session.switch, "fetch-session-epoch-not-checked" => let in_step = true);
         if !in_step || session.round.is_some() {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{Ticket, Time, planted};
+use ottla_machine::{Ticket, Time, plant};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, PartitionId, ShardCommand, WatchKey};
 
@@ -96,8 +96,8 @@ impl Session {
     /// Until when the fetch is parked.
     pub(super) fn parked_until(&self) -> Option<Time> {
         let round = self.round.as_ref()?;
-        let forgotten = !self.ready.is_empty() && planted!(self.switch, "long-poll-never-answered");
-        (matches!(round.state, State::Parked { .. }) && !forgotten).then_some(round.fetch.until)
+        plant!(self.switch, "long-poll-never-answered" => if !self.ready.is_empty() { return None });
+        matches!(round.state, State::Parked { .. }).then_some(round.fetch.until)
     }
 
     /// Since when it reads, if it does: what it has found may be part of its answer.
@@ -384,9 +384,7 @@ impl Session {
             };
             interest.told = (interest.seen.high_watermark, interest.seen.log_start_offset);
             // Found in this round is what counts; that it stood at its end in an earlier one says nothing any more.
-            let passed = interest.passed
-                && (matches!(interest.found, Found::Unread)
-                    || planted!(self.switch, "fetch-session-passes-over-news"));
+            let passed = interest.passed && matches!(interest.found, Found::Unread);
             let waits = interest.is_at_end(isolation) || passed;
             let sated = interest.bytes() > 0 || !matches!(interest.found, Found::Read { .. });
             interest.found = Found::Unread;
@@ -406,9 +404,8 @@ impl Session {
                 continue;
             };
             (interest.found, interest.passed) = (Found::Unread, false);
-            if !planted!(self.switch, "fetch-session-forgets-a-partition")
-                && !std::mem::replace(&mut interest.queued, true)
-            {
+            plant!(self.switch, "fetch-session-forgets-a-partition" => continue);
+            if !std::mem::replace(&mut interest.queued, true) {
                 front.push_back(slot);
             }
         }

@@ -19,10 +19,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, Now, Switch, Time, planted, sometimes};
+use ottla_machine::{Emit, Now, Switch, Time, plant, sometimes};
+use ottla_metadata::SnapshotRecords;
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::levels::METADATA_VERSION;
-use ottla_metadata::{Image, SnapshotRecords};
 use ottla_quorum::{CommittedBatch, LogSettings, SnapshotId};
 
 use super::MetadataNode;
@@ -168,6 +168,7 @@ impl MetadataNode {
     /// Whether the image stands at the high watermark: it does not within a transaction. Kafka cannot
     /// load a snapshot without a `metadata.version`.
     fn is_whole(&self) -> bool {
+        plant!(self.view.switch, "only-leader-snapshots" => if !self.leads() { return false });
         self.quorum.takes_snapshots()
             && self.fold.image().feature(METADATA_VERSION) > 0
             && !self.fold.in_transaction()
@@ -212,12 +213,8 @@ impl MetadataNode {
         };
         let grown = self.snapshots.bytes < self.snapshots.most_bytes && self.snapshots.has_grown();
         sometimes!(fx, "the metadata's log had outgrown what it adds up to", if grown);
-        let printed: &Image = if planted!(fx, "snapshot-of-uncommitted-metadata") {
-            self.runtime.state().image()
-        } else {
-            image
-        };
-        let records = printed.records(fx.switch());
+        plant!(fx, "snapshot-of-uncommitted-metadata" => let image = self.runtime.state().image());
+        let records = image.records(fx.switch());
         if !self.quorum.begin_snapshot(now, id, fx) {
             // What was given up is still being removed.
             self.snapshots.again_at = Some(now.mono.after(RETRY));
@@ -228,7 +225,6 @@ impl MetadataNode {
         self.snapshots.size = 0;
         self.snapshots.again_at = None;
         self.snapshots.taking = true;
-        self.snapshots.over |= planted!(fx, "metadata-snapshot-taken-once");
         self.snapshots.records = Some(records);
     }
 

@@ -17,8 +17,9 @@ impl Broker {
             let context = &self.front_mut().context;
             let client_id = format!("broker-{}", context.config.node_id).into();
             let cluster_id = context.cluster_id.clone();
+            let switch = context.switch;
             let rng = Rng::new(seed).child(5);
-            self.peers = Some(Peers::new(cluster_id, client_id, settings, rng));
+            self.peers = Some(Peers::new(cluster_id, client_id, settings, rng, switch));
         }
     }
 

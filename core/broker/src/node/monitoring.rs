@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Inspect, Now};
+use ottla_machine::{Inspect, Now, plant};
 
 use super::Life;
 use crate::Broker;
@@ -25,7 +25,9 @@ impl Broker {
         };
         let config = &front.context.config;
         let is_broker = !config.listeners.is_empty();
-        if !self.quorum_contact.is_connected() {
+        let is_connected = self.quorum_contact.is_connected();
+        plant!(front.context.switch, "ready-without-quorum" => let is_connected = true);
+        if !is_connected {
             Some(
                 "the node has lost contact with the controller quorum; check that a majority of the controllers is running and reachable",
             )
@@ -54,6 +56,7 @@ impl Broker {
         let Some(front) = &self.front else { return };
         let config = Arc::clone(&front.context.config);
         let wanted = lag::consumed_partitions(&self.shard, &self.image);
+        plant!(front.context.switch, "lag-omits-remote-partitions" => let wanted = Default::default());
         for request in self
             .end_offsets
             .refresh(now.mono, config.node_id, &self.image, &wanted)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_channel::Failure;
-use ottla_machine::{Effects, Event, Now};
+use ottla_machine::{Effects, Event, Now, plant};
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerResponse, Unreachable};
 use ottla_shard::ShardCommand;
@@ -98,6 +98,7 @@ impl Broker {
             }
             // The controller has changed since the client negotiated. Like Kafka, make it reconnect.
             PeerAnswered::Forwarded(it, Err(Failure::Unsupported { .. })) => {
+                plant!(fx, "forwarded-in-unsupported-version" => return self.front_mut().on_forwarded(now, it.call, None));
                 self.learn_controller_versions();
                 self.front_mut().context.reply(it.call.home, Reply::Close);
             }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_log::Progress;
-use ottla_machine::{Dir, DiskOutput, Effects, Emit, Fault, Level, Now, Op, Rng, sometimes};
+use ottla_machine::{Dir, DiskOutput, Effects, Emit, Fault, Level, Now, Op, Rng, plant, sometimes};
 use ottla_quorum::VoterEndpoint;
 use ottla_shard::ShardCommand;
 
@@ -12,6 +12,7 @@ use super::Life;
 use crate::Broker;
 use crate::boot::{Boot, BootSettings, Booted, Booting};
 use crate::config::{BrokerConfig, ListenerAddress};
+use crate::failure_detector::FailureDetector;
 use crate::front::Front;
 use crate::messages::{BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
@@ -26,6 +27,7 @@ impl Broker {
         self.shard_fx = fx.inner();
         self.spare_fx = fx.inner();
         self.quorum_contact = QuorumContact::new(&start.quorum);
+        self.detector = FailureDetector::new(fx.switch());
         let Some(root) = start.dirs.first().copied() else {
             let why = "no log directory is configured: name one in log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
@@ -37,15 +39,16 @@ impl Broker {
             start.listeners.clone(),
         ));
         let rng = Rng::new(start.seed);
+        let is_static = !start.quorum.voters.is_empty();
+        let cluster_id = configured_cluster_id(&start);
+        let asks = !start.quorum.discovery_endpoints(config.node_id).is_empty();
+        plant!(fx, "empty-voters-refound-cluster" => let cluster_id = cluster_id.or(is_static.then_some("derived")));
+        plant!(fx, "empty-voters-refound-cluster" => let asks = asks && !is_static);
         let settings = BootSettings {
             node: config.node_id,
-            cluster_id: configured_cluster_id(&start).map(str::to_owned),
-            endpoint: start
-                .quorum
-                .voters
-                .is_empty()
-                .then(|| endpoint(&start.controller)),
-            asks: !start.quorum.discovery_endpoints(config.node_id).is_empty(),
+            cluster_id: cluster_id.map(str::to_owned),
+            endpoint: (!is_static).then(|| endpoint(&start.controller)),
+            asks,
             is_multi_node: start.quorum.is_multi_node(),
             features: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
         };

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ottla_log::Rewrite;
-use ottla_machine::{Effects, Name, Now, Owner, Time, planted, sometimes};
+use ottla_machine::{Effects, Name, Now, Owner, Time, sometimes};
 use ottla_metadata::Broker as Registered;
 
 use super::Life;
@@ -127,8 +127,7 @@ impl Broker {
     pub(super) fn on_closed(&mut self, fx: &mut Effects<Broker>) {
         let epoch = self.metadata_node_mut().broker_epoch();
         let is_broker = !self.front_mut().context.config.listeners.is_empty();
-        let clean = self.shard_clean || planted!(fx, "clean-marker-after-unclean-stop");
-        if !matches!(self.life, Life::Closing) || !clean || (epoch < 0 && is_broker) {
+        if !matches!(self.life, Life::Closing) || !self.shard_clean || (epoch < 0 && is_broker) {
             sometimes!(fx, "a stop was not clean");
             return self.end(StopReason::Requested { clean: false }, fx);
         }

@@ -1,7 +1,7 @@
 //! Requests to a simulated peer that offers the API versions of a given Kafka release.
 
 use ottla_controller::Heartbeat;
-use ottla_machine::{Effect, LeaderEpoch, Offset, Part, WallMs};
+use ottla_machine::{Effect, LeaderEpoch, Offset, Part, Switch, WallMs};
 use ottla_protocol::messages::ApiVersionsResponse;
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::{Reader, RequestHeader, Uuid};
@@ -71,7 +71,13 @@ impl Pair {
             max_bytes: 1 << 20,
         };
         Pair {
-            peers: Peers::new("cluster".into(), "test".into(), fetches, Rng::new([1; 32])),
+            peers: Peers::new(
+                "cluster".into(),
+                "test".into(),
+                fetches,
+                Rng::new([1; 32]),
+                Switch::default(),
+            ),
             now: Now {
                 mono: Time::ZERO,
                 wall: WallMs(0),

@@ -17,7 +17,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Time};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::election::Candidacy;
@@ -69,6 +69,7 @@ impl Quorum {
         // With two voters, the other one has every committed record and rejects a shorter log.
         let is_harmless = self.is_voter() && self.electorate().len() <= 2;
         let is_suspect = self.state.catching_up || is_new || lost_records;
+        plant!(fx, "empty-voter-votes" => let is_suspect = false);
         self.state.catching_up = is_suspect && self.others.settings.controller && !is_harmless;
         if self.state.catching_up && self.is_voter() {
             self.others.survey = Some(Survey {

@@ -18,7 +18,9 @@
 //! - V2: an added voter has just caught up, so its promise counts immediately.
 //! - V3: a voter is removed only while the remaining voters can commit the removal.
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, Time, sometimes};
+use ottla_machine::{
+    Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, Time, plant, sometimes,
+};
 use ottla_protocol::ErrorCode;
 use ottla_record::control_batch;
 
@@ -302,7 +304,9 @@ impl Quorum {
             .map(key_of)
             .filter(|key| *key != me && !has_fetched(*key));
         let silent: Vec<String> = silent.map(|key| key.id.to_string()).collect();
-        let appended = if 2 * silent.len() < remaining.len() {
+        let has_live_majority = 2 * silent.len() < remaining.len();
+        plant!(fx, "voter-removed-without-live-majority" => let has_live_majority = true);
+        let appended = if has_live_majority {
             leadership.changes.clear();
             sometimes!(fx, "a leader removed itself from the voters", if voter == me);
             let text = format!("node {} is no voter any more", voter.id);

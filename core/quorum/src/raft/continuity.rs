@@ -9,7 +9,7 @@
 //!
 //! R8: a follower that meets another history goes offline, and leaves its log as it is.
 
-use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time};
+use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::committed::Anchor;
@@ -51,6 +51,7 @@ impl Quorum {
 
     /// Commits the part of the recovered log that is known to have been committed before the start.
     pub(crate) fn restore_committed(&mut self, out: &mut Vec<QuorumEvent>) {
+        plant!(self.others.switch, "foreign-log-accepted" => return);
         if self.votes_alone() {
             return;
         }
@@ -100,6 +101,7 @@ impl Quorum {
             // This process was suspended, and may have missed a restart of the leader.
             following.continuity = Continuity::Unknown;
         }
+        plant!(fx, "foreign-log-accepted" => following.continuity = Continuity::Confirmed);
         if following.continuity != Continuity::Unknown {
             return false;
         }

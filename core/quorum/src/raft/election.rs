@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, planted, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::others::{Purpose, is};
@@ -53,9 +53,7 @@ impl Quorum {
     ) {
         let ballot = self.ballot(now, leader);
         self.others.role = Role::Prospective(ballot);
-        if planted!(fx, "no-pre-vote") {
-            self.become_candidate(now, fx);
-        }
+        plant!(fx, "no-pre-vote" => self.become_candidate(now, fx));
     }
 
     fn become_candidate(&mut self, now: Now, fx: &mut impl Emit) {
@@ -213,13 +211,14 @@ impl Quorum {
 
     /// R2.
     fn grants(&self, asked: &Candidacy, fx: &impl Emit) -> bool {
-        let whole = (asked.last_epoch, asked.end_offset) >= self.tail()
-            || planted!(fx, "vote-for-a-shorter-log");
+        let whole = (asked.last_epoch, asked.end_offset) >= self.tail();
+        plant!(fx, "vote-for-a-shorter-log" => let whole = true);
         let candidate = (asked.candidate.id, asked.candidate.directory_id);
         let free = match self.state.voted {
-            Some(voted) => voted == candidate || planted!(fx, "two-votes-in-an-epoch"),
+            Some(voted) => voted == candidate,
             None => self.state.leader.is_none() && whole,
         };
+        plant!(fx, "two-votes-in-an-epoch" => let free = free || self.state.voted.is_some());
         match (&self.others.role, asked.pre_vote) {
             (Role::Leader(_), _) => false,
             // Who hears its leader has no need of another one.

@@ -5,7 +5,7 @@
 //! R5: the high watermark passes neither the leader's nor what is durable here.
 
 use bytes::Bytes;
-use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time, planted, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 
@@ -89,8 +89,8 @@ impl Quorum {
         if self.received().is_some() {
             return self.ask_for_snapshot(leader, fx, out);
         }
-        let promised = is_durable || planted!(fx, "fetch-before-flush");
-        if promised && !self.is_receiving() && !self.compare_first(now, fx, out) {
+        plant!(fx, "fetch-before-flush" => let is_durable = true);
+        if is_durable && !self.is_receiving() && !self.compare_first(now, fx, out) {
             self.ask_for_records(leader, epoch, end, fx, out);
         }
     }

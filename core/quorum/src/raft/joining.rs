@@ -5,7 +5,7 @@
 //! In a static quorum, each voter sends its identity to every new leader, which needs it to write
 //! the voters to the log (`upgrading`).
 
-use ottla_machine::{Emit, Now, sometimes};
+use ottla_machine::{Emit, Now, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::changing::key_of;
@@ -35,6 +35,7 @@ impl Quorum {
         // grace period can commit the removal of the previous disk, even if it does not check.
         let grace = 2 * self.others.settings.fetch_timeout_ms;
         let may_replace = following.since.after_ms(grace) <= now.mono;
+        plant!(fx, "voter-removed-without-live-majority" => let may_replace = true);
         let request = match self.voters.kraft_version < KRAFT_VERSION {
             true => (self.is_voter() && !following.is_told).then(|| self.introduction()),
             false => self.wish(may_replace).filter(|_| has_all),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use ottla_log::{BlockKey, Blocks};
 use ottla_machine::{
-    Emit, Endpoint, File, LeaderEpoch, NodeId, Now, Offset, Rng, Switch, Ticket, Time, planted,
+    Emit, Endpoint, File, LeaderEpoch, NodeId, Now, Offset, Rng, Switch, Ticket, Time, plant,
 };
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -246,8 +246,8 @@ impl Quorum {
             .by_ref()
             .take_while(|(at, _)| *at >= self.high_watermark);
         let voted = |set: &VoterSet| set.voters.iter().any(|voter| is(voter, me));
-        let leaves = planted!(self.others.switch, "removed-voter-does-not-stand");
-        let controller = self.others.settings.controller && !leaves;
+        let controller = self.others.settings.controller;
+        plant!(self.others.switch, "removed-voter-does-not-stand" => return self.is_voter());
         self.is_voter() || controller && uncommitted.map(|(_, set)| set).any(voted)
     }
 
@@ -361,8 +361,8 @@ impl Quorum {
 
     /// Q1.
     fn say(&mut self, event: QuorumEvent, fx: &impl Emit, out: &mut Vec<QuorumEvent>) {
-        if self.is_kept() && self.others.held.is_empty() || planted!(fx, "vote-sent-before-durable")
-        {
+        plant!(fx, "vote-sent-before-durable" => return out.push(event));
+        if self.is_kept() && self.others.held.is_empty() {
             out.push(event);
         } else {
             self.others.held.push(event);

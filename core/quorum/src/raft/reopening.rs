@@ -7,7 +7,7 @@
 //! The recovery point is the high watermark, and truncation never goes below it. So the log can be
 //! opened after a crash at any moment.
 
-use ottla_machine::{Emit, Level, Now, Offset, planted, sometimes};
+use ottla_machine::{Emit, Level, Now, Offset, plant, sometimes};
 
 use crate::finding::Snapshots;
 use crate::open::{DIR, Reopening, Stage};
@@ -69,9 +69,8 @@ impl Quorum {
                 self.others.voters_before.push((at, before));
                 break;
             }
-            if !planted!(self.others.switch, "voters-kept-when-cut") {
-                self.voters = before;
-            }
+            plant!(self.others.switch, "voters-kept-after-truncation" => continue);
+            self.voters = before;
         }
     }
 

@@ -14,7 +14,7 @@
 //!   the snapshot has its final name. After a crash in between, the next startup repeats these
 //!   steps.
 
-use ottla_machine::{DirEntry, DiskOp, DiskOutput, Emit, Fault, Name, planted, sometimes};
+use ottla_machine::{DirEntry, DiskOp, DiskOutput, Emit, Fault, Name, plant, sometimes};
 
 use crate::open::{DIR, Replacing, Stage, Step, name};
 use crate::snapshot::RECEIVED;
@@ -78,13 +78,12 @@ impl Quorum {
             let name = entry.name.as_str();
             name == EPOCHS || SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
         };
-        let kept = planted!(fx, "old-log-kept-beside-a-leaders-snapshot");
-        let log = |entry: &&DirEntry| !kept && log(entry);
         let files: Vec<Name> = entries
             .iter()
             .filter(log)
             .map(|it| it.name.clone())
             .collect();
+        plant!(fx, "old-log-kept-beside-a-leaders-snapshot" => let files = Vec::new());
         let dir = self.dir;
         let step = match (files.len(), entries.last()) {
             (0, Some(last)) if entries.len() == limits::LIST.of(fx.switch()) => {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Ticket, Time, planted, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Ticket, Time, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::changing::Change;
@@ -56,14 +56,12 @@ impl Quorum {
             .collect();
         heard.sort_unstable();
         let needed = self.majority() - usize::from(self.is_voter());
-        let stays = planted!(self.others.switch, "leader-without-majority-stays");
-        let last = match heard.len().checked_sub(needed) {
-            Some(at) if needed > 0 && !stays => heard[at],
-            _ if planted!(self.others.switch, "only-voter-resigns") => leadership.since,
-            _ => return Time::NEVER,
-        };
-        let patience = self.others.settings.fetch_timeout_ms * 3 / 2;
-        last.after_ms(patience)
+        // The only voter needs no fetch from anyone else, so it has no such time.
+        let last = heard.len().checked_sub(needed).and_then(|at| heard.get(at));
+        plant!(self.others.switch, "leader-without-majority-stays" => let last = None);
+        plant!(self.others.switch, "only-voter-resigns" => let last = last.or(Some(&leadership.since)));
+        let timeout_ms = self.others.settings.fetch_timeout_ms * 3 / 2;
+        last.map_or(Time::NEVER, |last| last.after_ms(timeout_ms))
     }
 
     pub(crate) fn leadership_deadline(&self, leadership: &Leadership) -> Time {
@@ -392,12 +390,10 @@ impl Quorum {
                     .unwrap_or(Offset(0))
             });
         }
-        if planted!(fx, "removed-leader-counts-itself") && !self.is_voter() {
-            ends.push(flushed);
-        }
+        plant!(fx, "removed-leader-counts-itself" => if !self.is_voter() { ends.push(flushed) });
         ends.sort_unstable();
-        let fewer = usize::from(planted!(fx, "committed-without-a-majority"));
-        let needed = (self.majority() - fewer).max(1);
+        let needed = self.majority();
+        plant!(fx, "committed-without-a-majority" => let needed = (needed - 1).max(1));
         let reached = ends
             .len()
             .checked_sub(needed)

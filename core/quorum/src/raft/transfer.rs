@@ -5,7 +5,7 @@
 //! Q7 applies here too: a snapshot gets its final name only when all of it is durable.
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Mode, Now, Ticket, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Mode, Now, Ticket, plant, sometimes,
 };
 use ottla_protocol::ErrorCode;
 
@@ -113,7 +113,9 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
-        if id.end < self.high_watermark || id.epoch < self.committed_epoch() {
+        let is_older = id.end < self.high_watermark || id.epoch < self.committed_epoch();
+        plant!(fx, "foreign-snapshot-accepted" => let is_older = false);
+        if is_older {
             let found = format!("it offers the older snapshot {}", id.file_name());
             return self.reject_history(&found, out);
         }

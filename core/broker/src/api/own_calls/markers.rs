@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_coordinator::transaction::{Markers, Partitions};
-use ottla_machine::{Level, NodeId, Now, planted};
+use ottla_machine::{Level, NodeId, Now, plant};
 use ottla_metadata::Image;
 use ottla_protocol::messages::WriteTxnMarkersResponse;
 use ottla_protocol::{ErrorCode, Reader};
@@ -75,6 +75,7 @@ fn attempt(context: &mut RequestContext, now: Now, key: Decision) {
 }
 
 fn send_queued(context: &mut RequestContext, leader: NodeId) {
+    plant!(context.switch, "late-marker-applied" => context.calls.markers.on_request_ended(leader));
     if let Some(parts) = context.calls.markers.next_request(leader) {
         let purpose = Purpose::markers(leader, &parts);
         let request = TransactionRequest::WriteMarkers(parts);
@@ -172,7 +173,8 @@ fn end_part(context: &mut RequestContext, now: Now, key: Decision) {
 
 fn end_attempt(context: &mut RequestContext, now: Now, key: Decision) {
     let is_written = context.calls.markers.remaining(key).partitions.is_empty();
-    if is_written || planted!(context.switch, "marker-given-up") {
+    plant!(context.switch, "marker-given-up" => let is_written = true);
+    if is_written {
         finish(context, key, Ok(()));
     } else {
         context.calls.markers.retry_later(now.mono, key);
