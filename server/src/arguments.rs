@@ -1,76 +1,78 @@
-//! The command line. In: the process's arguments. Out: [`Arguments`], or clap's own page or sentence.
+//! The command's arguments and `--help` text.
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-/// What was asked for on the command line.
+/// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(
     name = "ottla",
     version,
-    about = "A small, safe broker that speaks Kafka's protocol and keeps Kafka's files",
+    about = "A small, durable broker that is compatible with Apache Kafka's protocol and data files",
     arg_required_else_help = true,
     disable_help_subcommand = true,
-    after_help = "`ottla serve` runs a node; `ottla serve --help` says how. `ottla check` looks at what one has left, \
-                  `ottla log dump` shows what lies in its files."
+    after_help = "Start a node with `ottla serve`. See `ottla COMMAND --help` for options and examples."
 )]
 pub struct Arguments {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What there is to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run one node, until SIGTERM or Ctrl-C
     Serve(Serve),
-    /// Look at a data directory, ours or Apache Kafka's, and change nothing
+    /// Check an Ottla or Kafka data directory for corruption, without modifying it
     Check(Check),
-    /// The files of a log
+    /// Inspect log files
     #[command(subcommand)]
     Log(Log),
 }
 
-/// What there is to do with the files of a log.
+/// The subcommands of `ottla log`.
 #[derive(Debug, Subcommand)]
 pub enum Log {
-    /// Show what lies in files, ours or Apache Kafka's
+    /// Print the contents of Ottla or Kafka data files
     Dump(Dump),
 }
 
 const DUMP_KINDS: &str = "\
-A file is what its name says: a segment (.log) with its batches and records, .index, .timeindex, .txnindex, .snapshot (producers),
-a snapshot of the metadata (.checkpoint), an offset or epoch checkpoint, partition.metadata, quorum-state. The records of
-__cluster_metadata, __consumer_offsets, __transaction_state and __share_group_state are decoded where their directory names them.
+The file name determines the type: a segment (.log), an index (.index, .timeindex, .txnindex),
+a producer snapshot (.snapshot), a metadata snapshot (.checkpoint), an offset or leader epoch
+checkpoint, partition.metadata or quorum-state.
 
-Exit codes: 0, 1 when something is not whole, 2 when a file is none of these.";
+Records of __cluster_metadata, __consumer_offsets, __transaction_state and __share_group_state
+are decoded if the segment is in its partition's directory.
+
+Exit codes: 0 if all files are intact, 1 if one is corrupt, 2 if one is missing or of unknown type.";
 
 /// The arguments of `ottla log dump`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = DUMP_KINDS)]
 pub struct Dump {
-    /// One JSON object per line, for programs
+    /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
 
-    /// What to show
+    /// The files to print
     #[arg(value_name = "FILE", required = true)]
     pub files: Vec<PathBuf>,
 }
 
 const CHECK_CODES: &str = "\
-A line for the directory, one for each partition, one for each damage: which file, where, what to do. What the next start
-repairs by itself without losing what was durable is only noted.
+Prints a line for each directory and each partition. Each error names the file, the position and
+the remedy. A problem that the next start repairs without losing durable data is only a note.
 
-Exit codes: 0 sound, 1 damage, 2 when it is no data directory, or one in use.";
+Exit codes: 0 if there are no errors, 1 if there are, 2 if DIR is in use or not a data directory.";
 
 /// The arguments of `ottla check`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = CHECK_CODES)]
 pub struct Check {
-    /// The data directory, or all that log.dirs names; nobody may be serving it
+    /// All log directories of one node, which must be stopped
     #[arg(value_name = "DIR", required = true)]
     pub dirs: Vec<PathBuf>,
 }

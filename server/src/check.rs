@@ -1,13 +1,14 @@
-//! `ottla check DIR..`: what a node's data directories are, ours or Apache Kafka's, and every damage that can be seen without serving it. In: their paths.
-//! Out: lines on standard output, and whether they are sound. Nothing in them is changed, not even a lock.
+//! `ottla check`: summarizes the data directories of a stopped Ottla or Kafka node and reports
+//! corruption. It changes nothing, not even the lock file.
 //!
-//! Damage is what was durable and is not as it was, and what one of the two brokers would not start with. What a crash may leave, and
-//! the next start repairs without losing anything that was durable, is a note.
+//! An *error* is lost or corrupt data that was durable, or anything that would keep Ottla or Kafka
+//! from starting. A *note* is a crash leftover that the next start repairs without losing durable
+//! data.
 
 mod findings;
 mod indexes;
 mod metadata;
-mod order;
+mod offset_order;
 mod partition;
 
 use std::fs;
@@ -26,83 +27,85 @@ use ottla_shard::DirectoryName;
 
 use findings::Findings;
 use ottla_runtime::node::Failure;
-use partition::Known;
+use partition::Expected;
 
 const META: &str = "meta.properties";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 const RECOVERY: &str = "recovery-point-offset-checkpoint";
 const LOG_START: &str = "log-start-offset-checkpoint";
-/// The offset checkpoints of a log directory, and what an unreadable one means.
+/// The offset checkpoints of a log directory, and the consequence of removing each.
 const CHECKPOINTS: [(&str, &str); 4] = [
-    (RECOVERY, "all segments are read again when it is gone"),
+    (RECOVERY, "the next start then recovers all segments"),
     (
         "replication-offset-checkpoint",
-        "one node alone does without it",
+        "a single node does not need it",
     ),
     (
         LOG_START,
-        "records that were deleted at the front of a log come back without it; restore it from a backup",
+        "deleted records then reappear, so prefer restoring it from a backup",
     ),
     (
         "cleaner-offset-checkpoint",
-        "compaction begins anew without it",
+        "compaction then starts from the beginning",
     ),
 ];
 
-/// Looks at the log directories of a node and says what they are. Whether they are sound; misuse when one is no data directory or in use.
-pub fn check(dirs: &[impl AsRef<Path>], out: &mut impl Write) -> Result<bool, Failure> {
-    let mut places = Vec::new();
-    for dir in dirs.iter().map(AsRef::as_ref) {
-        let entries = judge_use(dir).map_err(Failure::Misuse)?;
-        places.push((dir, entries));
+/// Checks the log directories of a node and returns whether they are free of errors. A path that is
+/// in use or is not a data directory is a usage error.
+pub fn check(paths: &[impl AsRef<Path>], out: &mut impl Write) -> Result<bool, Failure> {
+    let mut dirs = Vec::new();
+    for dir in paths.iter().map(AsRef::as_ref) {
+        let entries = list_unused_dir(dir).map_err(Failure::Misuse)?;
+        dirs.push((dir, entries));
     }
-    // What the metadata say concerns all of them.
-    places.sort_by_key(|(dir, _)| !dir.join(metadata::DIR).is_dir());
-    match look_at_all(&places, out) {
-        // Whoever reads has seen enough.
+    // The metadata is needed to check the other directories, so its directory goes first.
+    dirs.sort_by_key(|(dir, _)| !dir.join(metadata::DIR).is_dir());
+    match check_all(&dirs, out) {
+        // The reader has closed the pipe, as `head` does.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        looked => looked.map_err(|error| Failure::Broken(format!("standard output: {error}"))),
+        result => result
+            .map_err(|error| Failure::Broken(format!("cannot write to standard output: {error}"))),
     }
 }
 
-/// The directory's entries, if it is a data directory that nobody uses; else a sentence.
-fn judge_use(dir: &Path) -> Result<Vec<String>, String> {
+/// Lists a data directory. Fails if it is in use or is not a data directory.
+fn list_unused_dir(dir: &Path) -> Result<Vec<String>, String> {
     let shown = dir.display();
-    let entries = names(dir).map_err(|error| format!("{shown} cannot be read: {error}"))?;
+    let entries = names(dir).map_err(|error| format!("cannot read {shown}: {error}"))?;
     match ottla_io::held(dir) {
         Ok(None) => {}
         Ok(Some(by)) => {
             let by = ottla_io::LockError::Held(by);
-            return Err(format!("{shown} is {by}: stop that one first"));
+            return Err(format!("{shown} is {by}: stop that node first"));
         }
-        Err(error) => return Err(format!("{shown}: its lock cannot be asked: {error}")),
+        Err(error) => return Err(format!("cannot check the lock of {shown}: {error}")),
     }
     let has = |name: &str| entries.iter().any(|entry| entry == name);
     if !has(META) && !has(metadata::DIR) {
         return Err(format!(
-            "{shown} is no data directory: it has neither {META} nor {}",
+            "{shown} is not a data directory: it has neither {META} nor {}",
             metadata::DIR
         ));
     }
     Ok(entries)
 }
 
-fn look_at_all(places: &[(&Path, Vec<String>)], out: &mut impl Write) -> io::Result<bool> {
+fn check_all(dirs: &[(&Path, Vec<String>)], out: &mut impl Write) -> io::Result<bool> {
     let read = |(dir, _): &(&Path, _)| fs::read(dir.join(META)).ok();
-    let parsed = places.iter().filter_map(read);
+    let parsed = dirs.iter().filter_map(read);
     let metas = parsed.filter_map(|bytes| MetaProperties::parse(&bytes).ok());
     let ids: Vec<Uuid> = metas.map(|meta| meta.directory_id).collect();
-    let (mut image, mut sound) = (None, true);
-    for (at, (dir, entries)) in places.iter().enumerate() {
-        sound &= look((dir, entries), at == 0, &ids, &mut image, out)?;
+    let (mut image, mut is_intact) = (None, true);
+    for (at, (dir, entries)) in dirs.iter().enumerate() {
+        is_intact &= check_dir((dir, entries), at == 0, &ids, &mut image, out)?;
     }
-    Ok(sound)
+    Ok(is_intact)
 }
 
-const ON_ITS_WAY: &str = "a partition was on its way here; the next start begins its move anew";
+const FUTURE_REPLICA: &str = "future replica of an unfinished move between log directories; the next start restarts the move";
 
-/// Looks at one log directory; at the metadata in the first.
-fn look(
+/// Checks one log directory. The first one also holds the metadata log.
+fn check_dir(
     (dir, entries): (&Path, &[String]),
     first: bool,
     ids: &[Uuid],
@@ -110,16 +113,16 @@ fn look(
     out: &mut impl Write,
 ) -> io::Result<bool> {
     let mut findings = Findings::default();
-    let meta = look_at_meta(dir, &mut findings);
+    let meta = check_meta_properties(dir, &mut findings);
     let marker = fs::read(dir.join(clean_shutdown::FILE)).ok();
     if first {
-        *image = metadata::look(dir, entries, meta.as_ref(), marker.is_some(), &mut findings);
+        *image = metadata::check(dir, entries, meta.as_ref(), marker.is_some(), &mut findings);
     }
     let image = image.as_ref();
-    look_at_bootstrap(dir, &mut findings);
-    writeln!(out, "{}", introduce(dir, &meta, marker.as_deref(), image))?;
+    check_bootstrap(dir, &mut findings);
+    writeln!(out, "{}", summary(dir, &meta, marker.as_deref(), image))?;
     let [recovery_points, _, log_starts, _] =
-        CHECKPOINTS.map(|(file, without)| look_at_checkpoint(dir, file, without, &mut findings));
+        CHECKPOINTS.map(|(file, without)| check_checkpoint(dir, file, without, &mut findings));
     let mut partitions = 0;
     for name in entries {
         if !dir.join(name).is_dir() {
@@ -127,23 +130,23 @@ fn look(
         }
         match DirectoryName::of(name) {
             DirectoryName::Metadata | DirectoryName::Deleted => {}
-            DirectoryName::Stray => findings.note(name, None, "it was put aside and is not served"),
-            DirectoryName::Future => findings.note(name, None, ON_ITS_WAY),
-            DirectoryName::Unknown => findings.damage(
+            DirectoryName::Stray => findings.note(name, None, "stray partition; it is not served"),
+            DirectoryName::Future => findings.note(name, None, FUTURE_REPLICA),
+            DirectoryName::Unknown => findings.error(
                 name,
                 None,
-                "Apache Kafka does not start beside a directory of such a name; move it away",
+                "not a partition directory, so Kafka cannot start with it; move it elsewhere",
             ),
             DirectoryName::Partition(topic, index) => {
                 let key = (topic.to_owned(), index as i32);
-                let known = Known {
+                let known = Expected {
                     clean: marker.is_some(),
                     compact: image.is_none_or(|image| is_compact(image, topic)),
                     recovery_point: recovery_points.get(&key).copied().unwrap_or(0),
                     log_start: log_starts.get(&key).copied(),
                 };
                 let topic_id = image.map(|image| image.topic_named(topic).map(|topic| topic.id.0));
-                let line = partition::look(dir, name, known, topic_id, &mut findings);
+                let line = partition::check(dir, name, known, topic_id, &mut findings);
                 writeln!(out, "{line}")?;
                 partitions += 1;
             }
@@ -154,9 +157,9 @@ fn look(
             let point = recovery_points.get(key).copied().unwrap_or(0);
             point > log_starts.get(key).copied().unwrap_or(0)
         };
-        let missing = look_for_missing(dir, image, meta, had_records, &mut findings);
+        let missing = find_missing_partitions(dir, image, meta, had_records, &mut findings);
         if first {
-            tell_of_others(&missing, ids, &mut findings);
+            report_unlisted_dirs(&missing, ids, &mut findings);
         }
     }
     findings.print(out)?;
@@ -164,17 +167,17 @@ fn look(
         1 => "partition",
         _ => "partitions",
     };
-    match findings.damages() {
-        0 => writeln!(out, "{partitions} {word}, sound")?,
-        1 => writeln!(out, "{partitions} {word}, 1 damage")?,
-        many => writeln!(out, "{partitions} {word}, {many} damages")?,
+    match findings.error_count() {
+        0 => writeln!(out, "{partitions} {word}, no errors")?,
+        1 => writeln!(out, "{partitions} {word}, 1 error")?,
+        many => writeln!(out, "{partitions} {word}, {many} errors")?,
     }
     out.flush()?;
-    Ok(findings.damages() == 0)
+    Ok(findings.error_count() == 0)
 }
 
-/// The first line: whose directory it is and how it was left.
-fn introduce(
+/// The first line: the directory's node and cluster, and how the node stopped.
+fn summary(
     dir: &Path,
     meta: &Option<MetaProperties>,
     marker: Option<&[u8]>,
@@ -183,7 +186,7 @@ fn introduce(
     let mut line = format!("{}: ", dir.display());
     match meta {
         Some(meta) => line += &format!("node {} of cluster {}", meta.node_id, meta.cluster_id),
-        None => line += "of a node that is not known",
+        None => line += "unknown node",
     }
     if let Some(image) = image {
         let level = image.feature("metadata.version");
@@ -199,18 +202,19 @@ fn introduce(
     line
 }
 
-fn look_at_meta(dir: &Path, findings: &mut Findings) -> Option<MetaProperties> {
+fn check_meta_properties(dir: &Path, findings: &mut Findings) -> Option<MetaProperties> {
     let text = match fs::read(dir.join(META)).map(|bytes| MetaProperties::parse(&bytes)) {
         Ok(Ok(meta)) => return Some(meta),
         Ok(Err(why)) => format!("{why}; restore the file from a backup"),
         Err(error) => format!("{error}; restore the file from a backup"),
     };
-    findings.damage(META, None, text);
+    findings.error(META, None, text);
     None
 }
 
-/// It is not needed once the metadata log has records, and Apache Kafka does not start with one that it cannot read.
-fn look_at_bootstrap(dir: &Path, findings: &mut Findings) {
+/// `bootstrap.checkpoint` is obsolete once the metadata log has records, but Kafka cannot start if
+/// it is unreadable.
+fn check_bootstrap(dir: &Path, findings: &mut Findings) {
     let Ok(bytes) = fs::read(dir.join(BOOTSTRAP)) else {
         return;
     };
@@ -222,22 +226,20 @@ fn look_at_bootstrap(dir: &Path, findings: &mut Findings) {
     };
     let text = match Snapshot::parse(&Bytes::from(bytes)) {
         Ok(snapshot) if snapshot.values.iter().any(is_version) => return,
-        Ok(_) => "it names no metadata.version".to_owned(),
+        Ok(_) => "it has no metadata.version record".to_owned(),
         Err(why) => format!("it {why}"),
     };
-    let todo =
-        "Apache Kafka does not start with it, and it is not needed any more; remove the file";
-    findings.damage(BOOTSTRAP, None, format!("{text}: {todo}"));
+    let advice = "Kafka cannot start with this file, which is no longer needed; remove it";
+    findings.error(BOOTSTRAP, None, format!("{text}: {advice}"));
 }
 
-fn look_at_checkpoint(dir: &Path, file: &str, without: &str, findings: &mut Findings) -> Offsets {
+fn check_checkpoint(dir: &Path, file: &str, without: &str, findings: &mut Findings) -> Offsets {
     let Ok(bytes) = fs::read(dir.join(file)) else {
         return Offsets::new();
     };
     parse_offsets(&bytes).unwrap_or_else(|why| {
-        let text =
-            format!("{why}: Apache Kafka does not start with it; remove the file ({without})");
-        findings.damage(file, None, text);
+        let text = format!("{why}: Kafka cannot start with this file; remove it ({without})");
+        findings.error(file, None, text);
         Offsets::new()
     })
 }
@@ -248,8 +250,9 @@ fn is_compact(image: &Image, topic: &str) -> bool {
     policy.is_some_and(|policy| policy.contains("compact"))
 }
 
-/// Partitions that have no directory here: a damage when there were durable records, else told with the directory in which they are.
-fn look_for_missing(
+/// Reports assigned partitions that had durable records here but have no directory. Returns the
+/// absent partitions that are assigned to another log directory, with that directory's id.
+fn find_missing_partitions(
     dir: &Path,
     image: &Image,
     meta: &MetaProperties,
@@ -260,15 +263,15 @@ fn look_for_missing(
     for topic in image.topics() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let name = format!("{}-{index}", topic.name);
-            let seat = |node| partition.replicas.iter().position(|it| *it == node);
-            let Some(seat) = seat(meta.node_id).filter(|_| !dir.join(&name).is_dir()) else {
+            let replica = |node| partition.replicas.iter().position(|it| *it == node);
+            let Some(replica) = replica(meta.node_id).filter(|_| !dir.join(&name).is_dir()) else {
                 continue;
             };
-            let assigned = partition.directories.get(seat).copied();
+            let assigned = partition.directories.get(replica).copied();
             let assigned = assigned.filter(|id| !id.is_reserved() && *id != meta.directory_id);
             if had_records(&(topic.name.to_string(), index as i32)) {
-                let text = "it is missing, and it had records: Apache Kafka makes an empty one in its place; restore it from a backup";
-                findings.damage(name, None, text);
+                let text = "the partition had records but its directory is missing: Kafka would recreate it empty; restore it from a backup";
+                findings.error(name, None, text);
             } else if let Some(dir) = assigned {
                 elsewhere.push((name, dir));
             }
@@ -277,16 +280,16 @@ fn look_for_missing(
     elsewhere
 }
 
-/// Partitions that lie in none of the directories that are looked at.
-fn tell_of_others(missing: &[(String, Uuid)], ids: &[Uuid], findings: &mut Findings) {
+/// Reports partitions that are assigned to a log directory that was not checked.
+fn report_unlisted_dirs(missing: &[(String, Uuid)], ids: &[Uuid], findings: &mut Findings) {
     let elsewhere = missing.iter().filter(|(_, dir)| !ids.contains(dir));
     let names: Vec<&String> = elsewhere.map(|(name, _)| name).collect();
     if let Some(first) = names.first() {
         let text = format!(
-            "{} partitions lie in another log directory of this node, {first} among them: name all that log.dirs names, here and to serve",
+            "{} partitions, including {first}, are in another log directory of this node: pass all of log.dirs to both check and serve",
             names.len()
         );
-        findings.damage(metadata::DIR, None, text);
+        findings.error(metadata::DIR, None, text);
     }
 }
 
@@ -300,7 +303,7 @@ fn names(dir: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The first offsets of the segments among these files, in order.
+/// The base offsets of the segments among these files, in order.
 fn segments(names: &[String]) -> Vec<i64> {
     let base = |name: &String| match FileName::of(name) {
         FileName::Segment(base) => Some(base),
@@ -311,7 +314,7 @@ fn segments(names: &[String]) -> Vec<i64> {
     bases
 }
 
-/// The newest producer snapshot among these files: a clean stop leaves one of the log's end.
+/// The offset of the newest producer snapshot. A clean shutdown writes one at the log end offset.
 fn newest_snapshot(names: &[String]) -> Option<i64> {
     let offset = |name: &String| match FileName::of(name) {
         FileName::Snapshot(offset) => Some(offset),

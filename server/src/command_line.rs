@@ -1,6 +1,7 @@
-//! The command line as a function, for the binary and for packages of other languages that bring the command `ottla`. In: arguments, the
-//! program's name first. Out: an exit code: 0 when it ended as asked, 1 when something broke or a directory is damaged, 2 when what was
-//! asked for cannot be done; then one sentence on standard error.
+//! Runs the `ottla` command, for the binary and for the Python and Node packages.
+//!
+//! The exit code is 0 on success, 1 after a failure or if data is corrupt, and 2 for invalid usage.
+//! Error messages go to standard error.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -13,17 +14,18 @@ use crate::check::check;
 use crate::dump::dump;
 use crate::serve::serve;
 
-/// Does what the command line says. It belongs to the whole process: signals and standard error are its own meanwhile.
+/// Runs the command and returns its exit code. The first argument is the program name. The command
+/// takes over the process's signal handlers and logger.
 pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> u8 {
     let arguments = match Arguments::try_parse_from(arguments) {
         Ok(arguments) => arguments,
-        Err(page) => {
-            // Nobody may read it; the exit code tells.
-            let _ = page.print();
-            return u8::try_from(page.exit_code()).unwrap_or(2);
+        Err(usage) => {
+            // If the output is closed, the exit code still reports the result.
+            let _ = usage.print();
+            return u8::try_from(usage.exit_code()).unwrap_or(2);
         }
     };
-    let ended = match arguments.command {
+    let result = match arguments.command {
         Command::Serve(flags) => serve(&flags).map(|()| true),
         Command::Check(flags) => {
             let mut out = io::BufWriter::new(io::stdout().lock());
@@ -34,14 +36,14 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             dump(&flags.files, flags.json, &mut out)
         }
     };
-    let (sentence, code) = match ended {
-        Ok(sound) => return u8::from(!sound),
-        Err(Failure::Misuse(sentence)) => (sentence, 2),
-        Err(Failure::Broken(sentence)) => (sentence, 1),
+    let (message, code) = match result {
+        Ok(is_intact) => return u8::from(!is_intact),
+        Err(Failure::Misuse(message)) => (message, 2),
+        Err(Failure::Broken(message)) => (message, 1),
     };
     let mut errors = io::stderr().lock();
-    for line in sentence.lines() {
-        // Where it cannot be said, the exit code tells.
+    for line in message.lines() {
+        // If standard error is closed, the exit code still reports the failure.
         let _ = writeln!(errors, "ottla: {line}");
     }
     code

@@ -1,10 +1,11 @@
-//! `ottla log dump FILE..`: what lies in the files of a data directory, ours or Apache Kafka's. In: paths; a file is what its name says.
-//! Out: lines on standard output, for people or for programs, and whether all of it was whole. Nothing is written.
+//! `ottla log dump`: prints the files of an Ottla or Kafka data directory as text or JSON lines.
+//! The file name determines the type. It never writes to the files.
 
 mod batches;
-mod decoded;
-mod fields;
-mod show;
+mod internal_records;
+mod printer;
+mod schemas;
+mod value;
 
 use std::fs;
 use std::io::{self, Write};
@@ -16,45 +17,50 @@ use ottla_protocol::Uuid;
 use ottla_quorum::{QuorumState, SnapshotId};
 use ottla_shard::DirectoryName;
 
-use decoded::Own;
+use internal_records::InternalTopic;
 use ottla_runtime::node::Failure;
-use show::Show;
+use printer::Printer;
+use value::{ToValue, Value};
 
-/// Shows files one after the other. Whether all of them were whole; misuse when one is nothing that Kafka has.
+/// Prints the files and returns whether all are intact. A missing file or an unknown file type is a
+/// usage error.
 pub fn dump(files: &[impl AsRef<Path>], json: bool, out: &mut impl Write) -> Result<bool, Failure> {
     for file in files {
         let file = file.as_ref();
         if !file.is_file() {
-            return Err(Failure::Misuse(format!("{} is no file", file.display())));
-        }
-        if Kind::of(file).is_none() {
             return Err(Failure::Misuse(format!(
-                "{} is none of Kafka's files by its name: .log, .index, .timeindex, .txnindex, .snapshot, .checkpoint, .. are known",
+                "{} does not exist or is not a file",
+                file.display()
+            )));
+        }
+        if FileType::of(file).is_none() {
+            return Err(Failure::Misuse(format!(
+                "{}: unknown file type; see `ottla log dump --help` for the supported names",
                 file.display()
             )));
         }
     }
-    let mut show = Show::new(out, json);
+    let mut printer = Printer::new(out, json);
     for file in files {
         let file = file.as_ref();
-        let kind = Kind::of(file).expect("it has just been judged");
-        let shown = show
+        let kind = FileType::of(file).expect("the file type was checked above");
+        let printed = printer
             .begin(file.display().to_string())
-            .and_then(|()| show_file(file, kind, &mut show))
-            .and_then(|()| show.end());
-        match shown {
+            .and_then(|()| print_file(file, kind, &mut printer))
+            .and_then(|()| printer.end());
+        match printed {
             Ok(()) => {}
-            // Whoever reads has seen enough.
+            // The reader has closed the pipe, as `head` does.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
             Err(error) => return Err(Failure::Broken(format!("{}: {error}", file.display()))),
         }
     }
-    Ok(!show.is_damaged())
+    Ok(!printer.found_corruption())
 }
 
-/// What a file is.
+/// The type of a file.
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+enum FileType {
     Segment,
     OffsetIndex(i64),
     TimeIndex(i64),
@@ -68,125 +74,144 @@ enum Kind {
     Text,
 }
 
-impl Kind {
-    fn of(path: &Path) -> Option<Kind> {
+impl FileType {
+    fn of(path: &Path) -> Option<FileType> {
         let name = path.file_name()?.to_str()?;
         Some(match FileName::of(name) {
             FileName::Segment(_) | FileName::SwappedSegment(_) | FileName::CleanedSegment(_) => {
-                Kind::Segment
+                FileType::Segment
             }
-            FileName::OffsetIndex(base) => Kind::OffsetIndex(base),
-            FileName::TimeIndex(base) => Kind::TimeIndex(base),
+            FileName::OffsetIndex(base) => FileType::OffsetIndex(base),
+            FileName::TimeIndex(base) => FileType::TimeIndex(base),
             FileName::TransactionIndex(_) | FileName::SwappedTransactionIndex(_) => {
-                Kind::TransactionIndex
+                FileType::TransactionIndex
             }
-            FileName::Snapshot(_) => Kind::Producers,
-            FileName::Epochs => Kind::Epochs,
-            FileName::PartitionMetadata => Kind::PartitionMetadata,
+            FileName::Snapshot(_) => FileType::Producers,
+            FileName::Epochs => FileType::Epochs,
+            FileName::PartitionMetadata => FileType::PartitionMetadata,
             FileName::Orphan | FileName::Unknown => match name {
-                "quorum-state" => Kind::QuorumState,
-                "meta.properties" | ".kafka_cleanshutdown" | ".ottla_kept_epoch" => Kind::Text,
-                "bootstrap.checkpoint" => Kind::MetadataSnapshot,
-                _ if SnapshotId::parse(name).is_some() => Kind::MetadataSnapshot,
-                _ if name.ends_with("-offset-checkpoint") => Kind::Offsets,
+                "quorum-state" => FileType::QuorumState,
+                "meta.properties" | ".kafka_cleanshutdown" | ".ottla_kept_epoch" => FileType::Text,
+                "bootstrap.checkpoint" => FileType::MetadataSnapshot,
+                _ if SnapshotId::parse(name).is_some() => FileType::MetadataSnapshot,
+                _ if name.ends_with("-offset-checkpoint") => FileType::Offsets,
                 _ => return None,
             },
         })
     }
 }
 
-fn show_file<W: Write>(path: &Path, kind: Kind, show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_file<W: Write>(path: &Path, kind: FileType, out: &mut Printer<'_, W>) -> io::Result<()> {
     match kind {
-        Kind::Segment => batches::show(path, topic_of(path), show),
-        Kind::MetadataSnapshot => batches::show(path, Some(Own::Metadata), show),
-        Kind::OffsetIndex(base) => show_offset_index(path, base, show),
-        Kind::TimeIndex(base) => show_time_index(path, base, show),
-        Kind::TransactionIndex => show_transaction_index(&fs::read(path)?, show),
-        Kind::Producers => show_producers(&fs::read(path)?, show),
-        Kind::Offsets => show_offsets(&fs::read(path)?, show),
-        Kind::Epochs => show_epochs(&fs::read(path)?, show),
-        Kind::PartitionMetadata => match parse_partition_metadata(&fs::read(path)?) {
+        FileType::Segment => batches::print(path, topic_of(path), out),
+        FileType::MetadataSnapshot => batches::print(path, Some(InternalTopic::Metadata), out),
+        FileType::OffsetIndex(base) => print_offset_index(path, base, out),
+        FileType::TimeIndex(base) => print_time_index(path, base, out),
+        FileType::TransactionIndex => print_transaction_index(&fs::read(path)?, out),
+        FileType::Producers => print_producers(&fs::read(path)?, out),
+        FileType::Offsets => print_offsets(&fs::read(path)?, out),
+        FileType::Epochs => print_epochs(&fs::read(path)?, out),
+        FileType::PartitionMetadata => match parse_partition_metadata(&fs::read(path)?) {
             Ok(id) => {
                 let id = Uuid(id).to_string();
-                show.line(
+                out.line(
                     "partition",
                     || format!("topic id {id}"),
                     || vec![("topicId", id.as_str().into())],
                 )
             }
-            Err(why) => show.damage(None, &why.to_string()),
+            Err(why) => out.corruption(None, &why.to_string()),
         },
-        Kind::QuorumState => match QuorumState::parse(&fs::read(path)?) {
+        FileType::QuorumState => match QuorumState::parse(&fs::read(path)?) {
             Ok(state) => {
-                let said = format!("{state:?}");
-                show.line(
+                let record = quorum_state(&state);
+                out.line(
                     "quorum",
-                    || said.clone(),
-                    || vec![("record", fields::fields(&said))],
+                    || record.to_line(),
+                    || vec![("record", record.to_json())],
                 )
             }
-            Err(why) => show.damage(None, &why),
+            Err(why) => out.corruption(None, &why),
         },
-        Kind::Text => {
+        FileType::Text => {
             let bytes = fs::read(path)?;
             let text = String::from_utf8_lossy(&bytes);
             text.lines().try_for_each(|line| {
-                show.line("text", || line.to_owned(), || vec![("text", line.into())])
+                out.line("text", || line.to_owned(), || vec![("text", line.into())])
             })
         }
     }
 }
 
-/// Whose segment it is, by the directory it lies in.
-fn topic_of(path: &Path) -> Option<Own> {
+fn quorum_state(state: &QuorumState) -> Value {
+    let voted = state.voted.map(|(node, directory)| (node.0, directory));
+    let fields = vec![
+        ("leader", state.leader.map(|node| node.0).to_value()),
+        ("epoch", state.epoch.0.to_value()),
+        ("voted", voted.to_value()),
+        ("catching_up", state.catching_up.to_value()),
+        ("committed", state.committed.0.to_value()),
+    ];
+    Value::Struct("QuorumState", fields)
+}
+
+/// The internal topic that a segment belongs to, according to its directory's name.
+fn topic_of(path: &Path) -> Option<InternalTopic> {
     let whole = std::path::absolute(path).ok()?;
     let dir = whole.parent()?.file_name()?.to_str()?;
     match DirectoryName::of(dir) {
-        DirectoryName::Metadata => Some(Own::Metadata),
-        DirectoryName::Partition(topic, _) => Own::of(topic),
+        DirectoryName::Metadata => Some(InternalTopic::Metadata),
+        DirectoryName::Partition(topic, _) => InternalTopic::of(topic),
         _ => None,
     }
 }
 
-fn show_offset_index<W: Write>(path: &Path, base: i64, show: &mut Show<'_, W>) -> io::Result<()> {
-    // Its entries are judged by the segment's length, where that is beside it.
+fn print_offset_index<W: Write>(
+    path: &Path,
+    base: i64,
+    out: &mut Printer<'_, W>,
+) -> io::Result<()> {
+    // Positions are validated against the segment's length, if the segment exists.
     let segment = fs::metadata(path.with_extension("log"));
     let size = segment.map_or(u64::MAX, |segment| segment.len());
     let Some(entries) = offset_index(&fs::read(path)?, size) else {
-        return show.damage(None, "its entries do not rise, or point beyond the segment");
+        return out.corruption(
+            None,
+            "index entries are out of order or point past the end of the segment",
+        );
     };
     entries.iter().try_for_each(|entry| {
         let (offset, position) = (base + i64::from(entry.relative), entry.position);
-        show.line(
+        out.line(
             "entry",
-            || format!("the batch that ends with offset {offset} begins at byte {position}"),
+            || format!("offset {offset} position {position}"),
             || vec![("offset", offset.into()), ("position", position.into())],
         )
     })
 }
 
-fn show_time_index<W: Write>(path: &Path, base: i64, show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_time_index<W: Write>(path: &Path, base: i64, out: &mut Printer<'_, W>) -> io::Result<()> {
     let Some(entries) = time_index(&fs::read(path)?) else {
-        return show.damage(None, "its entries do not rise");
+        return out.corruption(None, "index entries are out of order");
     };
     entries.iter().try_for_each(|entry| {
         let (offset, timestamp) = (base + i64::from(entry.relative), entry.timestamp);
-        show.line(
+        out.line(
             "entry",
-            || format!("newest until offset {offset}: {timestamp}"),
+            || format!("timestamp {timestamp} offset {offset}"),
             || vec![("offset", offset.into()), ("timestamp", timestamp.into())],
         )
     })
 }
 
-fn show_transaction_index<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_transaction_index<W: Write>(bytes: &[u8], out: &mut Printer<'_, W>) -> io::Result<()> {
     let (entries, whole) = transaction_index(bytes);
     for entry in entries {
-        show.line(
+        out.line(
             "aborted",
             || {
                 format!(
-                    "producer {} aborted offsets {} to {}, last stable {}",
+                    "producer {} aborted offsets {} to {}, last stable offset {}",
                     entry.producer_id, entry.first, entry.last, entry.last_stable
                 )
             },
@@ -202,23 +227,23 @@ fn show_transaction_index<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io:
     }
     match whole {
         true => Ok(()),
-        false => show.damage(None, "what follows is no entry"),
+        false => out.corruption(None, "the file ends with an incomplete or invalid entry"),
     }
 }
 
-fn show_producers<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_producers<W: Write>(bytes: &[u8], out: &mut Printer<'_, W>) -> io::Result<()> {
     let Some(producers) = producer_snapshot(bytes) else {
-        return show.damage(None, "it is torn, or its checksum is wrong");
+        return out.corruption(None, "the snapshot is incomplete or fails its CRC check");
     };
     producers.iter().try_for_each(|one| {
-        show.line(
+        out.line(
             "producer",
             || {
                 let open = one.transaction.map_or(String::new(), |first| {
-                    format!(", a transaction open from {first}")
+                    format!(", open transaction from offset {first}")
                 });
                 format!(
-                    "producer {} epoch {}: sequence {} at offset {}, last heard of {}{open}",
+                    "producer {} epoch {}: sequence {} at offset {}, last timestamp {}{open}",
                     one.id, one.epoch, one.last_sequence, one.last_offset, one.last_timestamp
                 )
             },
@@ -238,13 +263,13 @@ fn show_producers<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io::Result<
     })
 }
 
-fn show_offsets<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_offsets<W: Write>(bytes: &[u8], out: &mut Printer<'_, W>) -> io::Result<()> {
     let offsets = match parse_offsets(bytes) {
         Ok(offsets) => offsets,
-        Err(why) => return show.damage(None, &why.to_string()),
+        Err(why) => return out.corruption(None, &why.to_string()),
     };
     offsets.iter().try_for_each(|((topic, index), offset)| {
-        show.line(
+        out.line(
             "offset",
             || format!("{topic}-{index}: {offset}"),
             || {
@@ -258,13 +283,13 @@ fn show_offsets<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io::Result<()
     })
 }
 
-fn show_epochs<W: Write>(bytes: &[u8], show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_epochs<W: Write>(bytes: &[u8], out: &mut Printer<'_, W>) -> io::Result<()> {
     let epochs = match parse_epochs(bytes) {
         Ok(epochs) => epochs,
-        Err(why) => return show.damage(None, &why.to_string()),
+        Err(why) => return out.corruption(None, &why.to_string()),
     };
     epochs.iter().try_for_each(|(epoch, start)| {
-        show.line(
+        out.line(
             "epoch",
             || format!("epoch {epoch} from offset {start}"),
             || vec![("epoch", epoch.0.into()), ("startOffset", start.0.into())],

@@ -7,7 +7,7 @@
 //! | `KAFKA_NUM_PARTITIONS`, `KAFKA_CFG_NUM_PARTITIONS` | the same, as in the images of Kafka and of Bitnami |
 //! | `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` | `cluster.id`, as in those images |
 //!
-//! V1: other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
+//! Other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
 //! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`.
 
 use ottla_metadata::config::{Scope, lookup, nearest, removed};
@@ -57,7 +57,7 @@ fn dotted(name: &str) -> String {
         .replace('\0', "_")
 }
 
-/// V1. A likely misspelling counts too, so that it causes a warning.
+/// Whether this is a Kafka setting. A likely misspelling counts too, so that it causes a warning.
 fn is_kafkas(key: &str) -> bool {
     let name = security::listener_key(key).unwrap_or(key);
     lookup(Scope::Broker, name).is_some()

@@ -1,30 +1,30 @@
-//! The `ottla` server: from a command line, an environment and a file to a running node. The binary is `main.rs`; everything that can
-//! be asked without a process of its own lies here.
+//! The `ottla` command. `main.rs` only calls [`command_line::run`], which the Python and Node
+//! packages call too.
 //!
-//! | what | where |
+//! | Purpose | Modules |
 //! |---|---|
-//! | what was said | [`command_line`], [`arguments`], [`environment`], [`encoding`], [`toml_file`], [`settings`] |
-//! | what is meant by it, and a node of it | the crate [`ottla`] |
-//! | that node as a process | [`serve`], [`door`], [`inside`] |
-//! | what is shown of it | [`logging`], [`metrics`], [`metrics_help`], [`metrics_page`] |
-//! | a directory without a node | [`check`], [`dump`], [`segment`] |
+//! | Collect the settings | [`command_line`], [`arguments`], [`environment`], [`encoding`], [`toml_file`], [`settings`] |
+//! | Validate them and start a node | the crate [`ottla_runtime`] |
+//! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`] |
+//! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
+//! | Offline tools | [`check`], [`dump`], [`segment`] |
 //!
-//! Only this crate touches what belongs to the whole process: signals, the log, entropy, the environment.
+//! Only this crate uses process-wide state: signals, the logger and the environment.
 #![forbid(unsafe_code)]
 
 pub mod arguments;
 pub mod check;
 pub mod command_line;
-pub mod door;
 pub mod dump;
 pub mod encoding;
 pub mod environment;
-pub mod inside;
 pub mod logging;
 pub mod metrics;
+pub mod metrics_endpoint;
 pub mod metrics_help;
-pub mod metrics_page;
+pub mod node_control;
 pub mod segment;
 pub mod serve;
 pub mod settings;
+pub mod supervisor;
 pub mod toml_file;

@@ -1,4 +1,4 @@
-//! Log lines, to standard error. In: `tracing` events of all crates. Quiet by default: a line is something to act on.
+//! Writes `tracing` events to standard error. By default it logs only warnings and errors.
 
 use std::io::IsTerminal;
 
@@ -9,21 +9,21 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Begins to log. Called once, by the process that owns standard error.
-pub fn begin(targets: Targets) {
+/// Installs the process's logger. Call it once.
+pub fn init(targets: Targets) {
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_target(false)
         .with_ansi(std::io::stderr().is_terminal())
-        // It would be said on standard error, which is what has failed: a closed terminal, a full disk.
+        // Internal errors would go to standard error too, which is what has just failed.
         .log_internal_errors(false)
         .with_filter(targets);
     tracing_subscriber::registry().with(lines).init();
 }
 
-/// What `--log` asks for; warnings and errors when nothing was said.
-pub fn targets(said: Option<&Setting>) -> Result<Targets, Misuse> {
-    let Some(setting) = said else {
+/// Parses `--log`. The default level is `warn`.
+pub fn targets(configured: Option<&Setting>) -> Result<Targets, Misuse> {
+    let Some(setting) = configured else {
         return Ok(Targets::new().with_default(LevelFilter::WARN));
     };
     let allowed =
@@ -44,7 +44,7 @@ pub fn targets(said: Option<&Setting>) -> Result<Targets, Misuse> {
         .map_err(|_| setting.wrong("log", allowed))
 }
 
-/// A line of the node.
+/// Logs a line from the node.
 pub fn note(note: Note) {
     match note.level {
         Level::Debug => tracing::debug!("{}", note.text),

@@ -1,7 +1,7 @@
 //! Encodes what a machine reports through [`Inspect`], and the process metrics from `/proc`, in the
 //! Prometheus text format.
 //!
-//! M1: each series appears once, with the last value reported for its name and labels.
+//! Each series appears once, with the last value reported for its name and labels.
 
 use std::collections::BTreeMap;
 use std::fmt::Error;

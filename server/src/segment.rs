@@ -1,5 +1,5 @@
-//! A segment file read from the outside, for `ottla check` and `ottla log dump`: its batches in order, by the cursor that recovery uses.
-//! In: a path. Out: each batch, and how the file ended. Nothing is written.
+//! Reads the batches of a segment file for `ottla check` and `ottla log dump`, with the same
+//! scanner that log recovery uses. It never writes.
 
 use std::fs::File as RealFile;
 use std::io;
@@ -12,61 +12,63 @@ use ottla_log::{Scan, Scanned, repair_header};
 use ottla_machine::{File, Offset, Switch};
 use ottla_record::{Batch, HEADER_LEN, Header, Malformed};
 
-/// One batch as it lies in its file.
+/// A batch read from a segment.
 #[derive(Clone, Debug)]
-pub struct Found {
-    /// Where it begins.
+pub struct ScannedBatch {
+    /// Its byte position in the file.
     pub position: u64,
     /// Its header.
     pub header: Header,
-    /// All of it.
+    /// The entire batch.
     pub bytes: Bytes,
-    /// How it was found.
-    pub state: State,
+    /// The result of its CRC check.
+    pub state: BatchState,
 }
 
-/// What no checksum covers.
-pub const WRONG_LENGTH: &str = "the length or magic of the batch is wrong";
+/// The message for corruption in the header fields that the CRC does not cover.
+pub const WRONG_LENGTH: &str = "the batch length or magic byte is corrupt";
 
-impl Found {
-    /// What is wrong when it is [`State::Mended`], and what to do.
-    pub fn cure(&self) -> String {
+impl ScannedBatch {
+    /// The problem and the remedy for a [`BatchState::Repairable`] batch.
+    pub fn repair_advice(&self) -> String {
         format!(
-            "{WRONG_LENGTH}, and its checksum tells the right ones: write {} into the batch's bytes 8 to 11, and 2 into byte 16",
+            "{WRONG_LENGTH}, but the CRC confirms the rest: write {} into bytes 8 to 11 of the batch (big-endian), and 2 into byte 16",
             self.header.batch_length
         )
     }
 }
 
-/// What a batch's checksum says of it.
+/// The result of a batch's CRC check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// It fits.
-    Whole,
-    /// It fits, once another length or magic stands in the header. They stand in [`Found`], not in the file.
-    Mended,
-    /// It does not fit.
-    Harmed,
+pub enum BatchState {
+    /// The CRC matches.
+    Intact,
+    /// The CRC matches after correcting the length or magic byte. [`ScannedBatch`] has the
+    /// corrected header; the file is unchanged.
+    Repairable,
+    /// The CRC does not match.
+    Corrupt,
 }
 
-/// How a file ended.
+/// How a segment file ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
-    /// With a batch, or without any.
-    Whole,
-    /// With bytes that are no whole batch.
+pub enum SegmentEnd {
+    /// It is empty or ends with a complete batch.
+    Intact,
+    /// It ends with bytes that are not a complete batch.
     Torn {
-        /// Where they begin.
+        /// The position of those bytes.
         position: u64,
-        /// What is wrong with them.
+        /// Why they are not a batch.
         why: Malformed,
-        /// Whether all of them are zero: room that was never used.
+        /// Whether they are all zero, as unused preallocated space is.
         zeros: bool,
     },
 }
 
-/// Shows `see` every batch whose header is right, in order. The file's length when it was opened, and how it ended.
-pub fn read(path: &Path, mut see: impl FnMut(Found)) -> io::Result<(u64, End)> {
+/// Calls `visit` with every batch that has a valid header, in order. Returns the file's length when
+/// it was opened, and how it ends.
+pub fn read(path: &Path, mut visit: impl FnMut(ScannedBatch)) -> io::Result<(u64, SegmentEnd)> {
     let file = RealFile::open(path)?;
     let size = file.metadata()?.len();
     let mut scan = Scan::new(File(0), 0, size, Switch::default());
@@ -79,16 +81,16 @@ pub fn read(path: &Path, mut see: impl FnMut(Found)) -> io::Result<(u64, End)> {
             let bad = match &scanned {
                 Scanned::Batch {
                     position, bytes, ..
-                } => (!is_whole(bytes)).then_some(*position),
+                } => (!is_intact(bytes)).then_some(*position),
                 Scanned::Torn { position, .. } => Some(*position),
                 Scanned::Wait | Scanned::End => None,
             };
             if let Some(position) = bad
-                && let Some(found) = mended(&file, position, size)?
+                && let Some(found) = repair(&file, position, size)?
             {
                 let next = position + found.bytes.len() as u64;
                 scan = Scan::new(File(0), next, size, Switch::default());
-                see(found);
+                visit(found);
                 break;
             }
             match scanned {
@@ -98,10 +100,10 @@ pub fn read(path: &Path, mut see: impl FnMut(Found)) -> io::Result<(u64, End)> {
                     bytes,
                 } => {
                     let state = match bad {
-                        Some(_) => State::Harmed,
-                        None => State::Whole,
+                        Some(_) => BatchState::Corrupt,
+                        None => BatchState::Intact,
                     };
-                    see(Found {
+                    visit(ScannedBatch {
                         position,
                         header,
                         bytes,
@@ -109,10 +111,10 @@ pub fn read(path: &Path, mut see: impl FnMut(Found)) -> io::Result<(u64, End)> {
                     });
                 }
                 Scanned::Wait => break,
-                Scanned::End => return Ok((size, End::Whole)),
+                Scanned::End => return Ok((size, SegmentEnd::Intact)),
                 Scanned::Torn { position, why } => {
                     let zeros = is_zero_from(&file, position, size)?;
-                    let end = End::Torn {
+                    let end = SegmentEnd::Torn {
                         position,
                         why,
                         zeros,
@@ -124,12 +126,12 @@ pub fn read(path: &Path, mut see: impl FnMut(Found)) -> io::Result<(u64, End)> {
     }
 }
 
-fn is_whole(bytes: &[u8]) -> bool {
+fn is_intact(bytes: &[u8]) -> bool {
     Batch::parse(bytes).is_ok_and(|batch| batch.crc_is_right())
 }
 
-/// The batch at a bad place, if only its length or its magic is wrong.
-fn mended(file: &RealFile, at: u64, size: u64) -> io::Result<Option<Found>> {
+/// The batch at a corrupt position, if only its length or magic byte is wrong.
+fn repair(file: &RealFile, at: u64, size: u64) -> io::Result<Option<ScannedBatch>> {
     let mut bytes = read_at(file, at, (size - at).min(REPAIR_BYTES) as usize)?;
     let whole = at + bytes.len() as u64 == size;
     let Some(header) = repair_header(&bytes, whole, Offset(0)) else {
@@ -137,15 +139,15 @@ fn mended(file: &RealFile, at: u64, size: u64) -> io::Result<Option<Found>> {
     };
     bytes.truncate(header.size());
     bytes[..HEADER_LEN].copy_from_slice(&header.to_bytes());
-    Ok(Some(Found {
+    Ok(Some(ScannedBatch {
         position: at,
         header,
         bytes: Bytes::from(bytes),
-        state: State::Mended,
+        state: BatchState::Repairable,
     }))
 }
 
-/// So many bytes, or fewer where the file ends.
+/// Reads `len` bytes, or fewer at the end of the file.
 fn read_at(file: &RealFile, at: u64, len: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; len];
     let mut filled = 0;

@@ -1,5 +1,7 @@
-//! `ottla serve`: from flags to the end of the node. In: flags, the environment, a file, entropy. Out: lines on standard output (contract
-//! of tests and scripts: `data in ..`, then one `listening on ..` per listener once clients are served), the log on standard error.
+//! `ottla serve`: configures a node from flags, the environment and a file, and runs it.
+//!
+//! Scripts rely on the standard output: once the node serves clients, it prints `data in ..` and
+//! then one `listening on ..` line per listener. The log goes to standard error.
 
 use std::env;
 use std::io::{self, Write};
@@ -10,27 +12,29 @@ use ottla_runtime::node::{Failure, Node, Stopped};
 use ottla_runtime::settings::Misuse;
 
 use crate::arguments::Serve;
-use crate::door::Hinges;
 use crate::environment;
 use crate::logging;
 use crate::settings::{ConfigFile, gather};
+use crate::supervisor::SupervisorSetup;
 
-/// Serves until the node has ended.
+/// Runs the node until it stops.
 pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let configuration = configure(flags)?;
-    logging::begin(logging::targets(configuration.log.as_ref())?);
+    logging::init(logging::targets(configuration.log.as_ref())?);
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
     }
     raise_open_files();
-    let hinges = Hinges::hang(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
-    let metrics = hinges.metrics.clone();
+    let setup =
+        SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
+    let metrics = setup.metrics.clone();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
-        .map_err(|error| Failure::Broken(format!("no randomness: {error}")))?;
+        .map_err(|error| Failure::Broken(format!("cannot get a random seed: {error}")))?;
     let node = Node::begin(configuration, seed, Box::new(logging::note))?;
-    let door = hinges.open(Arc::new(node.handle()));
-    let door = door.map_err(|error| Failure::Broken(format!("a thread cannot be had: {error}")))?;
+    let supervisor = setup.start(Arc::new(node.handle()));
+    let supervisor = supervisor
+        .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;
     let ended = node.wait(|node| {
         let mut lines = Vec::new();
         let dirs = node
@@ -38,31 +42,30 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
             .iter()
             .map(|claim| claim.path.display().to_string());
         let dirs = dirs.collect::<Vec<_>>().join(", ");
-        let place = if dirs.is_empty() { "memory" } else { &dirs };
-        lines.push(format!("data in {place}"));
+        let location = if dirs.is_empty() { "memory" } else { &dirs };
+        lines.push(format!("data in {location}"));
         lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
-        let elsewhere = node.told.iter().filter(|told| told.address != told.bound);
+        let advertised = node.told.iter().filter(|told| told.address != told.bound);
         lines.extend(
-            elsewhere.map(|told| format!("clients of {} are sent to {}", told.name, told.address)),
+            advertised
+                .map(|told| format!("listener {} is advertised as {}", told.name, told.address)),
         );
         lines.extend(
             node.told
                 .iter()
                 .map(|told| format!("listening on {}", told.bound)),
         );
-        say(&lines);
+        print_lines(&lines);
     });
     drop(node);
-    drop(door);
+    drop(supervisor);
     if ended? == Stopped::Unclean {
-        tracing::warn!(
-            "stopped, but not everything was marked clean: the next start looks through the logs"
-        );
+        tracing::warn!("the shutdown was not clean: the next start will recover the logs");
     }
     Ok(())
 }
 
-/// What the flags, the environment and the file say.
+/// Builds the configuration from the flags, the environment and the file.
 fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
     let variables: Vec<(String, String)> = env::vars_os()
         .map(|(name, value)| {
@@ -92,7 +95,8 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
     Configuration::of(&settings)
 }
 
-/// Every connection and segment is a descriptor; the soft limit is for programs that use `select`.
+/// Raises the open file limit, because every connection and segment needs a descriptor. The low
+/// soft limit only protects programs that use `select`.
 fn raise_open_files() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
@@ -103,21 +107,21 @@ fn raise_open_files() {
         };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
             tracing::debug!(
-                "the limit of open files stays at {:?}: {error}",
+                "cannot raise the open file limit from {:?}: {error}",
                 limit.current
             );
         }
     }
 }
 
-/// Nobody may read them: a closed standard output is no reason to stop serving.
-fn say(lines: &[String]) {
+/// Prints to standard output. A closed output is no reason to stop serving.
+fn print_lines(lines: &[String]) {
     let mut output = io::stdout().lock();
     let written = lines
         .iter()
         .try_for_each(|line| writeln!(output, "{line}"))
         .and_then(|()| output.flush());
     if let Err(error) = written {
-        tracing::debug!("standard output cannot be written: {error}");
+        tracing::debug!("cannot write to standard output: {error}");
     }
 }

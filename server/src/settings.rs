@@ -15,7 +15,7 @@ use crate::{encoding, environment, toml_file};
 pub struct ConfigFile {
     /// Its name as the operator gave it.
     pub name: String,
-    /// What is in it.
+    /// Its contents.
     pub bytes: Vec<u8>,
 }
 
@@ -77,7 +77,7 @@ fn add_environment(settings: &mut Settings, variables: &[(String, String)]) {
 
 fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
     let list = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
-    let said = [
+    let by_flag = [
         ("data-dir", "--data-dir", flags.data_dir.clone()),
         ("listen", "--listen", list(&flags.listen)),
         ("advertise", "--advertise", list(&flags.advertise)),
@@ -89,7 +89,7 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
         ("metrics", "--metrics", flags.metrics.clone()),
         ("log", "--log", flags.log.clone()),
     ];
-    for (key, flag, value) in said {
+    for (key, flag, value) in by_flag {
         if let Some(value) = value {
             settings.set(key, value, Source::Flag(flag));
         }
@@ -147,18 +147,18 @@ mod tests {
             ..Serve::default()
         };
         let none = Serve::default();
-        let says = |flags: &Serve, variables: &[_], file: Option<&ConfigFile>| {
+        let lookup = |flags: &Serve, variables: &[_], file: Option<&ConfigFile>| {
             let settings = gather(flags, variables, file).unwrap();
             let setting = settings.find(key).cloned();
             setting.map(|s| (s.value, s.source.to_string()))
         };
         let value = |value: &str, source: &str| Some((value.to_owned(), source.to_owned()));
-        assert_eq!(says(&none, &[], None), value("1", "the default"));
-        assert_eq!(says(&none, &[], Some(&toml)), value("2", "c.toml line 3"));
+        assert_eq!(lookup(&none, &[], None), value("1", "the default"));
+        assert_eq!(lookup(&none, &[], Some(&toml)), value("2", "c.toml line 3"));
         let variable = "environment variable OTTLA_OFFSETS_TOPIC_REPLICATION_FACTOR";
-        assert_eq!(says(&none, &variables, Some(&toml)), value("3", variable));
+        assert_eq!(lookup(&none, &variables, Some(&toml)), value("3", variable));
         assert_eq!(
-            says(&flags, &variables, Some(&toml)),
+            lookup(&flags, &variables, Some(&toml)),
             value("4", "--override")
         );
     }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_thing_said_twice_in_one_place_is_refused() {
+    fn synonyms_in_one_source_conflict() {
         let flags = Serve {
             data_dir: Some("x".into()),
             overrides: vec!["log.dirs=y".into()],

@@ -7,7 +7,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::encoding::decode;
 
-/// Reads a file; the error is a line number and what is wrong there.
+/// Returns the file's pairs. The error is a line number and a message.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Pair>, (usize, String)> {
     let text = &decode(bytes)
         .map_err(|line| (line, "invalid UTF-8: save the file as UTF-8".to_owned()))?;
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_value_is_named_with_its_line() {
+    fn invalid_value_is_reported_with_its_line() {
         let (line, why) = parse(b"a = 1\nb.c = 2020-01-01\n").unwrap_err();
         assert!(line == 2 && why.starts_with("b.c: expected"), "{why}");
         let (line, why) = parse(b"a = 1\n\nb = [[1]]\n").unwrap_err();

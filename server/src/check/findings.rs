@@ -1,41 +1,42 @@
-//! What a look at a directory has found: sentences, each of one file, and whether any of them is damage.
+//! Collects the errors and notes of one log directory.
 
 use std::fmt::Display;
 use std::io::{self, Write};
 
-/// Everything that was found.
+/// The formatted errors and notes.
 #[derive(Debug, Default)]
 pub struct Findings {
-    damage: Vec<String>,
+    errors: Vec<String>,
     notes: Vec<String>,
 }
 
 impl Findings {
-    /// What was durable is not as it was, or one of the two brokers would not take the directory. `text` ends with what to do.
-    pub fn damage(&mut self, file: impl Display, at: Option<u64>, text: impl Display) {
-        self.damage.push(line("damage", file, at, text));
+    /// Adds an error: durable data is lost or corrupt, or a broker could not start. `text` ends
+    /// with the remedy.
+    pub fn error(&mut self, file: impl Display, at: Option<u64>, text: impl Display) {
+        self.errors.push(line("error", file, at, text));
     }
 
-    /// What the next start sees to by itself, or what is as somebody wanted it.
+    /// Adds a note: the next start repairs this, or it may be intentional.
     pub fn note(&mut self, file: impl Display, at: Option<u64>, text: impl Display) {
         self.notes.push(line("note", file, at, text));
     }
 
-    /// How many damages there are.
-    pub fn damages(&self) -> usize {
-        self.damage.len()
+    /// The number of errors.
+    pub fn error_count(&self) -> usize {
+        self.errors.len()
     }
 
-    /// A line each, notes first.
+    /// Prints one line per finding, notes first.
     pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
-        let mut lines = self.notes.iter().chain(&self.damage);
+        let mut lines = self.notes.iter().chain(&self.errors);
         lines.try_for_each(|line| writeln!(out, "{line}"))
     }
 }
 
-fn line(weight: &str, file: impl Display, at: Option<u64>, text: impl Display) -> String {
+fn line(severity: &str, file: impl Display, at: Option<u64>, text: impl Display) -> String {
     match at {
-        Some(at) => format!("{weight}: {file} at byte {at}: {text}"),
-        None => format!("{weight}: {file}: {text}"),
+        Some(at) => format!("{severity}: {file} at byte {at}: {text}"),
+        None => format!("{severity}: {file}: {text}"),
     }
 }

@@ -1,8 +1,9 @@
-//! The metadata log, looked at: `quorum-state`, the snapshots, every batch and every record. In: its directory. Out: findings, and what the
-//! records add up to, by which the partitions' directories are judged.
+//! Checks the metadata log: `quorum-state`, the snapshots, and every batch and record. It builds
+//! the metadata image against which the partition directories are checked.
 //!
-//! M1: the log is read up to the first place that is no good batch, and one sentence says what that means. It is damage after a clean stop,
-//! below what a snapshot says, and before a later life's batches; otherwise a crash left it.
+//! The log is read up to the first invalid batch. That batch is an error if it had been durable:
+//! after a clean shutdown, below a snapshot's end offset, or before batches of a later epoch.
+//! Otherwise it is a crash leftover.
 
 use std::fs;
 use std::path::Path;
@@ -16,37 +17,37 @@ use ottla_record::{Batch, Header, control_kind};
 use ottla_shard::DirectoryName;
 
 use super::findings::Findings;
-use super::order::Order;
+use super::offset_order::OffsetOrder;
 use super::{newest_snapshot, segments};
-use crate::segment::{self, End, Found, State, WRONG_LENGTH};
+use crate::segment::{self, BatchState, ScannedBatch, SegmentEnd, WRONG_LENGTH};
 
-/// Its directory.
+/// The metadata log's directory.
 pub const DIR: &str = "__cluster_metadata-0";
 
 const RESTORE: &str = "restore the directory from a backup";
 
-/// What is known while the log is read.
-struct Reading<'a> {
+/// The state of the check while it reads the log.
+struct MetadataCheck<'a> {
     findings: &'a mut Findings,
     fold: Option<ImageBuilder>,
     voters: VoterSet,
-    /// Below it the snapshot counts.
+    /// The end offset of the snapshot that was loaded.
     covered: Offset,
-    order: Order,
-    /// How far the log reached at least, by the names of the snapshots.
+    order: OffsetOrder,
+    /// A lower bound of the log end offset, from the names of the snapshots.
     reached: i64,
-    /// Whether the node was stopped cleanly, and where the log ended then, if that is known.
+    /// `Some` after a clean shutdown, with the log end offset at that time if it is known.
     stopped: Option<Option<i64>>,
-    /// The first place that is no good batch, and what is wrong there.
+    /// The position of the first invalid batch, and the reason.
     bad: Option<(u64, String)>,
-    /// Its end was judged.
-    over: bool,
+    /// Whether the rest of the log is skipped.
+    finished: bool,
 }
 
-/// Looks at the log. What its records say; `None` when they do not add up.
-pub fn look(
+/// Checks the log and returns its image, or `None` if it cannot be replayed.
+pub fn check(
     root: &Path,
-    beside: &[String],
+    root_entries: &[String],
     meta: Option<&MetaProperties>,
     clean: bool,
     findings: &mut Findings,
@@ -54,54 +55,54 @@ pub fn look(
     let dir = root.join(DIR);
     let Ok(names) = super::names(&dir) else {
         let text = format!(
-            "it is missing: without it all partitions are nobody's, and Apache Kafka would put them aside; if another one of log.dirs has it, name \
-             that, too; else {RESTORE}"
+            "the metadata log is missing, so Kafka would treat all partitions as stray; if another log \
+             directory has it, pass that one too; otherwise {RESTORE}"
         );
-        findings.damage(DIR, None, text);
+        findings.error(DIR, None, text);
         return None;
     };
-    look_at_state(&dir, findings);
-    let (newest, snapshot) = look_at_snapshots(&dir, &names, findings);
+    check_quorum_state(&dir, findings);
+    let (newest, snapshot) = check_snapshots(&dir, &names, findings);
     let covered = newest.map_or(Offset(0), |id| id.end);
     let begun = match newest.filter(|id| id.end.0 > 0) {
         Some(id) => ImageBuilder::snapshot(&snapshot.values, id.end.plus(-1), id.epoch),
         None => Ok(ImageBuilder::new()),
     };
-    let mut reading = Reading {
+    let mut checker = MetadataCheck {
         findings,
         fold: None,
         voters: snapshot.voters,
         covered,
-        order: Order::new(0, true),
+        order: OffsetOrder::new(0, true),
         reached: ids(&names).max().map_or(0, |id| id.end.0),
         stopped: clean.then(|| newest_snapshot(&names)),
         bad: None,
-        over: false,
+        finished: false,
     };
     match begun {
-        Ok(fold) => reading.fold = Some(fold),
-        Err(unfit) => reading.findings.damage(
+        Ok(fold) => checker.fold = Some(fold),
+        Err(error) => checker.findings.error(
             DIR,
             None,
-            format!("of its newest snapshot, {unfit}; {RESTORE}"),
+            format!("cannot load the newest snapshot: {error}; {RESTORE}"),
         ),
     }
-    reading.read_segments(&dir, &segments(&names));
-    reading.judge_end(beside);
-    reading.judge_voters(meta);
-    reading.fold.map(|fold| fold.image().clone())
+    checker.read_segments(&dir, &segments(&names));
+    checker.check_end(root_entries);
+    checker.check_voters(meta);
+    checker.fold.map(|fold| fold.image().clone())
 }
 
-fn look_at_state(dir: &Path, findings: &mut Findings) {
+fn check_quorum_state(dir: &Path, findings: &mut Findings) {
     if let Ok(bytes) = fs::read(dir.join("quorum-state"))
         && let Err(why) = QuorumState::parse(&bytes)
     {
-        findings.damage(format!("{DIR}/quorum-state"), None, why);
+        findings.error(format!("{DIR}/quorum-state"), None, why);
     }
 }
 
-/// The newest snapshot that is whole, with what it says.
-fn look_at_snapshots(
+/// Returns the newest intact snapshot, and reports the corrupt ones.
+fn check_snapshots(
     dir: &Path,
     names: &[String],
     findings: &mut Findings,
@@ -119,37 +120,41 @@ fn look_at_snapshots(
             (Ok(_), Some(_)) => {}
             (Err(why), newer) => {
                 let instead = match newer {
-                    Some(_) => "a newer one counts",
+                    Some(_) => "a newer snapshot replaces it",
                     None => {
-                        "Apache Kafka does not start with it, or forgets topics; an older one and the log count, if they join"
+                        "Kafka cannot start with this file, or loses topics; an older snapshot can replace it if the log continues from there"
                     }
                 };
                 let text = format!("this snapshot {why}: {instead}; remove the file");
-                findings.damage(format!("{DIR}/{name}"), None, text);
+                findings.error(format!("{DIR}/{name}"), None, text);
             }
         }
     }
     found.unwrap_or_default()
 }
 
-impl Reading<'_> {
+impl MetadataCheck<'_> {
     fn read_segments(&mut self, dir: &Path, bases: &[i64]) {
         let first = bases.first().copied().unwrap_or(0);
         if first > self.covered.0 {
             let text = format!(
-                "the log begins at offset {first} and its newest whole snapshot ends at {}: what lay between is missing",
+                "the log starts at offset {first}, but the newest intact snapshot ends at {}: the records between are missing",
                 self.covered
             );
-            self.lost(DIR, None, &text);
+            self.report_loss(DIR, None, &text);
         }
         self.order.end = first;
         for (index, base) in bases.iter().enumerate() {
             let file = format!("{DIR}/{base:020}.log");
             let end = self.order.end;
-            if *base != end && !self.over {
-                self.lost(&file, None, &format!("it follows offset {end}"));
+            if *base != end && !self.finished {
+                self.report_loss(
+                    &file,
+                    None,
+                    &format!("the previous segment ends at offset {end}"),
+                );
             }
-            if !self.over {
+            if !self.finished {
                 self.read_segment(dir, *base, &file, index + 1 == bases.len());
             }
         }
@@ -158,107 +163,119 @@ impl Reading<'_> {
     fn read_segment(&mut self, dir: &Path, base: i64, file: &str, last: bool) {
         let path = dir.join(format!("{base:020}.log"));
         let ended = segment::read(&path, |found| {
-            if self.bad.is_none() && !self.over {
-                self.take(file, &found);
+            if self.bad.is_none() && !self.finished {
+                self.add_batch(file, &found);
             }
         });
         let (torn, zeros) = match ended {
-            Ok((_, End::Whole)) => (None, false),
+            Ok((_, SegmentEnd::Intact)) => (None, false),
             Ok((
                 _,
-                End::Torn {
+                SegmentEnd::Torn {
                     position,
                     why,
                     zeros,
                 },
             )) => (Some((position, why.to_string())), zeros),
-            Err(error) => return self.lost(file, None, &error.to_string()),
+            Err(error) => return self.report_loss(file, None, &error.to_string()),
         };
         let zeros = zeros && self.bad.is_none();
-        if let Some((at, what)) = self.bad.take().or(torn).filter(|_| !self.over) {
+        if let Some((at, what)) = self.bad.take().or(torn).filter(|_| !self.finished) {
             let bytes = fs::read(&path).unwrap_or_default();
             let later = later_epoch(&bytes, at as usize, self.order.end);
-            self.judge_bad(file, (at, &what), zeros, later.is_some() || !last);
+            self.classify_invalid_batch(file, (at, &what), zeros, later.is_some() || !last);
         }
     }
 
-    /// M1.
-    fn judge_bad(&mut self, file: &str, (at, what): (u64, &str), zeros: bool, followed: bool) {
+    /// Reports an invalid batch as an error if it had been durable, otherwise as a crash leftover.
+    fn classify_invalid_batch(
+        &mut self,
+        file: &str,
+        (at, what): (u64, &str),
+        zeros: bool,
+        followed: bool,
+    ) {
         let end = self.order.end;
         let was_longer = self.stopped.is_some_and(|at| at.is_none_or(|at| end < at));
         if followed {
-            let text = format!("{what}, and later batches follow, so that it had been durable");
-            return self.lost(file, Some(at), &text);
+            let text = format!("{what}; later batches show that this data had been durable");
+            return self.report_loss(file, Some(at), &text);
         }
         if was_longer || end < self.reached {
-            return self.lost(file, Some(at), &format!("{what}, and it had been durable"));
+            return self.report_loss(
+                file,
+                Some(at),
+                &format!("{what}, and this data had been durable"),
+            );
         }
-        self.over = true;
+        self.finished = true;
         if self.stopped.is_none() {
-            self.findings.note(file, Some(at), CUT);
+            self.findings.note(file, Some(at), TRUNCATED);
         } else if zeros {
-            let text = "only zeros follow, and nothing is missing; cut the file off here before the next start";
+            let text = "only zeros follow, but no records are missing; truncate the file at this position before the next start";
             self.findings.note(file, Some(at), text);
         } else {
-            let text = format!("{what}, and nothing is missing; cut the file off here");
-            self.findings.damage(file, Some(at), text);
+            let text =
+                format!("{what}, but no records are missing; truncate the file at this position");
+            self.findings.error(file, Some(at), text);
         }
     }
 
-    /// Records are missing, so that the rest says nothing.
-    fn lost(&mut self, file: &str, at: Option<u64>, what: &str) {
-        self.over = true;
+    /// Reports missing records, which make the rest of the log meaningless.
+    fn report_loss(&mut self, file: &str, at: Option<u64>, what: &str) {
+        self.finished = true;
         self.fold = None;
-        self.findings.damage(file, at, format!("{what}; {RESTORE}"));
+        self.findings.error(file, at, format!("{what}; {RESTORE}"));
     }
 
-    /// That the log reaches as far as it did.
-    fn judge_end(&mut self, beside: &[String]) {
+    /// Checks that the log is at least as long as it once was.
+    fn check_end(&mut self, root_entries: &[String]) {
         let end = self.order.end;
         let is_partition =
             |name: &&String| matches!(DirectoryName::of(name), DirectoryName::Partition(..));
         let reached = self.reached.max(self.stopped.flatten().unwrap_or(0));
         if self.fold.is_none() {
-            // That was said.
+            // An error has already been reported.
         } else if end.max(self.covered.0) == 0
-            && let Some(partition) = beside.iter().find(is_partition)
+            && let Some(partition) = root_entries.iter().find(is_partition)
         {
-            let text = format!("it is empty, but there are partitions, {partition} among them");
-            self.lost(DIR, None, &text);
+            let text =
+                format!("the metadata log is empty, but partitions such as {partition} exist");
+            self.report_loss(DIR, None, &text);
         } else if end < reached {
-            let text = format!("the log ends at offset {end}, and it had reached {reached}");
-            self.lost(DIR, None, &text);
+            let text = format!("the log ends at offset {end}, but it had reached {reached}");
+            self.report_loss(DIR, None, &text);
         }
     }
 
-    fn take(&mut self, file: &str, found: &Found) {
+    fn add_batch(&mut self, file: &str, found: &ScannedBatch) {
         let at = found.position;
         match found.state {
-            State::Whole => {}
-            State::Mended => {
-                let text = format!("{WRONG_LENGTH}: {RIGHTED}");
+            BatchState::Intact => {}
+            BatchState::Repairable => {
+                let text = format!("{WRONG_LENGTH}: {REPAIRED}");
                 self.findings.note(file, Some(at), text);
             }
-            State::Harmed => {
-                self.bad = Some((at, "the checksum of the batch is wrong".to_owned()));
+            BatchState::Corrupt => {
+                self.bad = Some((at, "the batch fails its CRC check".to_owned()));
                 return;
             }
         }
-        if let Some(astray) = self.order.take(at, &found.header) {
-            self.over = true;
+        if let Some(wrong_offset) = self.order.add_batch(at, &found.header) {
+            self.finished = true;
             self.fold = None;
-            return self.findings.damage(file, Some(at), astray.text);
+            return self.findings.error(file, Some(at), wrong_offset.text);
         }
         if found.header.next_offset() <= self.covered.0 {
             return;
         }
         if let Err(why) = self.apply(found) {
-            self.lost(file, Some(at), &why);
+            self.report_loss(file, Some(at), &why);
         }
     }
 
-    /// Folds a batch in; why it does not fit.
-    fn apply(&mut self, found: &Found) -> Result<(), String> {
+    /// Replays a batch into the image and the voter set.
+    fn apply(&mut self, found: &ScannedBatch) -> Result<(), String> {
         let batch = CommittedBatch::new(found.bytes.clone()).map_err(|why| why.to_string())?;
         if batch.control {
             let records = Batch::parse(&found.bytes)
@@ -281,21 +298,21 @@ impl Reading<'_> {
         }
         for (offset, _, value) in batch.records().map_err(|why| why.to_string())? {
             let applied = fold.apply(offset, batch.epoch, &value);
-            applied.map_err(|unfit| unfit.to_string())?;
+            applied.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
-    fn judge_voters(&mut self, meta: Option<&MetaProperties>) {
+    fn check_voters(&mut self, meta: Option<&MetaProperties>) {
         let ([only], Some(meta)) = (self.voters.voters.as_slice(), meta) else {
             return;
         };
         if only.id != meta.node_id || only.directory_id != meta.directory_id {
             let text = format!(
-                "the one voter of the metadata is node {} with directory {}, and this is node {} with directory {}: it could never lead; restore the meta.properties that belongs here",
+                "the only voter is node {} with directory {}, but this is node {} with directory {}, which could never become leader; restore the original meta.properties",
                 only.id, only.directory_id, meta.node_id, meta.directory_id
             );
-            self.findings.damage("meta.properties", None, text);
+            self.findings.error("meta.properties", None, text);
         }
     }
 }
@@ -304,8 +321,9 @@ fn ids(names: &[String]) -> impl Iterator<Item = SnapshotId> {
     names.iter().filter_map(|name| SnapshotId::parse(name))
 }
 
-/// Where whole batches of a second epoch begin behind a place that is no good batch: each life begins one epoch, once all before it is
-/// durable, so that a later one had found the place in order. (A crash may leave any part of what its own life wrote.)
+/// The position after an invalid batch at which intact batches of a second epoch start. A node
+/// starts a new epoch only when all earlier data is durable, so that epoch proves that the batch
+/// once was valid. One epoch proves nothing: a crash may keep any part of the last run's writes.
 fn later_epoch(bytes: &[u8], at: usize, end: i64) -> Option<usize> {
     let mut first = None;
     (at + 1..bytes.len()).find(|place| {
@@ -314,7 +332,7 @@ fn later_epoch(bytes: &[u8], at: usize, end: i64) -> Option<usize> {
     })
 }
 
-/// The epoch of the whole batch that begins here, at `end` or later.
+/// The epoch of the intact batch at the start of `bytes`, if its base offset is at least `end`.
 fn epoch_at(bytes: &[u8], end: i64) -> Option<i32> {
     let header = Header::parse(bytes).ok()?;
     let bytes = bytes.get(..header.size())?;
@@ -322,9 +340,8 @@ fn epoch_at(bytes: &[u8], end: i64) -> Option<i32> {
     whole.then_some(header.partition_leader_epoch)
 }
 
-/// What the next start does with a batch whose checksum tells its length.
-pub const RIGHTED: &str = "the next start puts that right, and nothing is lost";
+/// The outcome for a batch whose length can be derived from its CRC.
+pub const REPAIRED: &str = "the next start repairs it without data loss";
 
-/// What the next start does with the end of a log that a crash left.
-pub const CUT: &str =
-    "what lies here is no whole batch: a crash left it, and the next start cuts it off";
+/// The outcome for a torn write at the end of a log.
+pub const TRUNCATED: &str = "a crash left an incomplete write, which the next start truncates";

@@ -1,9 +1,8 @@
-//! One partition's directory, looked at: every batch of every segment, and whether the files beside them say what the batches say. In: its
-//! path, what the checkpoints and the metadata know of it. Out: findings, and a line that says what it is.
+//! Checks one partition directory: every batch of every segment, and the files that accompany them.
 //!
-//! P1: what lies at or above the recovery point of a node that was not stopped cleanly is rebuilt at the next start: it is never damage. (But
-//! no crash makes a whole batch say another offset.)
-//! P2: nobody is told to do what would lose whole batches.
+//! After an unclean shutdown, the next start rebuilds everything at or above the recovery point, so
+//! problems there are notes. The exception is a wrong base offset, which no crash can cause. A
+//! suggested remedy never loses intact batches.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,52 +14,53 @@ use ottla_protocol::Uuid;
 use ottla_record::{ABORT, Batch, control_kind};
 
 use super::findings::Findings;
-use super::indexes::Batches;
-use super::metadata::{CUT, RIGHTED};
-use super::order::{Astray, Order};
+use super::indexes::SegmentSummary;
+use super::metadata::{REPAIRED, TRUNCATED};
+use super::offset_order::{OffsetOrder, WrongOffset};
 use super::{names, newest_snapshot, segments};
-use crate::segment::{self, End, Found, State, WRONG_LENGTH};
+use crate::segment::{self, BatchState, ScannedBatch, SegmentEnd, WRONG_LENGTH};
 
-/// What is known of it from elsewhere.
+/// The facts about a partition that the checkpoints and the metadata provide.
 #[derive(Clone, Copy, Debug)]
-pub struct Known {
+pub struct Expected {
     /// The node was stopped cleanly.
     pub clean: bool,
     /// Its topic is compacted: offsets may be missing.
     pub compact: bool,
-    /// Everything below it was durable.
+    /// All offsets below it were durable.
     pub recovery_point: i64,
-    /// Its first offset, where that is not the first segment's.
+    /// The checkpointed log start offset.
     pub log_start: Option<i64>,
 }
 
-struct Looking<'a> {
+struct PartitionCheck<'a> {
     path: PathBuf,
     name: &'a str,
-    known: Known,
+    known: Expected,
     findings: &'a mut Findings,
-    order: Order,
-    /// So far it reached at least.
+    order: OffsetOrder,
+    /// A lower bound of the log end offset.
     reached: i64,
-    /// The next start reads all of the segment in hand.
-    judged: bool,
-    /// It was cut short: what follows a bad batch in a log that will be recovered.
-    cut: bool,
-    /// The last segment that was read lost its end, and that was said: what is known of the end elsewhere cannot fit.
+    /// Whether the next start recovers the current segment.
+    will_recover: bool,
+    /// Whether recovery will truncate the log before the current position.
+    truncated: bool,
+    /// The last segment was reported as incomplete, so a short log is no further error.
     torn: bool,
-    /// It was said that the last segment that was read reaches over the next one.
+    /// The last segment was reported as overlapping the next one.
     overlaps: bool,
     /// First offsets of open transactions by producer.
     open: BTreeMap<i64, i64>,
-    /// The last batch of each producer.
+    /// The last offset of each producer.
     producers: BTreeMap<i64, i64>,
 }
 
-/// Looks at a partition. `topic_id`: what the metadata says of its topic, when there is metadata and the topic is in it.
-pub fn look(
+/// Checks a partition and returns its summary line. `topic_id` is `None` without metadata, and
+/// `Some(None)` if the metadata lacks the topic.
+pub fn check(
     root: &Path,
     name: &str,
-    known: Known,
+    known: Expected,
     topic_id: Option<Option<[u8; 16]>>,
     findings: &mut Findings,
 ) -> String {
@@ -68,46 +68,46 @@ pub fn look(
     let entries = match names(&path) {
         Ok(entries) => entries,
         Err(error) => {
-            findings.damage(name, None, format!("{error}; check its permissions"));
+            findings.error(name, None, format!("{error}; check its permissions"));
             return format!("{name}: cannot be read");
         }
     };
-    // A compacted segment that is being put in place is counted by the next start.
+    // The next start completes a segment swap, which may leave gaps.
     let is_swap = |entry: &String| matches!(FileName::of(entry), FileName::SwappedSegment(_));
     let compact = known.compact || entries.iter().any(is_swap);
-    let known = Known { compact, ..known };
-    let mut looking = Looking {
+    let known = Expected { compact, ..known };
+    let mut checker = PartitionCheck {
         path,
         name,
         known,
         findings,
-        order: Order::new(0, false),
+        order: OffsetOrder::new(0, false),
         reached: known.recovery_point,
-        judged: false,
-        cut: false,
+        will_recover: false,
+        truncated: false,
         torn: false,
         overlaps: false,
         open: BTreeMap::new(),
         producers: BTreeMap::new(),
     };
-    looking.judge_identity(&entries, topic_id);
-    looking.judge_names(&entries);
-    looking.validate_epochs();
-    let bases = looking.read_segments(&entries);
-    looking.judge_ends();
-    looking.judge_snapshots(&entries, !bases.is_empty());
+    checker.check_topic_id(&entries, topic_id);
+    checker.check_file_names(&entries);
+    checker.validate_epochs();
+    let bases = checker.read_segments(&entries);
+    checker.check_end();
+    checker.check_snapshots(&entries, !bases.is_empty());
     let first = bases.first().copied().unwrap_or(0);
     let start = known.log_start.unwrap_or(first).max(first);
-    let (segments, end) = (bases.len(), looking.order.end);
+    let (segments, end) = (bases.len(), checker.order.end);
     let word = if segments == 1 { "segment" } else { "segments" };
     let mut line = format!("{name}: {segments} {word}, offsets {start} to {end}");
-    if let Some(first) = looking.open.values().min() {
-        line += &format!(", a transaction open from {first}");
+    if let Some(first) = checker.open.values().min() {
+        line += &format!(", open transaction from offset {first}");
     }
     line
 }
 
-impl Looking<'_> {
+impl PartitionCheck<'_> {
     fn file(&self, file: impl std::fmt::Display) -> String {
         format!("{}/{file}", self.name)
     }
@@ -116,12 +116,12 @@ impl Looking<'_> {
         fs::read(self.path.join(file)).ok()
     }
 
-    /// Whether a start believes what lies at this offset (P1).
-    fn is_believed(&self, offset: i64) -> bool {
+    /// Whether the next start trusts the data at this offset without recovering it.
+    fn is_trusted(&self, offset: i64) -> bool {
         self.known.clean || offset < self.known.recovery_point
     }
 
-    fn judge_identity(&mut self, entries: &[String], topic_id: Option<Option<[u8; 16]>>) {
+    fn check_topic_id(&mut self, entries: &[String], topic_id: Option<Option<[u8; 16]>>) {
         const FILE: &str = "partition.metadata";
         let has_batches = entries.iter().any(|entry| entry.ends_with(".log"));
         let id = match self
@@ -130,12 +130,14 @@ impl Looking<'_> {
         {
             Some(Ok(id)) => id,
             Some(Err(why)) => {
-                let text = format!("{why}: Apache Kafka does not start with it; write it anew");
-                return self.findings.damage(self.file(FILE), None, text);
+                let text = format!(
+                    "{why}: Kafka cannot start with this file; recreate it with the topic's id"
+                );
+                return self.findings.error(self.file(FILE), None, text);
             }
             None if has_batches => {
-                let text = "it is missing: Apache Kafka puts the directory aside and begins an empty one; write it anew";
-                return self.findings.damage(self.file(FILE), None, text);
+                let text = "the file is missing: Kafka would mark the partition as stray and create an empty one; recreate the file with the topic's id";
+                return self.findings.error(self.file(FILE), None, text);
             }
             None => return,
         };
@@ -144,28 +146,28 @@ impl Looking<'_> {
                 self.file(FILE),
                 None,
                 format!(
-                    "it belongs to topic {}, an earlier one of this name: it is put aside at the next start",
+                    "topic id {} belongs to an earlier topic of this name; the next start marks the partition as stray",
                     Uuid(id)
                 ),
             ),
             Some(None) => self.findings.note(
                 self.name,
                 None,
-                "no topic claims it: it is not served; move it away if it is not wanted",
+                "the topic does not exist, so the partition is not served; remove it if it is not needed",
             ),
             _ => {}
         }
     }
 
-    /// Names that Apache Kafka takes for a segment's and cannot read.
-    fn judge_names(&mut self, entries: &[String]) {
+    /// Reports names that Kafka treats as segment files but cannot parse.
+    fn check_file_names(&mut self, entries: &[String]) {
         for entry in entries {
             let like = [".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
             if FileName::of(entry) == FileName::Unknown
                 && like.iter().any(|suffix| entry.ends_with(suffix))
             {
-                let text = "the name begins with no offset: Apache Kafka does not start with it; move it away";
-                self.findings.damage(self.file(entry), None, text);
+                let text = "the name does not start with an offset: Kafka cannot start with this file; move it elsewhere";
+                self.findings.error(self.file(entry), None, text);
             }
         }
     }
@@ -176,32 +178,32 @@ impl Looking<'_> {
             && let Err(why) = parse_epochs(&bytes)
         {
             let text = format!(
-                "{why}: Apache Kafka does not start with it; remove the file, its contents are found again in the batches"
+                "{why}: Kafka cannot start with this file; remove it to have it rebuilt from the log"
             );
-            self.findings.damage(self.file(FILE), None, text);
+            self.findings.error(self.file(FILE), None, text);
         }
     }
 
-    /// Reads all segments in order; their bases.
+    /// Checks all segments in order and returns their base offsets.
     fn read_segments(&mut self, entries: &[String]) -> Vec<i64> {
         let bases = segments(entries);
         if self.known.clean {
             self.reached = self.reached.max(newest_snapshot(entries).unwrap_or(0));
         }
         let first = bases.first().copied().unwrap_or(0);
-        self.judge_front(entries, first);
+        self.check_first_segment(entries, first);
         self.order.end = first;
         for (index, base) in bases.iter().enumerate() {
-            self.judge_gap(*base);
-            if !self.cut {
+            self.check_gap(*base);
+            if !self.truncated {
                 self.read_segment(*base, bases.get(index + 1).copied());
             }
         }
         bases
     }
 
-    /// Whoever deletes a segment deletes its index, before a clean stop is over.
-    fn judge_front(&mut self, entries: &[String], first: i64) {
+    /// A clean shutdown completes segment deletions, so an orphaned index shows a lost segment.
+    fn check_first_segment(&mut self, entries: &[String], first: i64) {
         let start = self.known.log_start.unwrap_or(0);
         let is_alone = |entry: &&String| matches!(FileName::of(entry), FileName::OffsetIndex(base) if base < first);
         if self.known.clean
@@ -209,16 +211,15 @@ impl Looking<'_> {
             && start < first
             && let Some(index) = entries.iter().find(is_alone)
         {
-            let text =
-                "its segment is missing, and the log begins behind it; restore that from a backup";
-            self.findings.damage(self.file(index), None, text);
+            let text = "the segment of this index is missing; restore it from a backup";
+            self.findings.error(self.file(index), None, text);
         }
     }
 
-    fn judge_gap(&mut self, base: i64) {
+    fn check_gap(&mut self, base: i64) {
         let file = self.file(format!("{base:020}.log"));
-        if self.cut {
-            let text = "it follows a place where the log is cut off: the next start removes it";
+        if self.truncated {
+            let text = "this segment follows the truncation point, so the next start deletes it";
             return self.findings.note(file, None, text);
         }
         let end = self.order.end;
@@ -226,43 +227,44 @@ impl Looking<'_> {
         if base <= end || self.torn || self.known.compact {
             return;
         }
-        if self.is_believed(end) {
+        if self.is_trusted(end) {
             let text = format!(
-                "the offsets {end} to {base} are missing before it; restore the segment that held them from a backup"
+                "offsets {end} to {base} are missing before this segment; restore the segment that held them from a backup"
             );
-            self.findings.damage(file, None, text);
+            self.findings.error(file, None, text);
         } else {
-            self.cut = true;
+            self.truncated = true;
             self.order.end = end;
             let text = format!(
-                "the offsets {end} to {base} are missing before it: they were not durable, and the next start ends the log there"
+                "offsets {end} to {base} are missing before this segment: they were not durable, so the next start truncates the log there"
             );
             self.findings.note(file, None, text);
         }
     }
 
-    /// `next`: where the segment after it begins.
+    /// `next` is the base offset of the following segment.
     fn read_segment(&mut self, base: i64, next: Option<i64>) {
         let log = format!("{base:020}.log");
-        self.judged = !self.known.clean && next.is_none_or(|next| next > self.known.recovery_point);
+        self.will_recover =
+            !self.known.clean && next.is_none_or(|next| next > self.known.recovery_point);
         self.torn = std::mem::take(&mut self.overlaps);
-        let mut batches = Batches::new(self.torn);
+        let mut batches = SegmentSummary::new(self.torn);
         let ended = segment::read(&self.path.join(&log), |found| {
-            if !self.cut {
-                self.take(&log, &found, &mut batches);
+            if !self.truncated {
+                self.add_batch(&log, &found, &mut batches);
             }
         });
         let end = self.known.clean.then_some(self.reached);
         if let Some(next) = next.or(end).or(self.order.beyond(base)) {
-            let astray = self.order.reach(next);
-            self.tell_astray(&log, astray, &mut batches);
+            let wrong_offset = self.order.reach(next);
+            self.report_wrong_offset(&log, wrong_offset, &mut batches);
         }
-        self.judge_overlap(next, &mut batches);
+        self.check_overlap(next, &mut batches);
         match ended {
-            Ok(_) if self.cut => {}
+            Ok(_) if self.truncated => {}
             Ok((
                 _,
-                End::Torn {
+                SegmentEnd::Torn {
                     position,
                     zeros: true,
                     ..
@@ -270,75 +272,75 @@ impl Looking<'_> {
             )) => {
                 self.torn(&log, position, "only zeros follow", next);
             }
-            Ok((_, End::Torn { position, why, .. })) => {
+            Ok((_, SegmentEnd::Torn { position, why, .. })) => {
                 self.torn(&log, position, &why.to_string(), next);
             }
-            // The active segment's are rebuilt unless it was left cleanly (P1).
-            Ok((size, End::Whole)) => {
-                let sealed = next.is_some() && self.is_believed(self.order.end - 1);
-                if !batches.harmed && (self.known.clean || sealed) {
-                    self.judge_indexes(base, size, &batches);
+            // The active segment's indexes are rebuilt after an unclean shutdown.
+            Ok((size, SegmentEnd::Intact)) => {
+                let sealed = next.is_some() && self.is_trusted(self.order.end - 1);
+                if !batches.is_corrupt && (self.known.clean || sealed) {
+                    self.check_indexes(base, size, &batches);
                 }
             }
             Err(error) => {
                 self.torn = true;
                 let text = format!("{error}; restore the file from a backup");
-                self.findings.damage(self.file(&log), None, text);
+                self.findings.error(self.file(&log), None, text);
             }
         }
     }
 
-    fn judge_overlap(&mut self, next: Option<i64>, batches: &mut Batches) {
+    fn check_overlap(&mut self, next: Option<i64>, batches: &mut SegmentSummary) {
         let end = self.order.end;
-        if let Some(next) = next.filter(|next| *next < end && !batches.harmed) {
-            batches.harmed = true;
+        if let Some(next) = next.filter(|next| *next < end && !batches.is_corrupt) {
+            batches.is_corrupt = true;
             self.overlaps = true;
             let text = format!(
-                "the segment before it reaches to offset {end}: one of the two does not belong here; restore the directory from a backup"
+                "overlaps the previous segment, which ends at offset {end}: one of them does not belong here; restore the directory from a backup"
             );
             let file = self.file(format!("{next:020}.log"));
-            self.findings.damage(file, None, text);
+            self.findings.error(file, None, text);
         }
     }
 
-    fn judge_indexes(&mut self, base: i64, size: u64, batches: &Batches) {
-        if batches.are_cut(&self.path, base, size) {
+    fn check_indexes(&mut self, base: i64, size: u64, batches: &SegmentSummary) {
+        if batches.is_truncated(&self.path, base, size) {
             self.torn = true;
             let text =
-                "it ends before batches that its indexes know; restore the file from a backup";
+                "the segment is shorter than its indexes indicate; restore the file from a backup";
             return self
                 .findings
-                .damage(self.file(format!("{base:020}.log")), None, text);
+                .error(self.file(format!("{base:020}.log")), None, text);
         }
-        for (name, text) in batches.judge(&self.path, base, size) {
-            self.findings.damage(self.file(name), None, text);
+        for (name, text) in batches.check(&self.path, base, size) {
+            self.findings.error(self.file(name), None, text);
         }
     }
 
-    fn take(&mut self, log: &str, found: &Found, batches: &mut Batches) {
+    fn add_batch(&mut self, log: &str, found: &ScannedBatch, batches: &mut SegmentSummary) {
         let header = &found.header;
-        if found.state == State::Mended {
+        if found.state == BatchState::Repairable {
             let (file, at) = (self.file(log), Some(found.position));
-            match self.judged {
+            match self.will_recover {
                 true => self
                     .findings
-                    .note(file, at, format!("{WRONG_LENGTH}: {RIGHTED}")),
-                false => self.findings.damage(file, at, found.cure()),
+                    .note(file, at, format!("{WRONG_LENGTH}: {REPAIRED}")),
+                false => self.findings.error(file, at, found.repair_advice()),
             }
         }
-        if found.state == State::Harmed {
+        if found.state == BatchState::Corrupt {
             let what = format!(
-                "the checksum of the batch at offset {} is wrong",
+                "the batch at offset {} fails its CRC check",
                 header.base_offset
             );
             self.bad(log, found.position, &what);
-            if self.cut {
+            if self.truncated {
                 return;
             }
-            batches.harmed = true;
+            batches.is_corrupt = true;
         }
-        let astray = self.order.take(found.position, header);
-        self.tell_astray(log, astray, batches);
+        let wrong_offset = self.order.add_batch(found.position, header);
+        self.report_wrong_offset(log, wrong_offset, batches);
         batches.add(found.position, header);
         if header.has_producer_id() {
             self.producers
@@ -356,59 +358,67 @@ impl Looking<'_> {
         }
     }
 
-    /// Once a segment: what follows may be of the same harm.
-    fn tell_astray(&mut self, log: &str, astray: Option<Astray>, batches: &mut Batches) {
-        if let Some(astray) = astray.filter(|_| !batches.harmed) {
-            batches.harmed = true;
-            let at = Some(astray.position);
-            self.findings.damage(self.file(log), at, astray.text);
+    /// Reports once per segment, because later mismatches may have the same cause.
+    fn report_wrong_offset(
+        &mut self,
+        log: &str,
+        wrong_offset: Option<WrongOffset>,
+        batches: &mut SegmentSummary,
+    ) {
+        if let Some(wrong_offset) = wrong_offset.filter(|_| !batches.is_corrupt) {
+            batches.is_corrupt = true;
+            let at = Some(wrong_offset.position);
+            self.findings.error(self.file(log), at, wrong_offset.text);
         }
     }
 
-    /// The segment ends in what is no batch.
+    /// Reports bytes at the end of a segment that are not a batch.
     fn torn(&mut self, log: &str, at: u64, what: &str, next: Option<i64>) {
         let end = self.order.end;
         self.torn = true;
         let whole = next.map_or(self.known.clean && end == self.reached, |next| next == end);
-        if !whole || !self.is_believed(end) {
+        if !whole || !self.is_trusted(end) {
             return self.bad(log, at, what);
         }
-        let text = format!("{what}, and nothing is missing; cut the file off here");
-        self.findings.damage(self.file(log), Some(at), text);
+        let text =
+            format!("{what}, but no records are missing; truncate the file at this position");
+        self.findings.error(self.file(log), Some(at), text);
     }
 
-    /// A batch that is none: damage where a start believes it, else the log's end.
+    /// Reports an invalid batch: an error if the next start trusts it, otherwise the truncation
+    /// point.
     fn bad(&mut self, log: &str, at: u64, what: &str) {
         let file = self.file(log);
-        if self.is_believed(self.order.end) {
+        if self.is_trusted(self.order.end) {
             let text =
-                format!("{what}, and what lies here was durable; restore the file from a backup");
-            self.findings.damage(file, Some(at), text);
+                format!("{what}, and this data had been durable; restore the file from a backup");
+            self.findings.error(file, Some(at), text);
         } else {
-            self.cut = true;
-            self.findings.note(file, Some(at), format!("{what}: {CUT}"));
+            self.truncated = true;
+            self.findings
+                .note(file, Some(at), format!("{what}: {TRUNCATED}"));
         }
     }
 
-    fn judge_ends(&mut self) {
+    fn check_end(&mut self) {
         let (end, reached) = (self.order.end, self.reached);
         let start = self.known.log_start.unwrap_or(0);
         if reached > end.max(start) {
             if !self.torn {
                 let text = format!(
-                    "the log ends at offset {end}, and all below {reached} was durable; restore the directory from a backup"
+                    "the log ends at offset {end}, but offsets below {reached} had been durable; restore the directory from a backup"
                 );
-                self.findings.damage(self.name, None, text);
+                self.findings.error(self.name, None, text);
             }
         } else if start > end {
             let text = format!(
-                "the log ends at offset {end}, and log-start-offset-checkpoint lets it begin at {start}: Apache Kafka would delete all of it; take the line out of that file"
+                "the log ends at offset {end}, but log-start-offset-checkpoint has start offset {start}: Kafka would delete all records; remove the partition's line from that file"
             );
-            self.findings.damage(self.name, None, text);
+            self.findings.error(self.name, None, text);
         }
     }
 
-    fn judge_snapshots(&mut self, entries: &[String], has_segments: bool) {
+    fn check_snapshots(&mut self, entries: &[String], has_segments: bool) {
         let mut any = false;
         for entry in entries {
             let FileName::Snapshot(offset) = FileName::of(entry) else {
@@ -419,23 +429,22 @@ impl Looking<'_> {
             let what = match parsed {
                 Some(producers) => match producers.iter().find(|one| is_ahead(one, offset)) {
                     Some(ahead) => format!(
-                        "producer {} stands in it with offset {}, which is not below its own",
+                        "producer {} has offset {}, which is not below the snapshot's offset",
                         ahead.id, ahead.last_offset
                     ),
                     None => continue,
                 },
-                None => "it is torn, or its checksum is wrong".to_owned(),
+                None => "the snapshot is incomplete or fails its CRC check".to_owned(),
             };
-            let text =
-                format!("{what}; remove the file, its contents are found again in the batches");
-            match self.is_believed(offset) {
-                true => self.findings.damage(self.file(entry), None, text),
+            let text = format!("{what}; remove the file to have it rebuilt from the log");
+            match self.is_trusted(offset) {
+                true => self.findings.error(self.file(entry), None, text),
                 false => self.findings.note(self.file(entry), None, text),
             }
         }
         if self.known.clean && has_segments && !any && !self.producers.is_empty() {
-            let text = "no producer snapshot is there: Apache Kafka would forget whose batches it has and take some twice; remove .kafka_cleanshutdown, and it is made anew";
-            self.findings.damage(self.name, None, text);
+            let text = "the producer snapshot is missing: Kafka would lose its producer state and accept duplicates; remove .kafka_cleanshutdown to have it rebuilt";
+            self.findings.error(self.name, None, text);
         }
     }
 }
@@ -444,7 +453,7 @@ fn is_ahead(producer: &ProducerEntry, offset: i64) -> bool {
     producer.last_offset >= offset || producer.transaction.is_some_and(|first| first >= offset)
 }
 
-fn is_abort(found: &Found) -> bool {
+fn is_abort(found: &ScannedBatch) -> bool {
     let records = Batch::parse(&found.bytes).and_then(|batch| batch.records(1 << 20));
     let Ok(records) = records else {
         return false;

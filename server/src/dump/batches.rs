@@ -1,69 +1,78 @@
-//! Batches and their records, of segments and of snapshots of the metadata. In: a file and whose it is. Out: a line for each batch and for
-//! each record in it.
+//! Prints a segment or a metadata snapshot: one line for each batch and each record.
 
 use std::io::{self, Write};
 use std::path::Path;
 
-use ottla_record::{Batch, Header, Malformed, Record, TimestampType, control_kind};
+use ottla_record::{Batch, Compression, Header, Malformed, Record, TimestampType, control_kind};
 
-use super::decoded::{self, Own};
-use super::fields::fields;
-use super::show::{self, Fields, Show};
-use crate::segment::{self, End, Found, State};
+use super::internal_records::{self, InternalTopic};
+use super::printer::{self, Fields, Printer};
+use crate::segment::{self, BatchState, ScannedBatch, SegmentEnd};
 
-/// What a batch may unpack to: more than any broker takes.
-const UNPACKED: usize = 1 << 30;
+/// The limit on a batch's decompressed size. It exceeds what any broker accepts.
+const MAX_DECOMPRESSED_BYTES: usize = 1 << 30;
 
-/// Shows a file of batches.
-pub fn show<W: Write>(path: &Path, own: Option<Own>, show: &mut Show<'_, W>) -> io::Result<()> {
-    let mut shown = Ok(());
+/// Prints a file of batches, and decodes the records of an internal topic.
+pub fn print<W: Write>(
+    path: &Path,
+    topic: Option<InternalTopic>,
+    out: &mut Printer<'_, W>,
+) -> io::Result<()> {
+    let mut printed = Ok(());
     let read = segment::read(path, |found| {
-        if shown.is_ok() {
-            shown = show_batch(&found, own, show);
+        if printed.is_ok() {
+            printed = print_batch(&found, topic, out);
         }
     });
-    shown?;
+    printed?;
     match read? {
-        (_, End::Whole) => Ok(()),
+        (_, SegmentEnd::Intact) => Ok(()),
         (
             _,
-            End::Torn {
+            SegmentEnd::Torn {
                 position,
                 zeros: true,
                 ..
             },
-        ) => show.line(
+        ) => out.line(
             "unused",
-            || format!("only zeros follow from byte {position} on: room that was never used"),
+            || format!("unused preallocated space from byte {position}"),
             || vec![("position", position.into())],
         ),
-        (_, End::Torn { position, why, .. }) => show.damage(Some(position), &why.to_string()),
+        (_, SegmentEnd::Torn { position, why, .. }) => {
+            out.corruption(Some(position), &why.to_string())
+        }
     }
 }
 
-fn show_batch<W: Write>(found: &Found, own: Option<Own>, show: &mut Show<'_, W>) -> io::Result<()> {
+fn print_batch<W: Write>(
+    found: &ScannedBatch,
+    topic: Option<InternalTopic>,
+    out: &mut Printer<'_, W>,
+) -> io::Result<()> {
     let header = &found.header;
-    show.line(
+    out.line(
         "batch",
         || batch_text(found.position, header),
         || batch_fields(found.position, header),
     )?;
     match found.state {
-        State::Whole => {}
-        State::Mended => show.damage(Some(found.position), &found.cure())?,
-        State::Harmed => {
-            return show.damage(Some(found.position), "the checksum of the batch is wrong");
+        BatchState::Intact => {}
+        BatchState::Repairable => out.corruption(Some(found.position), &found.repair_advice())?,
+        BatchState::Corrupt => {
+            return out.corruption(Some(found.position), "the batch fails its CRC check");
         }
     }
-    let records = Batch::parse(&found.bytes).and_then(|batch| batch.records(UNPACKED));
+    let records =
+        Batch::parse(&found.bytes).and_then(|batch| batch.records(MAX_DECOMPRESSED_BYTES));
     let records = match records {
         Ok(records) => records,
-        Err(why) => return show.damage(Some(found.position), &why.to_string()),
+        Err(why) => return out.corruption(Some(found.position), &why.to_string()),
     };
     for record in records.iter() {
         match record {
-            Ok(record) => show_record(found.position, header, &record, own, show)?,
-            Err(why) => return show.damage(Some(found.position), &why.to_string()),
+            Ok(record) => print_record(found.position, header, &record, topic, out)?,
+            Err(why) => return out.corruption(Some(found.position), &why.to_string()),
         }
     }
     Ok(())
@@ -71,12 +80,16 @@ fn show_batch<W: Write>(found: &Found, own: Option<Own>, show: &mut Show<'_, W>)
 
 fn codec(header: &Header) -> String {
     match header.compression() {
-        Ok(compression) => format!("{compression:?}").to_lowercase(),
+        Ok(Compression::None) => "none".to_owned(),
+        Ok(Compression::Gzip) => "gzip".to_owned(),
+        Ok(Compression::Snappy) => "snappy".to_owned(),
+        Ok(Compression::Lz4) => "lz4".to_owned(),
+        Ok(Compression::Zstd) => "zstd".to_owned(),
         Err(why) => why.to_string(),
     }
 }
 
-/// What is unusual about a batch.
+/// The names of the attributes that are set.
 fn flags(header: &Header) -> Vec<&'static str> {
     let flags = [
         (header.is_transactional(), "transactional"),
@@ -96,7 +109,7 @@ fn flags(header: &Header) -> Vec<&'static str> {
 
 fn batch_text(position: u64, header: &Header) -> String {
     let mut text = format!(
-        "batch at byte {position}: offsets {} to {}, {} records, {} bytes, {}, leader epoch {}, newest {}",
+        "batch at byte {position}: offsets {} to {}, {} records, {} bytes, {}, leader epoch {}, max timestamp {}",
         header.base_offset,
         header.last_offset(),
         header.records_count,
@@ -137,40 +150,40 @@ fn batch_fields(position: u64, header: &Header) -> Fields {
     ]
 }
 
-fn show_record<W: Write>(
+fn print_record<W: Write>(
     position: u64,
     header: &Header,
     record: &Record<'_>,
-    own: Option<Own>,
-    show: &mut Show<'_, W>,
+    topic: Option<InternalTopic>,
+    out: &mut Printer<'_, W>,
 ) -> io::Result<()> {
-    let said = if header.is_control() {
+    let decoded = if header.is_control() {
         let kind = control_kind(record.key).map_err(|why: Malformed| why.to_string());
-        Some(kind.and_then(|kind| decoded::control(kind, record.value)))
+        Some(kind.and_then(|kind| internal_records::control(kind, record.value)))
     } else {
-        own.map(|own| {
-            let decoded = own.decode(record.key, record.value);
+        topic.map(|topic| {
+            let decoded = topic.decode(record.key, record.value);
             decoded.map_err(|why| why.to_string())
         })
     };
     let (offset, timestamp) = (header.offset_of(record), header.timestamp_of(record));
-    match said {
+    match decoded {
         Some(Err(why)) => {
-            let why = format!("the record at offset {offset} cannot be read: {why}");
-            show.damage(Some(position), &why)
+            let why = format!("cannot decode the record at offset {offset}: {why}");
+            out.corruption(Some(position), &why)
         }
-        Some(Ok(said)) => show.line(
+        Some(Ok(decoded)) => out.line(
             "record",
-            || format!("  {offset} {timestamp} {said}"),
+            || format!("  {offset} {timestamp} {}", decoded.to_line()),
             || {
                 vec![
                     ("offset", offset.into()),
                     ("timestamp", timestamp.into()),
-                    ("record", fields(&said)),
+                    ("record", decoded.to_json()),
                 ]
             },
         ),
-        None => show.line(
+        None => out.line(
             "record",
             || record_text(offset, timestamp, record),
             || record_fields(offset, timestamp, record),
@@ -179,11 +192,11 @@ fn show_record<W: Write>(
 }
 
 fn record_text(offset: i64, timestamp: i64, record: &Record<'_>) -> String {
-    let (key, value) = (show::text(record.key), show::text(record.value));
+    let (key, value) = (printer::quoted(record.key), printer::quoted(record.value));
     let mut text = format!("  {offset} {timestamp} key {key} value {value}");
     for header in record.headers() {
         let name = header.key.escape_ascii();
-        text += &format!(" {name}={}", show::text(header.value));
+        text += &format!(" {name}={}", printer::quoted(header.value));
     }
     text
 }
@@ -191,14 +204,19 @@ fn record_text(offset: i64, timestamp: i64, record: &Record<'_>) -> String {
 fn record_fields(offset: i64, timestamp: i64, record: &Record<'_>) -> Fields {
     let headers: Vec<_> = record
         .headers()
-        .map(|header| [show::bytes(Some(header.key)), show::bytes(header.value)])
+        .map(|header| {
+            [
+                printer::json_bytes(Some(header.key)),
+                printer::json_bytes(header.value),
+            ]
+        })
         .map(|pair| serde_json::Value::from(pair.to_vec()))
         .collect();
     vec![
         ("offset", offset.into()),
         ("timestamp", timestamp.into()),
-        ("key", show::bytes(record.key)),
-        ("value", show::bytes(record.value)),
+        ("key", printer::json_bytes(record.key)),
+        ("value", printer::json_bytes(record.value)),
         ("headers", headers.into()),
     ]
 }

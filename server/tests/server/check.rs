@@ -50,7 +50,7 @@ fn kafkas_directories_are_sound_and_left_as_they_are() {
             text.contains("trimmed-0: 1 segment, offsets 40 to 100"),
             "{text}"
         );
-        assert!(text.ends_with("11 partitions, sound\n"), "{text}");
+        assert!(text.ends_with("11 partitions, no errors\n"), "{text}");
         assert_eq!(contents(dir.path()), before, "{which}");
     }
 }
@@ -106,13 +106,13 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "rolled-0/@0.log",
         Harm::Flip(300),
         "dd",
-        "at byte 0: the checksum of the batch at offset 0 is wrong",
+        "at byte 0: the batch at offset 0 fails its CRC check",
     ),
     (
         "txn-0/@0.log",
         Harm::Flip(-20),
         "dn",
-        "the checksum of the batch at offset 1",
+        "the batch at offset 1",
     ),
     (
         "txn-0/@0.log",
@@ -126,7 +126,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "rolled-0/@0.log",
         Harm::Flip(369 + 10),
         "dd",
-        "at byte 369: the length or magic of the batch is wrong, and its checksum tells the right ones: write 362 into the batch's bytes 8 to 11",
+        "at byte 369: the batch length or magic byte is corrupt, but the CRC confirms the rest: write 362 into bytes 8 to 11",
     ),
     (
         "rolled-0/@0.log",
@@ -138,28 +138,33 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "txn-0/@0.log",
         Harm::Flip(10),
         "dn",
-        "at byte 0: the length or magic of the batch is wrong",
+        "at byte 0: the batch length or magic byte is corrupt",
     ),
     // An offset, which no checksum covers: of the first batch, of one in the middle, of the last.
     (
         "rolled-0/@0.log",
         Harm::Flip(0),
         "dd",
-        "at byte 0: the batch here says offset 1152921504606846976 where 0 should stand",
+        "at byte 0: the batch has base offset 1152921504606846976, expected 0;",
     ),
     (
         "rolled-0/@0.log",
         Harm::Flip(369 + 7),
         "dd",
-        "at byte 369: the batch here says offset 23 where 7 should stand",
+        "at byte 369: the batch has base offset 23, expected 7;",
     ),
     (
         "rolled-0/@426.log",
         Harm::Flip(1149),
         "dd",
-        "at byte 1149: the batch here says offset 1152921504606847423 where 447 should stand",
+        "at byte 1149: the batch has base offset 1152921504606847423, expected 447;",
     ),
-    ("txn-0/@0.log", Harm::Flip(-78), "dd", "should stand"),
+    (
+        "txn-0/@0.log",
+        Harm::Flip(-78),
+        "dd",
+        "the batch has base offset",
+    ),
     (
         "rolled-0/@0.log",
         Harm::Cut(20),
@@ -170,82 +175,82 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "rolled-0/@0.log",
         Harm::Add(ZEROS),
         "dd",
-        "only zeros follow, and nothing is missing; cut the file off here",
+        "only zeros follow, but no records are missing; truncate the file",
     ),
     (
         "rolled-0/@0.log",
         Harm::Put(b""),
         "dd",
-        "it ends before batches that its indexes know",
+        "shorter than its indexes indicate",
     ),
     (
         "compacted-0/@0.log",
         Harm::Cut(562),
         "dd",
-        "it ends before batches that its indexes know",
+        "shorter than its indexes indicate",
     ),
     (
         "rolled-0/@0.log",
         Harm::Remove,
         "d-",
-        "its segment is missing",
+        "the segment of this index is missing",
     ),
     ("rolled-0/@426.log", Harm::Remove, "dd", "426"),
     (
         "rolled-0/@100.log",
         Harm::Put(b""),
         "dd",
-        "the segment before it reaches to offset 140",
+        "the previous segment, which ends at offset 140",
     ),
     ("rolled-0", Harm::Clear, "dd", "the log ends at offset 0"),
     (
         "rolled-0/@0.index",
         Harm::Flip(7),
         "dd",
-        "it says that a batch at byte",
+        "does not match a batch at byte",
     ),
     (
         "rolled-0/@0.index",
         Harm::Flip(4),
         "dd",
-        "its entries do not rise",
+        "index entries are out of order",
     ),
     (
         "rolled-0/@0.timeindex",
         Harm::Flip(11),
         "dd",
-        "it says that timestamp",
+        "the entry for timestamp",
     ),
     (
         "rolled-0/@0.timeindex",
         Harm::Flip(0),
         "dd",
-        "its entries do not rise",
+        "index entries are out of order",
     ),
     (
         "txn-0/@0.txnindex",
         Harm::Remove,
         "d-",
-        "the transaction that was aborted at offset 39 is not in it",
+        "no entry for the transaction aborted at offset 39",
     ),
-    ("txn-0/@0.txnindex", Harm::Cut(1), "d-", "it is torn"),
+    ("txn-0/@0.txnindex", Harm::Cut(1), "d-", "incomplete entry"),
     (
         "rolled-0/@426.snapshot",
         Harm::Flip(20),
         "dd",
-        "it is torn, or its checksum is wrong",
+        "incomplete or fails its CRC check",
     ),
     (
         "rolled-0/@140.log",
         Harm::Remove,
         "dd",
-        "the offsets 140 to 213 are missing before it",
+        "offsets 140 to 213 are missing before this segment",
     ),
     (
         "codecs-0",
         Harm::Remove,
         "dd",
-        "it is missing, and it had records",
+        "had records but its directory is missing",
     ),
     (
         "codecs-0/leader-epoch-checkpoint",
@@ -257,56 +262,56 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "codecs-0/partition.metadata",
         Harm::Remove,
         "dd",
-        "begins an empty one",
+        "create an empty one",
     ),
     (
         "codecs-0/partition.metadata",
         Harm::Put(ANOTHER),
         "nn",
-        "an earlier one of this name",
+        "an earlier topic of this name",
     ),
     (
         "lost+found/x",
         Harm::Put(b""),
         "dd",
-        "directory of such a name",
+        "not a partition directory",
     ),
     (
         "codecs-0/x.log",
         Harm::Put(b""),
         "dd",
-        "begins with no offset",
+        "does not start with an offset",
     ),
     (
         "gone-3/partition.metadata",
         Harm::Put(ANOTHER),
         "nn",
-        "no topic claims it",
+        "the topic does not exist",
     ),
     (
         "recovery-point-offset-checkpoint",
         Harm::Put(b"junk"),
         "dd",
-        "all segments are read again",
+        "recovers all segments",
     ),
     ("recovery-point-offset-checkpoint", Harm::Put(b""), "--", ""),
     (
         "recovery-point-offset-checkpoint",
         Harm::Put(b"0\n1\nrolled 0 5000\n"),
         "dd",
-        "all below 5000 was durable",
+        "offsets below 5000 had been durable",
     ),
     (
         "log-start-offset-checkpoint",
         Harm::Put(b"0\n1\ntrimmed 0 400\n"),
         "dd",
-        "lets it begin at 400",
+        "has start offset 400",
     ),
     (
         "bootstrap.checkpoint",
         Harm::Put(b""),
         "dd",
-        "it is not needed any more",
+        "no longer needed",
     ),
     (
         "__cluster_metadata-0/quorum-state",
@@ -324,13 +329,13 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "__cluster_metadata-0/@0.log",
         Harm::Flip(8),
         "nn",
-        "at byte 0: the length or magic of the batch is wrong: the next start puts that right",
+        "at byte 0: the batch length or magic byte is corrupt: the next start repairs it",
     ),
     (
         "__cluster_metadata-0/@0.log",
         Harm::Flip(0),
         "dd",
-        "at byte 0: the batch here says offset 1152921504606846976 where 0 should stand",
+        "at byte 0: the batch has base offset 1152921504606846976, expected 0;",
     ),
     (
         "__cluster_metadata-0/@0.log",
@@ -354,32 +359,32 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "__cluster_metadata-0/@0.log",
         Harm::Put(b""),
         "dd",
-        "it is empty, but there are partitions",
+        "the metadata log is empty, but partitions",
     ),
     (
         "__cluster_metadata-0/@0.log",
         Harm::Remove,
         "dd",
-        "it is empty, but there are partitions",
+        "the metadata log is empty, but partitions",
     ),
     (
         "__cluster_metadata-0/@0-0000000000.checkpoint",
         Harm::Cut(20),
         "dd",
-        "or forgets topics",
+        "or loses topics",
     ),
     (
         "__cluster_metadata-0",
         Harm::Remove,
         "dd",
-        "it is missing: without it",
+        "the metadata log is missing",
     ),
     ("meta.properties", Harm::Remove, "dd", "restore the file"),
     (
         "meta.properties",
         Harm::Put(SOMEBODY_ELSE),
         "dd",
-        "could never lead",
+        "could never become leader",
     ),
 ];
 
@@ -410,11 +415,11 @@ fn damage_is_named_and_what_a_crash_may_leave_is_not_called_so() {
             let case = format!("{which}, {file}, {needle}: {text}");
             assert_eq!(sound, weight != 'd', "{case}");
             match weight {
-                'd' => assert!(found("damage: "), "{case}"),
+                'd' => assert!(found("error: "), "{case}"),
                 'n' => assert!(found("note: "), "{case}"),
                 _ => assert!(!text.contains("note: "), "{case}"),
             }
-            let damages = text.lines().filter(|line| line.starts_with("damage: "));
+            let damages = text.lines().filter(|line| line.starts_with("error: "));
             assert!(damages.count() <= 1, "one harm, one sentence: {case}");
         }
     }
@@ -431,8 +436,8 @@ fn exit_codes_say_sound_damaged_or_misused() {
     assert_eq!((code, errors.as_str()), (1, ""), "{out}");
     for (arguments, needle) in [
         (&["check"][..], "<DIR>"),
-        (&["check", "txn-0"], "is no data directory"),
-        (&["check", "nowhere"], "cannot be read"),
+        (&["check", "txn-0"], "is not a data directory"),
+        (&["check", "nowhere"], "cannot read nowhere"),
     ] {
         let (code, out, errors) = run(dir.path(), arguments);
         assert_eq!((code, out.as_str()), (2, ""), "{errors}");
@@ -452,7 +457,7 @@ fn a_directory_in_use_is_left_to_its_owner_and_what_it_leaves_is_sound() {
     let (code, out, errors) = run(dir.path(), &["check", "data"]);
     assert_eq!((code, errors.as_str()), (0, ""), "{out}");
     assert!(
-        out.contains("not stopped cleanly") && out.ends_with("0 partitions, sound\n"),
+        out.contains("not stopped cleanly") && out.ends_with("0 partitions, no errors\n"),
         "{out}"
     );
 }

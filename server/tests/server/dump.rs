@@ -258,15 +258,21 @@ fn exit_codes_say_whole_damaged_or_misused() {
     fs::write(dir.path().join(&log), bytes).expect("written");
     let (code, out, errors) = run(dir.path(), &["log", "dump", &log]);
     assert_eq!((code, errors.as_str()), (1, ""));
-    assert!(out.contains("damage at byte 0: the checksum"), "{out}");
-    assert!(out.trim_end().ends_with("the batch is truncated"), "{out}");
+    assert!(
+        out.contains("corruption at byte 0: the batch fails its CRC"),
+        "{out}"
+    );
+    assert!(
+        out.trim_end().ends_with("the batch is truncated"),
+        "{out}"
+    );
     let another = format!("rolled-0/{:020}.log", 140);
     let mut bytes = fs::read(dir.path().join(&another)).expect("bytes");
     bytes[10] ^= 1;
     fs::write(dir.path().join(&another), bytes).expect("written");
     let (code, out, errors) = run(dir.path(), &["log", "dump", &another]);
     assert_eq!((code, errors.as_str()), (1, ""));
-    let damage = out.find("damage at byte 0: the length or magic of the batch is wrong");
+    let damage = out.find("corruption at byte 0: the batch length or magic byte is corrupt");
     let last = out.rfind("batch at byte");
     assert!(
         damage.is_some() && damage < last,
@@ -279,7 +285,7 @@ fn exit_codes_say_whole_damaged_or_misused() {
     fs::write(dir.path().join(&active), bytes).expect("written");
     let (code, out, errors) = run(dir.path(), &["log", "dump", &active]);
     assert_eq!((code, errors.as_str()), (0, ""));
-    assert!(out.contains("room that was never used"), "{out}");
+    assert!(out.contains("unused preallocated space"), "{out}");
     for arguments in [
         &["log", "dump"][..],
         &["log", "dump", "none.log"],

@@ -4,6 +4,7 @@
 //! what differs between versions.
 
 mod code;
+pub mod dump_fields;
 mod refusal;
 
 pub use refusal::names_topics;

@@ -259,6 +259,33 @@ use super::{{{}}};\n\n{body}",
     )
 }
 
+/// `server/src/dump/schemas.rs`.
+pub fn dump_schemas(messages: &[Message]) -> String {
+    let mut out = String::from(
+        "//! The fields of every stored record. Generated from `core/protocol/specs`.\n
+use super::value::{ToValue, Value, coordinator_record, metadata_record, structure};\n\n",
+    );
+    let variants = messages
+        .iter()
+        .filter(|m| m.kind == Kind::Metadata && !m.versions.is_empty())
+        .map(|m| format!("    {}\n", m.name.trim_end_matches("Record")));
+    let _ = writeln!(
+        out,
+        "metadata_record! {{\n{}}}\n",
+        String::from_iter(variants)
+    );
+    for Coordinator { name, owns, .. } in COORDINATORS {
+        let variants = messages
+            .iter()
+            .filter(|m| m.kind == Kind::Data && m.key.is_some())
+            .filter_map(|m| m.name.strip_suffix("Key").filter(|record| owns(record)))
+            .map(|record| format!("    {record}\n"));
+        let variants = String::from_iter(variants);
+        let _ = writeln!(out, "coordinator_record! {{\n    {name}:\n{variants}}}\n");
+    }
+    out + &crate::rust::dump_fields::structures(messages)
+}
+
 /// `tests/protocol/recode.rs`.
 pub fn recode(messages: &[Message]) -> String {
     let names: Vec<&str> = messages.iter().map(|message| &*message.name).collect();

@@ -17,6 +17,7 @@ pub struct Generated {
 
 const SPECS: &str = "core/protocol/specs";
 const MESSAGES: &str = "core/protocol/src/messages";
+const DUMP_SCHEMAS: &str = "server/src/dump/schemas.rs";
 const RECODE: &str = "core/protocol/tests/protocol/recode.rs";
 
 /// The root of this workspace.
@@ -82,6 +83,7 @@ pub fn generate(messages: &[Message]) -> io::Result<Vec<Generated>> {
         in_messages("coordinator_record"),
         table::coordinator_record(messages),
     ));
+    files.push((DUMP_SCHEMAS.into(), table::dump_schemas(messages)));
     files.push((RECODE.into(), table::recode(messages)));
     files
         .into_iter()

@@ -1,4 +1,4 @@
-//! The running node as [`crate::door`] and [`crate::metrics_page`] use it.
+//! The running node as [`crate::supervisor`] and [`crate::metrics_endpoint`] use it.
 
 use ottla_broker::Broker;
 use ottla_machine::Machine;
@@ -7,7 +7,7 @@ use ottla_runtime::node::NodeHandle;
 use crate::metrics::Snapshot;
 
 /// The operations on a running node. Any thread may call them.
-pub trait Inside: Send + Sync + 'static {
+pub trait NodeControl: Send + Sync + 'static {
     /// Starts a clean shutdown.
     fn stop(&self);
     /// Why the node is not ready, or `None` if it is. Blocks until the node responds.
@@ -16,7 +16,7 @@ pub trait Inside: Send + Sync + 'static {
     fn snapshot(&self) -> Option<Snapshot>;
 }
 
-impl Inside for NodeHandle {
+impl NodeControl for NodeHandle {
     fn stop(&self) {
         NodeHandle::stop(self);
     }

@@ -1,9 +1,8 @@
-//! Who knocks from outside while a node runs: signals, and readers of the metrics page. In: signals, HTTP. Out: words to the node.
-//! It has a thread of its own, since the main one waits for the node.
+//! Handles signals and the metrics endpoint on their own thread, while the main thread waits for
+//! the node.
 //!
-//! D1: the first signal asks the node to stop; a Ctrl-C after that ends the process at once. Supervisors send SIGTERM as often as they
-//! like, and what comes within `ONE_PRESS` is one Ctrl-C: programs that run others pass on what the terminal has sent as well.
-//! D2: a signal that was ignored when the process began stays ignored: `nohup` wants a node that outlives its terminal.
+//! The first signal starts a clean shutdown, and a later Ctrl-C exits immediately. Other repeated
+//! signals are ignored, because service managers may send SIGTERM many times.
 
 use std::fs;
 use std::future::poll_fn;
@@ -20,30 +19,30 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
-use crate::inside::Inside;
-use crate::metrics_page;
+use crate::metrics_endpoint;
+use crate::node_control::NodeControl;
 use ottla_runtime::address::Address;
 use ottla_runtime::binding;
 
-/// A signal that asks for a stop.
+/// A signal that requests a shutdown.
 #[derive(Clone, Copy, Debug)]
 struct StopSignal {
     number: i32,
     name: &'static str,
-    /// Somebody presses keys: the second time he means it.
-    by_hand: bool,
-    /// D2.
+    /// Whether it comes from the keyboard, so that a repetition forces an exit.
+    is_interactive: bool,
+    /// Whether it stays ignored if the parent process ignored it, as `nohup` does.
     respects_ignored: bool,
 }
 
-/// What terminals, service managers and containers send to have a program end.
+/// The signals with which terminals, service managers and container runtimes stop a process.
 const STOP_SIGNALS: &[StopSignal] = &[
     // The terminal was closed, or the connection to it broke.
     stop_signal(Signal::HUP, "SIGHUP", false, true),
     stop_signal(Signal::TERM, "SIGTERM", false, false),
     stop_signal(Signal::INT, "Ctrl-C", true, false),
     stop_signal(Signal::QUIT, "SIGQUIT", false, false),
-    // Of a container's first process, when its host loses power or halts.
+    // Sent to a container's init process when the host halts or loses power.
     #[cfg(target_os = "linux")]
     stop_signal(Signal::POWER, "SIGPWR", false, true),
 ];
@@ -51,45 +50,47 @@ const STOP_SIGNALS: &[StopSignal] = &[
 const fn stop_signal(
     signal: Signal,
     name: &'static str,
-    by_hand: bool,
+    is_interactive: bool,
     respects_ignored: bool,
 ) -> StopSignal {
     StopSignal {
         number: signal.as_raw(),
         name,
-        by_hand,
+        is_interactive,
         respects_ignored,
     }
 }
 
-/// Nobody presses twice within this.
-const ONE_PRESS: Duration = Duration::from_millis(300);
+/// Signals within this time count as one Ctrl-C. Wrappers forward the signal that the terminal has
+/// already sent to the entire process group.
+const REPEAT_WINDOW: Duration = Duration::from_millis(300);
 
-/// An open door. Dropping it closes it.
+/// The running supervisor thread. Dropping it stops the thread.
 #[derive(Debug)]
-pub struct Door {
+pub struct Supervisor {
     close: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// What the door waits with, made before there is a node: from here on no signal is missed.
+/// The signal handlers and the metrics socket. They are created before the node starts, so that no
+/// signal is missed.
 #[derive(Debug)]
-pub struct Hinges {
+pub struct SupervisorSetup {
     runtime: Runtime,
     signals: Vec<(StopSignal, unix::Signal)>,
-    page: Option<TcpListener>,
-    /// Where the metrics page is, when there is one.
+    socket: Option<TcpListener>,
+    /// The bound address of the metrics endpoint, if there is one.
     pub metrics: Option<Address>,
 }
 
-impl Hinges {
-    /// Begins to listen for signals, and where the metrics page is to be.
-    pub fn hang(metrics: Option<&(Address, String)>) -> Result<Hinges, String> {
-        let failed = |error: io::Error| format!("cannot wait for signals: {error}");
+impl SupervisorSetup {
+    /// Installs the signal handlers and binds the metrics endpoint.
+    pub fn prepare(metrics: Option<&(Address, String)>) -> Result<SupervisorSetup, String> {
+        let failed = |error: io::Error| format!("cannot install signal handlers: {error}");
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
-            .thread_name("ottla-page")
+            .thread_name("ottla-metrics")
             .build()
             .map_err(failed)?;
         let entered = runtime.enter();
@@ -101,51 +102,51 @@ impl Hinges {
             .collect::<io::Result<Vec<_>>>()
             .map_err(failed)?;
         drop(entered);
-        let page = metrics.map(page).transpose()?;
-        let (page, metrics) = page.unzip();
-        Ok(Hinges {
+        let socket = metrics.map(bind_metrics).transpose()?;
+        let (socket, metrics) = socket.unzip();
+        Ok(SupervisorSetup {
             runtime,
             signals,
-            page,
+            socket,
             metrics,
         })
     }
 
-    /// Opens the door of a node.
-    pub fn open(self, inside: Arc<dyn Inside>) -> io::Result<Door> {
+    /// Starts the supervisor thread for a node.
+    pub fn start(self, node: Arc<dyn NodeControl>) -> io::Result<Supervisor> {
         let (close, closed) = oneshot::channel();
-        let attend = move || {
-            let Hinges {
+        let supervise = move || {
+            let SupervisorSetup {
                 runtime,
                 signals,
-                page,
+                socket,
                 ..
             } = self;
-            LocalSet::new().block_on(&runtime, attend(inside, signals, page, closed));
-            // A question to a node that hangs may hang, too.
+            LocalSet::new().block_on(&runtime, supervise(node, signals, socket, closed));
+            // A query to an unresponsive node may never return, so do not wait for it.
             runtime.shutdown_background();
         };
         let thread = thread::Builder::new()
-            .name("ottla-door".to_owned())
-            .spawn(attend)?;
-        Ok(Door {
+            .name("ottla-signals".to_owned())
+            .spawn(supervise)?;
+        Ok(Supervisor {
             close: Some(close),
             thread: Some(thread),
         })
     }
 }
 
-impl Drop for Door {
+impl Drop for Supervisor {
     fn drop(&mut self) {
         drop(self.close.take());
         if let Some(thread) = self.thread.take() {
-            // A door that panicked has said so, and there is nothing left of it to close.
+            // A panic has already been printed, and leaves nothing to clean up.
             let _ = thread.join();
         }
     }
 }
 
-fn page((address, by): &(Address, String)) -> Result<(TcpListener, Address), String> {
+fn bind_metrics((address, by): &(Address, String)) -> Result<(TcpListener, Address), String> {
     let listen = || {
         let listener = TcpListener::bind(address.to_string())?;
         listener.set_nonblocking(true)?;
@@ -161,7 +162,7 @@ fn page((address, by): &(Address, String)) -> Result<(TcpListener, Address), Str
     listen().map_err(|error| binding::sentence(by, address, &error))
 }
 
-/// Whether nobody is to hear of a signal; as good as no where there is no `/proc`.
+/// Whether the process ignores a signal. Always `false` without `/proc`.
 fn is_ignored(number: i32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -169,22 +170,22 @@ fn is_ignored(number: i32) -> bool {
     mask.is_some_and(|mask| mask >> (number - 1) & 1 == 1)
 }
 
-async fn attend(
-    inside: Arc<dyn Inside>,
+async fn supervise(
+    node: Arc<dyn NodeControl>,
     mut signals: Vec<(StopSignal, unix::Signal)>,
-    page: Option<TcpListener>,
+    socket: Option<TcpListener>,
     mut closed: oneshot::Receiver<()>,
 ) {
-    if let Some(listener) = page {
+    if let Some(listener) = socket {
         match tokio::net::TcpListener::from_std(listener) {
-            Ok(listener) => drop(tokio::task::spawn_local(metrics_page::serve(
+            Ok(listener) => drop(tokio::task::spawn_local(metrics_endpoint::serve(
                 listener,
-                inside.clone(),
+                node.clone(),
             ))),
-            Err(why) => tracing::error!("metrics: no page: {why}"),
+            Err(why) => tracing::error!("metrics: cannot start the endpoint: {why}"),
         }
     }
-    let mut asked: Option<Instant> = None;
+    let mut stop_requested: Option<Instant> = None;
     loop {
         let any = poll_fn(|context| {
             for (stop, signal) in &mut signals {
@@ -194,19 +195,23 @@ async fn attend(
             }
             Poll::Pending
         });
-        let StopSignal { name, by_hand, .. } = tokio::select! {
+        let StopSignal {
+            name,
+            is_interactive,
+            ..
+        } = tokio::select! {
             stop = any => stop,
             _ = &mut closed => return,
         };
-        match asked {
+        match stop_requested {
             None => {
-                asked = Some(Instant::now());
+                stop_requested = Some(Instant::now());
                 tracing::info!("{name}: stopping");
-                inside.stop();
+                node.stop();
             }
-            Some(first) if by_hand && first.elapsed() > ONE_PRESS => {
+            Some(first) if is_interactive && first.elapsed() > REPEAT_WINDOW => {
                 tracing::error!(
-                    "Ctrl-C again: ending at once; the next start looks through the logs"
+                    "second Ctrl-C: exiting immediately; the next start will recover the logs"
                 );
                 std::process::exit(1);
             }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ottla_server::door::Hinges;
-use ottla_server::inside::Inside;
 use ottla_server::metrics::Snapshot;
+use ottla_server::node_control::NodeControl;
+use ottla_server::supervisor::SupervisorSetup;
 use rustix::process::{Pid, Signal, kill_process};
 
 const ALONE: &str = "OTTLA_TEST_ALONE";
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Hears that it shall stop, and does not.
 struct Deaf;
 
-impl Inside for Deaf {
+impl NodeControl for Deaf {
     fn stop(&self) {
         println!("asked to stop");
     }
@@ -35,8 +35,8 @@ impl Inside for Deaf {
 #[test]
 fn a_second_ctrl_c_ends_at_once_and_a_second_sigterm_does_not() {
     if env::var_os(ALONE).is_some() {
-        let hinges = Hinges::hang(None).expect("signals");
-        let _door = hinges.open(Arc::new(Deaf)).expect("a thread");
+        let setup = SupervisorSetup::prepare(None).expect("signals");
+        let _door = setup.start(Arc::new(Deaf)).expect("a thread");
         println!("open");
         loop {
             thread::park();

@@ -1,8 +1,8 @@
 //! The HTTP endpoints of `--metrics`: `/metrics`, `/healthz` and `/readyz`.
 //!
-//! H1: `/healthz` does not query the node; it only shows that the process runs. `/readyz` reports
-//! whether clients should use the node, and why not.
-//! H2: at most [`CONNECTIONS`] connections are open, each for at most [`CONNECTION_TIMEOUT`].
+//! `/healthz` does not query the node; it only shows that the process runs. `/readyz` reports
+//! whether clients should use the node, and why not. At most [`CONNECTIONS`] connections are open,
+//! each for at most [`CONNECTION_TIMEOUT`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use crate::inside::Inside;
 use crate::metrics::Snapshot;
+use crate::node_control::NodeControl;
 
 /// The most concurrent connections: enough for a few scrapers and probes.
 pub const CONNECTIONS: usize = 16;
@@ -26,7 +26,7 @@ pub const CONNECTIONS: usize = 16;
 pub const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves the endpoints until the listener's task is dropped.
-pub async fn serve(listener: TcpListener, inside: Arc<dyn Inside>) {
+pub async fn serve(listener: TcpListener, node: Arc<dyn NodeControl>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else {
@@ -34,9 +34,9 @@ pub async fn serve(listener: TcpListener, inside: Arc<dyn Inside>) {
         };
         match listener.accept().await {
             Ok((stream, _)) => {
-                let inside = inside.clone();
+                let node = node.clone();
                 tokio::task::spawn_local(async move {
-                    serve_connection(stream, inside).await;
+                    serve_connection(stream, node).await;
                     drop(permit);
                 });
             }
@@ -49,8 +49,8 @@ pub async fn serve(listener: TcpListener, inside: Arc<dyn Inside>) {
     }
 }
 
-async fn serve_connection(stream: TcpStream, inside: Arc<dyn Inside>) {
-    let pages = service_fn(move |request| respond(request, inside.clone()));
+async fn serve_connection(stream: TcpStream, node: Arc<dyn NodeControl>) {
+    let pages = service_fn(move |request| respond(request, node.clone()));
     let connection =
         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), pages);
     if let Ok(Err(why)) = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await {
@@ -60,7 +60,7 @@ async fn serve_connection(stream: TcpStream, inside: Arc<dyn Inside>) {
 
 async fn respond(
     request: Request<Incoming>,
-    inside: Arc<dyn Inside>,
+    node: Arc<dyn NodeControl>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
         let mut rejection = page(
@@ -74,7 +74,7 @@ async fn respond(
         return Ok(rejection);
     }
     Ok(match request.uri().path() {
-        "/metrics" => match scrape(inside).await {
+        "/metrics" => match scrape(node).await {
             Some(snapshot) => page(
                 StatusCode::OK,
                 content_type_for(&request),
@@ -87,7 +87,7 @@ async fn respond(
             ),
         },
         "/healthz" => page(StatusCode::OK, PLAIN, "alive\n".to_owned()),
-        "/readyz" => match tokio::task::spawn_blocking(move || inside.unready()).await {
+        "/readyz" => match tokio::task::spawn_blocking(move || node.unready()).await {
             Ok(None) => page(StatusCode::OK, PLAIN, "ready\n".to_owned()),
             Ok(Some(why)) => {
                 let why = format!("not ready: {why}\n");
@@ -108,8 +108,8 @@ async fn respond(
 }
 
 /// Collects the metrics on another thread: that blocks, and this thread also handles signals.
-async fn scrape(inside: Arc<dyn Inside>) -> Option<Snapshot> {
-    let mut snapshot = tokio::task::spawn_blocking(move || inside.snapshot())
+async fn scrape(node: Arc<dyn NodeControl>) -> Option<Snapshot> {
+    let mut snapshot = tokio::task::spawn_blocking(move || node.snapshot())
         .await
         .ok()??;
     snapshot.add_process();

@@ -1,33 +1,33 @@
-//! Lines of a dump: for people, or one JSON object each.
+//! Writes the lines of a dump, as text or as one JSON object each.
 
 use std::io::{self, Write};
 
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
-/// Where lines go, and in which form.
-pub struct Show<'o, W> {
+/// The output and its format.
+pub struct Printer<'o, W> {
     out: &'o mut W,
     json: bool,
-    /// The file that is being shown.
+    /// The file being printed.
     file: String,
-    damaged: bool,
+    found_corruption: bool,
 }
 
 /// The fields of a line of JSON, in order.
 pub type Fields = Vec<(&'static str, Value)>;
 
-impl<'o, W: Write> Show<'o, W> {
-    /// Lines to `out`.
-    pub fn new(out: &'o mut W, json: bool) -> Show<'o, W> {
-        Show {
+impl<'o, W: Write> Printer<'o, W> {
+    /// Creates a printer that writes to `out`.
+    pub fn new(out: &'o mut W, json: bool) -> Printer<'o, W> {
+        Printer {
             out,
             json,
             file: String::new(),
-            damaged: false,
+            found_corruption: false,
         }
     }
 
-    /// A file begins.
+    /// Starts the next file.
     pub fn begin(&mut self, file: String) -> io::Result<()> {
         self.file = file;
         match self.json {
@@ -36,7 +36,7 @@ impl<'o, W: Write> Show<'o, W> {
         }
     }
 
-    /// A line of what lies in it: `what` it is, and its fields.
+    /// Prints one item. `what` is its kind in JSON. Only the closure for the chosen format runs.
     pub fn line(
         &mut self,
         what: &str,
@@ -46,7 +46,7 @@ impl<'o, W: Write> Show<'o, W> {
         if !self.json {
             return writeln!(self.out, "  {}", text());
         }
-        // In this order: a map would have the order of the alphabet.
+        // Built by hand, because a `serde_json` map would sort the fields alphabetically.
         let named = [("file", self.file.as_str().into()), ("what", what.into())];
         let pairs: Vec<String> = named
             .into_iter()
@@ -56,47 +56,39 @@ impl<'o, W: Write> Show<'o, W> {
         writeln!(self.out, "{{{}}}", pairs.join(","))
     }
 
-    /// What is not as it should be.
-    pub fn damage(&mut self, position: Option<u64>, why: &str) -> io::Result<()> {
-        self.damaged = true;
+    /// Reports corruption. Its JSON kind is `damage`.
+    pub fn corruption(&mut self, position: Option<u64>, why: &str) -> io::Result<()> {
+        self.found_corruption = true;
         let text = || match position {
-            Some(position) => format!("damage at byte {position}: {why}"),
-            None => format!("damage: {why}"),
+            Some(position) => format!("corruption at byte {position}: {why}"),
+            None => format!("corruption: {why}"),
         };
         let fields = || vec![("position", position.into()), ("why", why.into())];
         self.line("damage", text, fields)
     }
 
-    /// All of it is out.
+    /// Flushes the output.
     pub fn end(&mut self) -> io::Result<()> {
         self.out.flush()
     }
 
-    /// Whether anything was not as it should be.
-    pub fn is_damaged(&self) -> bool {
-        self.damaged
+    /// Whether any corruption was reported.
+    pub fn found_corruption(&self) -> bool {
+        self.found_corruption
     }
 }
 
-/// Bytes in JSON: text where they are text, else hexadecimal.
-pub fn bytes(bytes: Option<&[u8]>) -> Value {
+/// Bytes as a JSON string if they are UTF-8, otherwise as `{"hex": ..}`.
+pub fn json_bytes(bytes: Option<&[u8]>) -> Value {
     match bytes.map(std::str::from_utf8) {
         None => Value::Null,
         Some(Ok(text)) => text.into(),
-        Some(Err(_)) => {
-            let hex = bytes
-                .unwrap_or_default()
-                .iter()
-                .map(|byte| format!("{byte:02x}"));
-            let mut object = Map::new();
-            object.insert("hex".to_owned(), hex.collect::<String>().into());
-            object.into()
-        }
+        Some(Err(_)) => json!({"hex": hex::encode(bytes.unwrap_or_default())}),
     }
 }
 
-/// Bytes for people.
-pub fn text(bytes: Option<&[u8]>) -> String {
+/// Bytes as a quoted string with ASCII escapes.
+pub fn quoted(bytes: Option<&[u8]>) -> String {
     match bytes {
         None => "null".to_owned(),
         Some(bytes) => format!("\"{}\"", bytes.escape_ascii()),
