@@ -2,7 +2,7 @@
 """Installs each package from this checkout into an empty directory, as docs/testing.md describes, and runs one of that page's
 examples with it.
 
-In: the last commit of this repository; names of tests, or none for all. Out: what failed, and "N passed, N failed".
+It tests the last commit. The arguments name the tests to run; the default is all.
 """
 
 import os
@@ -75,7 +75,7 @@ def make(where: Path) -> None:
 
 
 def mac(where: Path) -> None:
-    """What somebody with a Mac compiles is at least well-formed; it is neither linked nor run here."""
+    """Type-checks the macOS build. It is neither linked nor run."""
     (where / "libzstd.pc").write_text("Name: zstd\nDescription: stands for the C code, which is not compiled\nVersion: 1.5.7\n")
     run(where, "rustup", "target", "add", "aarch64-apple-darwin")
     packages = [word for name in ("server", "python", "node", "c") for word in ("--package", f"ottla-{name}")]

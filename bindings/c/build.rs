@@ -1,4 +1,4 @@
-//! Names the shared library as programs look for it: `libottla.so.0`, whose number grows when old programs would break.
+//! Sets the soname `libottla.so.0`. Its number increases with every incompatible change.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -1,4 +1,4 @@
-//! What the linker must know of an addon for Node.
+//! Sets the linker flags for a Node addon.
 
 fn main() {
     napi_build::setup();

@@ -64,12 +64,12 @@ pub struct OttlaOptions {
     pub nodes: usize,
 }
 
-// SAFETY: repr(C), begins with its size, holds only numbers and pointers that may be null.
+// SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaOptions {
     const NAME: &'static str = "OttlaOptions";
 }
 
-/// Does something with a broker.
+/// Runs an operation on a broker, which may be NULL.
 pub fn with(
     broker: Option<&OttlaBroker>,
     work: impl FnOnce(&ottla::Broker) -> Result<(), OttlaError>,
@@ -77,7 +77,7 @@ pub fn with(
     call(|| work(&given(broker, "the broker")?.broker))
 }
 
-/// Fills a place with what a broker tells.
+/// Stores the result of a broker operation in an output pointer.
 pub fn ask<T>(
     broker: Option<&OttlaBroker>,
     place: Option<&mut MaybeUninit<Option<Box<T>>>>,
@@ -87,7 +87,7 @@ pub fn ask<T>(
     call(|| fill(place, what, || look(&given(broker, "the broker")?.broker)))
 }
 
-/// Fills a place with log lines.
+/// Stores the buffered log lines in an output pointer.
 pub fn fetch_log<T>(
     broker: Option<&OttlaBroker>,
     place: Option<&mut MaybeUninit<Option<Box<T>>>>,
@@ -107,7 +107,7 @@ pub unsafe extern "C" fn ottla_new(
     broker: Option<&mut MaybeUninit<Option<Box<OttlaBroker>>>>,
 ) -> Option<Box<OttlaError>> {
     let make = || {
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let builder = unsafe { filled(options).and_then(|options| builder(&options)) }?;
         let log = Arc::new(LogLines::default());
         let sink = log.clone();
@@ -124,7 +124,7 @@ pub unsafe extern "C" fn ottla_new(
 
 /// # Safety
 ///
-/// The arrays are as long as the options say.
+/// The arrays must have the lengths that the options specify.
 unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> {
     let mut builder = ottla::Broker::builder().nodes(options.nodes.max(1));
     if let Some(directory) = options.directory.read_optional("the directory")? {
@@ -133,27 +133,27 @@ unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> 
     if let Some(addresses) = options.listen.read_optional("the listen address")? {
         builder = builder.listen(addresses);
     }
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     for topic in unsafe { array(options.topics, options.topics_len, "topics") }? {
         builder = builder.topic(topic.name.read("a topic's name")?, topic.partitions);
     }
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     for (key, value) in unsafe { settings(options.settings, options.settings_len) }? {
         builder = builder.set(key, value);
     }
     Ok(builder)
 }
 
-/// Settings as pairs.
+/// Reads an array of settings as key-value pairs.
 ///
 /// # Safety
 ///
-/// As of [`array`].
+/// See [`array`].
 pub unsafe fn settings<'a>(
     first: *const OttlaSetting,
     len: usize,
 ) -> Result<Vec<(&'a str, &'a str)>, OttlaError> {
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     let settings = unsafe { array(first, len, "settings") }?;
     let pair = |setting: &'a OttlaSetting| {
         let key = setting.key.read("a setting's key")?;
@@ -166,7 +166,7 @@ pub unsafe fn settings<'a>(
 /// forked child, the parent's broker keeps running.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_free(broker: Option<Box<OttlaBroker>>) {
-    // Nobody is left who could be told of an error.
+    // `ottla_free` cannot return an error. After an unclean stop, the next start recovers the logs.
     drop(call(|| {
         drop(broker);
         Ok(())

@@ -32,7 +32,7 @@ pub struct OttlaError {
 }
 
 impl OttlaError {
-    /// A caller's mistake.
+    /// An error for an invalid argument.
     pub fn invalid(message: String) -> OttlaError {
         OttlaError::new(OttlaErrorKind::Invalid, &message)
     }
@@ -62,14 +62,14 @@ impl From<ottla::Error> for OttlaError {
     }
 }
 
-/// A text as C has it.
+/// Converts a string to a C string, replacing NUL bytes.
 pub fn text(text: &str) -> CString {
-    CString::new(text.replace('\0', "\u{fffd}")).expect("no zero byte is left")
+    CString::new(text.replace('\0', "\u{fffd}")).expect("NUL bytes were replaced")
 }
 
-/// Does what a function is for. C1.
+/// Runs the body of an exported function, and converts a panic to an error.
 pub fn call(work: impl FnOnce() -> Result<(), OttlaError>) -> Option<Box<OttlaError>> {
-    // What a panic leaves half done is behind the facade's locks, which expect it.
+    // The `ottla` crate keeps its state behind locks that tolerate a panic.
     let done = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let why = panic.downcast_ref::<String>().map(String::as_str);
         let why = why.or_else(|| panic.downcast_ref::<&str>().copied());

@@ -20,16 +20,16 @@ pub struct OttlaRequests {
     pub times: u32,
 }
 
-// SAFETY: repr(C), begins with its size, holds only numbers and pointers that may be null.
+// SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaRequests {
     const NAME: &'static str = "OttlaRequests";
 }
 
 /// # Safety
 ///
-/// As of [`filled`].
+/// See [`filled`].
 unsafe fn requests(which: *const OttlaRequests) -> Result<ottla::Requests, OttlaError> {
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     let which = unsafe { filled(which) }?;
     let mut requests = match which.times {
         0 => ottla::Requests::all(),
@@ -57,7 +57,7 @@ pub unsafe extern "C" fn ottla_refuse(
     which: *const OttlaRequests,
 ) -> Option<Box<OttlaError>> {
     with(broker, |broker| {
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let requests = unsafe { requests(which) }?;
         Ok(broker.refuse(api.read("the API")?, error.read("the error")?, requests)?)
     })
@@ -72,7 +72,7 @@ pub unsafe extern "C" fn ottla_delay(
     which: *const OttlaRequests,
 ) -> Option<Box<OttlaError>> {
     with(broker, |broker| {
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let requests = unsafe { requests(which) }?;
         Ok(broker.delay(api.read("the API")?, Duration::from_millis(by_ms), requests)?)
     })
@@ -87,7 +87,7 @@ pub unsafe extern "C" fn ottla_lose_answer(
     which: *const OttlaRequests,
 ) -> Option<Box<OttlaError>> {
     with(broker, |broker| {
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let requests = unsafe { requests(which) }?;
         Ok(broker.lose_answer(api.read("the API")?, requests)?)
     })

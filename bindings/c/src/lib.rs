@@ -1,10 +1,10 @@
-//! The embedded broker for C, C++ and every language that calls C: the facade `ottla`, one function for each of its verbs.
+//! The C interface to the `ottla` crate, for C, C++ and any language that can call C.
 //!
-//! C1: no panic crosses the border; [`error::call`] makes it an error.
-//! C2: a pointer that is null, or not aligned, or a text that is not UTF-8 is an error. That other pointers lead to what their types say is the
-//! caller's promise: on it rests every `unsafe` of this crate.
+//! No panic unwinds into C: [`error::call`] converts it to an error. A null or misaligned pointer
+//! and a string that is not UTF-8 are errors too. The caller guarantees that all other pointers are
+//! valid, and every `unsafe` block in this crate relies on that.
 //!
-//! `include/ottla.h` is made of the comments and types here, by `tools/generator/tests/header.rs`.
+//! `tools/generator/tests/header.rs` generates `include/ottla.h` from this crate.
 
 mod broker;
 mod error;

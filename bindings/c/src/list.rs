@@ -1,4 +1,4 @@
-//! What a broker gives in numbers: structs for C, and the memory that they point into. Both are freed together.
+//! Lists of C structs, which own the memory that the structs point to.
 
 use std::any::Any;
 use std::ffi::c_void;
@@ -7,18 +7,18 @@ use std::ptr;
 use crate::error::text;
 use crate::pointers::Text;
 
-/// Structs with all that they point at.
+/// C structs and the memory that they point to.
 pub struct List<T> {
     items: Vec<T>,
     _memory: Memory,
 }
 
-/// What structs point at. Nothing in it moves or changes before all of it is freed.
+/// An arena. Its contents neither move nor change until it is dropped.
 #[derive(Default)]
 pub struct Memory(Vec<Box<dyn Any>>);
 
 impl Memory {
-    /// Keeps a text.
+    /// Stores a string.
     pub fn text(&mut self, kept: &str) -> Text {
         let kept = text(kept);
         let at = Text::of(&kept);
@@ -26,7 +26,7 @@ impl Memory {
         at
     }
 
-    /// Keeps bytes: where and how many; null for none.
+    /// Stores bytes and returns their address and length. `None` becomes NULL.
     pub fn bytes(&mut self, kept: Option<impl AsRef<[u8]> + 'static>) -> (*const c_void, usize) {
         let Some(kept) = kept else {
             return (ptr::null(), 0);
@@ -38,7 +38,7 @@ impl Memory {
         found
     }
 
-    /// Keeps values, one after the other.
+    /// Stores an array.
     pub fn array<T: 'static>(&mut self, kept: Vec<T>) -> *const T {
         let at = kept.as_ptr();
         self.0.push(Box::new(kept));
@@ -47,7 +47,7 @@ impl Memory {
 }
 
 impl<T> List<T> {
-    /// A struct of each.
+    /// Converts each item to a struct.
     pub fn new<F>(from: Vec<F>, mut make: impl FnMut(F, &mut Memory) -> T) -> List<T> {
         let mut memory = Memory::default();
         let items = from.into_iter().map(|each| make(each, &mut memory));
@@ -57,7 +57,7 @@ impl<T> List<T> {
         }
     }
 
-    /// One of them; null after the last.
+    /// The struct at an index, or NULL past the end.
     pub fn at(list: Option<&List<T>>, index: usize) -> *const T {
         let item = list.and_then(|list| list.items.get(index));
         item.map_or(ptr::null(), ptr::from_ref)

@@ -1,4 +1,4 @@
-//! What callers point at. In: pointers as C has them. Out: what they lead to, or a sentence about what is wrong with them. C2.
+//! Validates and reads the pointers that C callers pass.
 
 use std::ffi::{CStr, c_char, c_void};
 use std::mem::MaybeUninit;
@@ -6,34 +6,35 @@ use std::{ptr, slice};
 
 use crate::error::OttlaError;
 
-/// A text as C has it, which may be null. Those that Rust reads come from callers: only they and [`Text::of`] make one.
+/// A nullable C string. Only C callers and [`Text::of`] create one, and Rust only reads those of C
+/// callers.
 #[repr(transparent)]
 #[derive(Clone, Copy)]
 pub struct Text(*const c_char);
 
 impl Text {
-    /// For callers, as long as the text stays.
+    /// A string to return to C. It is valid as long as its argument.
     pub fn of(text: &CStr) -> Text {
         Text(text.as_ptr())
     }
 
-    /// For callers: none.
+    /// A NULL string to return to C.
     pub fn null() -> Text {
         Text(ptr::null())
     }
 
-    /// The text; `what` it is, for the sentence about one that is missing.
+    /// Reads a required string. `what` names it in error messages.
     pub fn read(&self, what: &str) -> Result<&str, OttlaError> {
         let missing = || OttlaError::invalid(format!("{what} is NULL: pass a string"));
         self.read_optional(what)?.ok_or_else(missing)
     }
 
-    /// The text; none of null.
+    /// Reads an optional string.
     pub fn read_optional(&self, what: &str) -> Result<Option<&str>, OttlaError> {
         if self.0.is_null() {
             return Ok(None);
         }
-        // SAFETY: it is a C caller's, who promises a text that ends with a zero byte and stays during the call.
+        // SAFETY: the C caller guarantees a NUL-terminated string that outlives the call.
         let text = unsafe { CStr::from_ptr(self.0) };
         let text = text.to_str().map_err(|_| {
             let shown = text.to_string_lossy();
@@ -43,12 +44,12 @@ impl Text {
     }
 }
 
-/// An object that a call is about.
+/// Rejects a NULL object.
 pub fn given<T>(object: Option<T>, what: &str) -> Result<T, OttlaError> {
     object.ok_or_else(|| OttlaError::invalid(format!("{what} is NULL")))
 }
 
-/// What a call fills: an object, or NULL when it fails.
+/// Stores a new object in an output pointer, or NULL after a failure.
 pub fn fill<T>(
     place: Option<&mut MaybeUninit<Option<Box<T>>>>,
     what: &str,
@@ -59,11 +60,11 @@ pub fn fill<T>(
     Ok(())
 }
 
-/// Values that lie one after the other; null is none of them.
+/// Reads an array. NULL is an empty array.
 ///
 /// # Safety
 ///
-/// There are `len` of them, or the pointer is null; they stay and do not change for `'a`.
+/// The pointer must be null, or point to `len` values that stay valid and unchanged for `'a`.
 pub unsafe fn array<'a, T>(first: *const T, len: usize, what: &str) -> Result<&'a [T], OttlaError> {
     match (first.is_null(), len) {
         (_, 0) => return Ok(&[]),
@@ -83,7 +84,7 @@ pub unsafe fn array<'a, T>(first: *const T, len: usize, what: &str) -> Result<&'
             "{what} is misaligned, or its length of {len} is too large"
         )));
     }
-    // SAFETY: not null, aligned, no longer than memory; the rest is the caller's promise.
+    // SAFETY: the pointer and the length were checked above; the caller guarantees the rest.
     Ok(unsafe { slice::from_raw_parts(first, len) })
 }
 
@@ -93,43 +94,44 @@ pub unsafe fn array<'a, T>(first: *const T, len: usize, what: &str) -> Result<&'
 ///
 /// The pointer is null or valid for `'a`.
 pub unsafe fn optional<'a, T>(value: *const T, what: &str) -> Result<Option<&'a T>, OttlaError> {
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     Ok(unsafe { array(value, usize::from(!value.is_null()), what) }?.first())
 }
 
-/// Bytes; null is none, which differs from an empty value.
+/// Reads bytes. NULL is `None`, which differs from an empty value.
 ///
 /// # Safety
 ///
-/// As of [`array`].
+/// See [`array`].
 pub unsafe fn bytes(
     first: *const c_void,
     len: usize,
     what: &str,
 ) -> Result<Option<Vec<u8>>, OttlaError> {
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     let bytes = unsafe { array(first.cast::<u8>(), len, what) }?;
     Ok((!first.is_null()).then(|| bytes.to_vec()))
 }
 
-/// A struct that callers fill. It begins with its size as the caller knows it, so that it can grow at its end.
+/// A struct that C callers fill. It starts with its size, so that later versions can append fields.
 ///
 /// # Safety
 ///
-/// It is `repr(C)`, its first field is `size: usize`, and whatever bytes C writes into it are a value of it.
+/// The type must be `repr(C)`, start with `size: usize`, and be valid for any bytes.
 pub unsafe trait Growing: Copy {
     /// Its name in C.
     const NAME: &'static str;
 }
 
-/// What the caller has filled; of null all zero. Once a struct has grown, the smaller sizes of before are taken, too, and the rest is zero.
+/// Copies the caller's struct. NULL reads as all zeros. When a struct gains fields, its earlier
+/// sizes must be accepted too, with the new fields zeroed.
 ///
 /// # Safety
 ///
-/// The pointer is null, or leads to as many bytes as the first field says.
+/// The pointer must be null, or valid for as many bytes as its first field specifies.
 pub unsafe fn filled<T: Growing>(from: *const T) -> Result<T, OttlaError> {
     if from.is_null() {
-        // SAFETY: any bytes are a value, says the trait.
+        // SAFETY: the trait guarantees that any bytes are a valid value.
         return Ok(unsafe { MaybeUninit::zeroed().assume_init() });
     }
     let (name, known) = (T::NAME, size_of::<T>());
@@ -137,7 +139,7 @@ pub unsafe fn filled<T: Growing>(from: *const T) -> Result<T, OttlaError> {
         let why = format!("the pointer to {name} is misaligned");
         return Err(OttlaError::invalid(why));
     }
-    // SAFETY: it is aligned, and the size is there.
+    // SAFETY: the pointer is aligned, and the struct starts with its size.
     let size = unsafe { from.cast::<usize>().read() };
     if size != known {
         let why = format!(
@@ -145,6 +147,6 @@ pub unsafe fn filled<T: Growing>(from: *const T) -> Result<T, OttlaError> {
         );
         return Err(OttlaError::invalid(why));
     }
-    // SAFETY: it is aligned and has so many bytes, and any are a value.
+    // SAFETY: the pointer is aligned and valid for this size, and any bytes are a valid value.
     Ok(unsafe { from.read() })
 }

@@ -44,7 +44,7 @@ pub struct OttlaMessage {
     pub partition: *const i32,
 }
 
-// SAFETY: repr(C), begins with its size, holds only numbers and pointers that may be null.
+// SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaMessage {
     const NAME: &'static str = "OttlaMessage";
 }
@@ -103,7 +103,7 @@ pub unsafe extern "C" fn ottla_produce(
         if message.is_null() {
             return Err(OttlaError::invalid("the message is NULL".to_owned()));
         }
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let message = unsafe { filled(message).and_then(|message| self::message(&message)) }?;
         let stored = broker.produce(topic.read("the topic")?, message)?;
         partition.map(|place| place.write(stored.partition));
@@ -128,9 +128,9 @@ pub unsafe extern "C" fn ottla_produce_all(
         if !places.is_aligned() {
             return Err(OttlaError::invalid("places is misaligned".to_owned()));
         }
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let all = unsafe { array(messages, messages_len, "the array of messages") }?;
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let read = |each: &OttlaMessage| unsafe { filled(each).and_then(|each| message(&each)) };
         let all = all.iter().map(read).collect::<Result<Vec<_>, _>>()?;
         let stored = broker.produce_all(topic.read("the topic")?, all)?;
@@ -139,7 +139,7 @@ pub unsafe extern "C" fn ottla_produce_all(
         }
         for (index, at) in stored.into_iter().enumerate() {
             let (partition, offset) = (at.partition, at.offset);
-            // SAFETY: the caller's promise of a place for each message, C2.
+            // SAFETY: the C caller guarantees one output element per message.
             unsafe { places.add(index).write(OttlaPosition { partition, offset }) };
         }
         Ok(())
@@ -148,29 +148,29 @@ pub unsafe extern "C" fn ottla_produce_all(
 
 /// # Safety
 ///
-/// All pointers lead to what the struct says.
+/// All pointers in the struct must be null or valid for their lengths.
 unsafe fn message(given: &OttlaMessage) -> Result<ottla::Message, OttlaError> {
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     let value = unsafe { bytes(given.value, given.value_len, "the value") }?;
     let mut message = value.map_or_else(ottla::Message::default, ottla::Message::new);
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     if let Some(key) = unsafe { bytes(given.key, given.key_len, "the key") }? {
         message = message.key(key);
     }
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     for header in unsafe { array(given.headers, given.headers_len, "headers") }? {
         let name = header.name.read("a header's name")?;
-        // SAFETY: as of this function.
+        // SAFETY: guaranteed by this function's caller.
         message = match unsafe { bytes(header.value, header.value_len, "a header's value") }? {
             Some(value) => message.header(name, value),
             None => message.null_header(name),
         };
     }
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     if let Some(ms) = unsafe { optional(given.timestamp_ms, "the timestamp") }? {
         message = message.timestamp(*ms);
     }
-    // SAFETY: as of this function.
+    // SAFETY: guaranteed by this function's caller.
     if let Some(partition) = unsafe { optional(given.partition, "the partition") }? {
         message = message.partition(*partition);
     }

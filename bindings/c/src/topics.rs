@@ -42,7 +42,7 @@ pub unsafe extern "C" fn ottla_create_topic(
     settings_len: usize,
 ) -> Option<Box<OttlaError>> {
     with(broker, |broker| {
-        // SAFETY: the caller's promise, C2.
+        // SAFETY: the C caller guarantees that its pointers are valid.
         let settings = unsafe { self::settings(settings, settings_len) }?;
         Ok(broker.create_topic(name.read("the topic's name")?, partitions, &settings)?)
     })

@@ -113,7 +113,7 @@ impl Broker {
         })
     }
 
-    /// Ends it as `kill -9` would.
+    /// Kills it as `kill -9` would.
     #[napi]
     pub fn crash(&self, node: Option<i32>) -> AsyncTask<Call<()>> {
         self.call(move |broker| match node {
@@ -122,7 +122,7 @@ impl Broker {
         })
     }
 
-    /// Ends it as a power cut would.
+    /// Simulates a power failure.
     #[napi]
     pub fn power_cut(&self, node: Option<i32>) -> AsyncTask<Call<()>> {
         self.call(move |broker| match node {
@@ -154,7 +154,7 @@ impl Broker {
         self.call(|broker| Ok(broker.topics()?.into_iter().map(Topic::from).collect()))
     }
 
-    /// Stores a message.
+    /// Produces a record.
     #[napi]
     pub fn produce(&self, topic: String, message: Message) -> AsyncTask<Call<Position>> {
         let message = ottla::Message::from(message);
@@ -200,7 +200,7 @@ impl Broker {
         self.call(move |broker| broker.lose_answer(&api, which.into()))
     }
 
-    /// Ends a client's connections.
+    /// Closes a client's connections.
     #[napi]
     pub fn disconnect(&self, client_id: String) -> AsyncTask<Call<()>> {
         self.call(move |broker| broker.disconnect(&client_id))
@@ -230,25 +230,25 @@ impl Broker {
         self.call(move |broker| broker.leader(&topic, partition))
     }
 
-    /// Cuts two nodes off from each other.
+    /// Partitions the network between two nodes.
     #[napi]
     pub fn cut(&self, one: i32, other: i32) -> AsyncTask<Call<()>> {
         self.call(move |broker| broker.cut(one, other))
     }
 
-    /// Cuts a node off from its clients.
+    /// Partitions a node from its clients.
     #[napi]
     pub fn cut_clients(&self, node: i32) -> AsyncTask<Call<()>> {
         self.call(move |broker| broker.cut_clients(node))
     }
 
-    /// Cuts a node off from all others.
+    /// Partitions a node from all other nodes.
     #[napi]
     pub fn isolate(&self, node: i32) -> AsyncTask<Call<()>> {
         self.call(move |broker| broker.isolate(node))
     }
 
-    /// Cuts the leader of a partition off from all others.
+    /// Isolates a partition's leader.
     #[napi]
     pub fn isolate_leader(&self, topic: String, partition: i32) -> AsyncTask<Call<i32>> {
         self.call(move |broker| broker.isolate_leader(&topic, partition))
@@ -272,19 +272,19 @@ impl Broker {
         })
     }
 
-    /// Ends all faults.
+    /// Clears all faults.
     #[napi]
     pub fn heal(&self) -> AsyncTask<Call<()>> {
         self.call(ottla::Broker::heal)
     }
 
-    /// Lets time pass.
+    /// Simulates idle time.
     #[napi]
     pub fn advance(&self, ms: f64) -> AsyncTask<Call<()>> {
         self.call(move |broker| broker.advance(duration(ms)?))
     }
 
-    /// Ends a member's session.
+    /// Expires a group member.
     #[napi]
     pub fn expire_member(&self, group: String, client_id: String) -> AsyncTask<Call<()>> {
         self.call(move |broker| broker.expire_member(&group, &client_id))

@@ -16,7 +16,7 @@ impl<T: ToNapiValue + TypeName + Send + 'static> Task for Call<T> {
     type JsValue = T;
 
     fn compute(&mut self) -> Result<T> {
-        let work = self.work.take().expect("it is called once");
+        let work = self.work.take().expect("napi runs a task only once");
         work().map_err(|error| to_js_error(&error))
     }
 

@@ -1,8 +1,8 @@
-//! The command `ottla`, as the package brings it.
+//! The `ottla` command that the package bundles.
 
 use napi_derive::napi;
 
-/// Runs the server's command line; its exit code. It blocks the event loop: the process has nothing else to do.
+/// Runs the command and returns its exit code. It blocks the event loop, which has no other work.
 #[napi]
 pub fn command_line(arguments: Vec<String>) -> u8 {
     ottla_server::command_line::run(arguments)

@@ -24,18 +24,18 @@ pub struct Header {
     pub value: Option<Buffer>,
 }
 
-/// What is to be stored.
+/// A record to produce.
 #[napi(object)]
 pub struct Message {
     /// The key.
     pub key: Option<Buffer>,
-    /// The value; a tombstone has none.
+    /// The value, or none for a tombstone.
     pub value: Option<Buffer>,
     /// The headers.
     pub headers: Vec<Header>,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the epoch.
     pub timestamp: Option<i64>,
-    /// Where it is to be.
+    /// The partition.
     pub partition: Option<i32>,
 }
 
@@ -125,9 +125,9 @@ impl From<Options> for ottla::Builder {
 /// The offsets of a partition.
 #[napi(object)]
 pub struct Partition {
-    /// The first that is there.
+    /// The log start offset.
     pub start: i64,
-    /// The next that will be given.
+    /// The log end offset.
     pub end: i64,
 }
 
@@ -153,14 +153,14 @@ impl From<ottla::Topic> for Topic {
     }
 }
 
-/// To which requests something happens.
+/// Selects the requests that a fault applies to.
 #[napi(object)]
 pub struct Requests {
-    /// To so many; otherwise to all.
+    /// The number of requests. The default is all.
     pub times: Option<u32>,
-    /// Of those that name this topic.
+    /// Only requests for this topic.
     pub topic: Option<String>,
-    /// Of those of this client.
+    /// Only requests with this client id.
     pub client_id: Option<String>,
 }
 
@@ -178,7 +178,7 @@ impl From<Requests> for ottla::Requests {
     }
 }
 
-/// Milliseconds, as JavaScript counts time.
+/// Converts JavaScript milliseconds to a duration.
 pub fn duration(ms: f64) -> Result<Duration, ottla::Error> {
     Duration::try_from_secs_f64(ms / 1000.0).map_err(|_| {
         ottla::Error::invalid(format!(
@@ -205,11 +205,11 @@ pub struct Member {
     pub client_id: String,
     /// Its `group.instance.id`.
     pub instance_id: Option<String>,
-    /// What it reads.
+    /// Its assigned partitions.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// How far a group has read a partition.
+/// A committed offset.
 #[napi(object)]
 pub struct Committed {
     /// The topic.
@@ -218,9 +218,9 @@ pub struct Committed {
     pub partition: i32,
     /// The offset of the next record.
     pub offset: i64,
-    /// What lies between that and the end.
+    /// The log end offset minus the committed offset.
     pub lag: i64,
-    /// What was committed with it.
+    /// The metadata of the commit.
     pub metadata: String,
 }
 
@@ -229,11 +229,11 @@ pub struct Committed {
 pub struct Group {
     /// Its id.
     pub id: String,
-    /// As Kafka calls it.
+    /// Its state, such as `Stable`.
     pub state: String,
-    /// Who is in it.
+    /// Its members.
     pub members: Vec<Member>,
-    /// What it has committed.
+    /// Its committed offsets.
     pub offsets: Vec<Committed>,
 }
 

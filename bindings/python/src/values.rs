@@ -4,13 +4,13 @@ use ottla::Message;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-/// A member's id, client id and instance id, and what it reads.
+/// A member's id, client id, instance id and assigned partitions.
 pub type Member = (String, String, Option<String>, Vec<(String, i32)>);
 /// Topic, partition, offset, lag and metadata.
 pub type Committed = (String, i32, i64, i64, String);
 /// A group's id and state, its members and its offsets.
 pub type Group = (String, String, Vec<Member>, Vec<Committed>);
-/// A topic's name, then start and end of each of its partitions.
+/// A topic's name, and the start and end offset of each partition.
 pub type Topic = (String, Vec<(i64, i64)>);
 /// The name, partition count and configs of a topic to create.
 pub type NewTopic = (String, i32, Vec<(String, String)>);
@@ -27,7 +27,7 @@ pub type Record<'py> = (
     &'static str,
 );
 
-/// Bytes that Python gives.
+/// Bytes passed from Python.
 pub type Bytes = Option<Vec<u8>>;
 
 /// A topic with its partitions' offsets.

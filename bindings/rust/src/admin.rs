@@ -17,9 +17,9 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Reader};
 
-use crate::error::{Error, garbled};
+use crate::error::{Error, malformed};
 use crate::new_topic::Settings;
-use crate::wire::{To, Wire, ask_leaders, until, when_loaded};
+use crate::transport::{Target, Transport, retry_on_leader_change, retry_until, when_loaded};
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -27,7 +27,7 @@ const TIMEOUT_MS: i32 = 30_000;
 const BACKOFF: Duration = Duration::from_millis(2);
 
 /// Deletes topics. A topic that does not exist counts as deleted.
-pub(crate) fn delete_topics(wire: &dyn Wire, names: &[&str]) -> Result<(), Error> {
+pub(crate) fn delete_topics(transport: &dyn Transport, names: &[&str]) -> Result<(), Error> {
     const VERSION: i16 = 6;
     let topics = names.iter().map(|name| DeleteTopicState {
         name: Some((*name).into()),
@@ -38,12 +38,12 @@ pub(crate) fn delete_topics(wire: &dyn Wire, names: &[&str]) -> Result<(), Error
         timeout_ms: TIMEOUT_MS,
         ..DeleteTopicsRequest::default()
     };
-    ask_leaders(wire, || {
-        let body = wire.ask(To::Any, DeleteTopicsRequest::KEY, VERSION, &|w| {
+    retry_on_leader_change(transport, || {
+        let body = transport.send(Target::Any, DeleteTopicsRequest::KEY, VERSION, &|w| {
             request.encode(w, VERSION)
         })?;
         let response = DeleteTopicsResponse::decode(&mut Reader::new(&body), VERSION);
-        for topic in response.map_err(garbled)?.responses {
+        for topic in response.map_err(malformed)?.responses {
             if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                 let name = topic.name.as_deref().unwrap_or_default();
                 let what = format!("cannot delete topic {name}");
@@ -55,7 +55,11 @@ pub(crate) fn delete_topics(wire: &dyn Wire, names: &[&str]) -> Result<(), Error
 }
 
 /// Raises a topic's partition count.
-pub(crate) fn create_partitions(wire: &dyn Wire, topic: &str, count: i32) -> Result<(), Error> {
+pub(crate) fn create_partitions(
+    transport: &dyn Transport,
+    topic: &str,
+    count: i32,
+) -> Result<(), Error> {
     const VERSION: i16 = 3;
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
@@ -67,19 +71,19 @@ pub(crate) fn create_partitions(wire: &dyn Wire, topic: &str, count: i32) -> Res
         validate_only: false,
     };
     let what = format!("cannot add partitions to topic {topic}");
-    ask_leaders(wire, || {
-        let body = wire.ask(To::Any, CreatePartitionsRequest::KEY, VERSION, &|w| {
+    retry_on_leader_change(transport, || {
+        let body = transport.send(Target::Any, CreatePartitionsRequest::KEY, VERSION, &|w| {
             request.encode(w, VERSION)
         })?;
         let response = CreatePartitionsResponse::decode(&mut Reader::new(&body), VERSION);
-        let mut results = response.map_err(garbled)?.results.into_iter();
+        let mut results = response.map_err(malformed)?.results.into_iter();
         results.try_for_each(|it| check(&what, it.error_code, it.error_message.as_deref()))
     })
 }
 
 /// Deletes a partition's records before an offset, once the high watermark has reached it.
 pub(crate) fn delete_records(
-    wire: &dyn Wire,
+    transport: &dyn Transport,
     topic: &str,
     partition: i32,
     before: i64,
@@ -97,12 +101,12 @@ pub(crate) fn delete_records(
     };
     let name = format!("{topic}-{partition}");
     let attempt = || {
-        let leader = To::Leader(topic, partition);
-        let body = wire.ask(leader, DeleteRecordsRequest::KEY, VERSION, &|w| {
+        let leader = Target::Leader(topic, partition);
+        let body = transport.send(leader, DeleteRecordsRequest::KEY, VERSION, &|w| {
             request.encode(w, VERSION)
         })?;
         let response = DeleteRecordsResponse::decode(&mut Reader::new(&body), VERSION);
-        let topics = response.map_err(garbled)?.topics;
+        let topics = response.map_err(malformed)?.topics;
         let mut results = topics.iter().flat_map(|topic| &topic.partitions);
         let code = results.next().map_or(0, |result| result.error_code);
         if code == ErrorCode::OffsetOutOfRange.code() {
@@ -110,12 +114,14 @@ pub(crate) fn delete_records(
         }
         check(&format!("cannot delete the records of {name}"), code, None).map(Some)
     };
-    until(&name, BACKOFF, || ask_leaders(wire, attempt))
+    retry_until(&name, BACKOFF, || {
+        retry_on_leader_change(transport, attempt)
+    })
 }
 
 /// Replaces all dynamic configs of a resource.
 pub(crate) fn replace_configs(
-    wire: &dyn Wire,
+    transport: &dyn Transport,
     resource: &Resource,
     settings: &Settings,
 ) -> Result<(), Error> {
@@ -134,17 +140,17 @@ pub(crate) fn replace_configs(
     };
     // A broker validates its own configs.
     let (to, what) = match (resource.kind, resource.name.parse()) {
-        (resource_type::BROKER, Ok(node)) => (To::Node(node), format!("broker {node}")),
-        (resource_type::BROKER, Err(_)) => (To::Any, "the cluster".to_owned()),
-        _ => (To::Any, resource.name.clone()),
+        (resource_type::BROKER, Ok(node)) => (Target::Node(node), format!("broker {node}")),
+        (resource_type::BROKER, Err(_)) => (Target::Any, "the cluster".to_owned()),
+        _ => (Target::Any, resource.name.clone()),
     };
     let what = format!("cannot set the configs of {what}");
-    ask_leaders(wire, || {
-        let body = wire.ask(to, AlterConfigsRequest::KEY, VERSION, &|w| {
+    retry_on_leader_change(transport, || {
+        let body = transport.send(to, AlterConfigsRequest::KEY, VERSION, &|w| {
             request.encode(w, VERSION)
         })?;
         let response = AlterConfigsResponse::decode(&mut Reader::new(&body), VERSION);
-        let mut results = response.map_err(garbled)?.responses.into_iter();
+        let mut results = response.map_err(malformed)?.responses.into_iter();
         results.try_for_each(|it| check(&what, it.error_code, it.error_message.as_deref()))
     })
 }
@@ -158,20 +164,20 @@ pub(crate) struct Transaction {
 }
 
 /// Lists all transactional ids.
-pub(crate) fn list_transactions(wire: &dyn Wire) -> Result<Vec<Transaction>, Error> {
+pub(crate) fn list_transactions(transport: &dyn Transport) -> Result<Vec<Transaction>, Error> {
     const VERSION: i16 = 0;
     let request = ListTransactionsRequest::default();
     let mut all = Vec::new();
-    for node in wire.nodes()? {
-        let (code, listed) = when_loaded(wire, || {
-            let body = wire.ask(
-                To::Node(node),
+    for node in transport.nodes()? {
+        let (code, listed) = when_loaded(transport, || {
+            let body = transport.send(
+                Target::Node(node),
                 ListTransactionsRequest::KEY,
                 VERSION,
                 &|w| request.encode(w, VERSION),
             )?;
             let response = ListTransactionsResponse::decode(&mut Reader::new(&body), VERSION);
-            let response = response.map_err(garbled)?;
+            let response = response.map_err(malformed)?;
             let listed = response.transaction_states.iter().map(|it| Transaction {
                 id: it.transactional_id.to_string(),
                 is_open: it.transaction_state == "Ongoing"
@@ -187,7 +193,10 @@ pub(crate) fn list_transactions(wire: &dyn Wire) -> Result<Vec<Transaction>, Err
 }
 
 /// Fences the producer of a transactional id, which starts to abort its open transaction.
-pub(crate) fn fence_producer(wire: &dyn Wire, transaction: &Transaction) -> Result<(), Error> {
+pub(crate) fn fence_producer(
+    transport: &dyn Transport,
+    transaction: &Transaction,
+) -> Result<(), Error> {
     const VERSION: i16 = 4;
     let request = InitProducerIdRequest {
         transactional_id: Some((&transaction.id).into()),
@@ -195,12 +204,12 @@ pub(crate) fn fence_producer(wire: &dyn Wire, transaction: &Transaction) -> Resu
         transaction_timeout_ms: 1,
         ..InitProducerIdRequest::default()
     };
-    let coordinator = To::Node(transaction.coordinator);
-    let body = wire.ask(coordinator, InitProducerIdRequest::KEY, VERSION, &|w| {
+    let coordinator = Target::Node(transaction.coordinator);
+    let body = transport.send(coordinator, InitProducerIdRequest::KEY, VERSION, &|w| {
         request.encode(w, VERSION)
     })?;
     let response = InitProducerIdResponse::decode(&mut Reader::new(&body), VERSION);
-    let code = response.map_err(garbled)?.error_code;
+    let code = response.map_err(malformed)?.error_code;
     if code == ErrorCode::ConcurrentTransactions.code() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! The embedded broker and its lifecycle: start, stop, crash, power cut and close. `member.rs` has
+//! The embedded broker and its lifecycle: start, stop, crash, power cut and close. `embedded_node.rs` has
 //! the state of each node.
 
 use std::sync::Mutex;
@@ -9,18 +9,18 @@ use ottla_broker::{BrokerCommand, FAULT_EXEMPT_CLIENT_ID};
 use ottla_io::{NetworkFaults, Port};
 
 use crate::baseline::{Baseline, Inventory};
-use crate::error::{Error, gone};
+use crate::embedded_node::EmbeddedNode;
+use crate::error::{Error, stopped_error};
 use crate::log::Log;
-use crate::member::Member;
 use crate::new_topic::NewTopic;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::Node;
 
 /// How long a dropped broker may take to stop cleanly.
-const FAREWELL: Duration = Duration::from_millis(500);
+const DROP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long to wait for a node before checking whether it can serve at all.
-const GLANCE: Duration = Duration::from_millis(20);
+const READY_POLL: Duration = Duration::from_millis(20);
 
 /// A Kafka broker in this process, or a cluster of them
 /// ([`Builder::nodes`](crate::Builder::nodes)). Dropping it closes it. All methods are thread-safe.
@@ -33,17 +33,17 @@ const GLANCE: Duration = Duration::from_millis(20);
 /// # Ok::<(), ottla::Error>(())
 /// ```
 pub struct Broker {
-    pub(crate) members: Vec<Member>,
-    /// Of several nodes.
+    pub(crate) members: Vec<EmbeddedNode>,
+    /// The network between the nodes, if this is a cluster.
     pub(crate) network: Option<NetworkFaults>,
     bootstrap: String,
     log: Log,
-    /// Who holds this may change the date.
-    pub(crate) date: Mutex<()>,
+    /// Held while the wall clock is shifted.
+    pub(crate) clock: Mutex<()>,
     /// The state that a reset restores.
     pub(crate) baseline: Mutex<Baseline>,
-    /// Messages without a key take the partitions in turn.
-    pub(crate) turn: AtomicU32,
+    /// The next partition for a record without a key.
+    pub(crate) round_robin: AtomicU32,
 }
 
 impl Broker {
@@ -54,27 +54,27 @@ impl Broker {
     ) -> Result<Broker, Error> {
         let network = (nodes.len() > 1).then(NetworkFaults::default);
         let members = nodes.into_iter().map(|(configuration, controller)| {
-            Member::new(configuration, controller, network.clone())
+            EmbeddedNode::new(configuration, controller, network.clone())
         });
         let mut broker = Broker {
             members: members.collect::<Result<_, _>>()?,
             network,
             bootstrap: String::new(),
             log,
-            date: Mutex::new(()),
+            clock: Mutex::new(()),
             baseline: Mutex::default(),
-            turn: AtomicU32::new(0),
+            round_robin: AtomicU32::new(0),
         };
         broker.start()?;
-        let own = usize::from(broker.is_several());
+        let own = usize::from(broker.is_cluster());
         let mut addresses = Vec::new();
         for member in &broker.members {
-            // The first one of several is for the nodes themselves.
+            // In a cluster, the first listener is the inter-broker listener.
             addresses.extend(member.begin(&broker.log)?.split_off(own));
         }
         broker.bootstrap = addresses.join(",");
         broker.create_missing(&topics)?;
-        let at_start = Inventory::of(&broker.newest()?);
+        let at_start = Inventory::of(&broker.latest_image()?);
         broker.baseline = Mutex::new(Baseline::new(topics, at_start));
         Ok(broker)
     }
@@ -86,29 +86,29 @@ impl Broker {
 
     /// Whether any node is running.
     pub fn is_running(&self) -> bool {
-        self.members.iter().any(Member::is_running)
+        self.members.iter().any(EmbeddedNode::is_running)
     }
 
     /// Restarts the broker with the same data and port. Does nothing if it is running.
     pub fn start(&self) -> Result<(), Error> {
-        self.start_these(&self.all()?)
+        self.start_nodes(&self.all()?)
     }
 
     /// Restarts one node and waits until it has caught up. If no majority of the nodes is running,
     /// this returns immediately.
     pub fn start_node(&self, node: i32) -> Result<(), Error> {
-        self.start_these(&[self.member(node)?])
+        self.start_nodes(&[self.member(node)?])
     }
 
     /// Stops the broker cleanly, after completing the requests in flight. Connections are refused
     /// until [`Broker::start`]. Does nothing if it is stopped.
     pub fn stop(&self) -> Result<(), Error> {
-        self.stop_these(&self.all()?)
+        self.stop_nodes(&self.all()?)
     }
 
     /// Stops one node cleanly, after moving its partition leaderships to other nodes.
     pub fn stop_node(&self, node: i32) -> Result<(), Error> {
-        self.stop_these(&[self.member(node)?])
+        self.stop_nodes(&[self.member(node)?])
     }
 
     /// Kills the broker as `kill -9` would. Written data survives, whether it was synced or not.
@@ -155,25 +155,25 @@ impl Broker {
         self.clear_machine_faults();
         let mut stopped = Ok(());
         // Data in memory ends with the broker, so only a directory needs a clean shutdown.
-        if self.members.iter().any(Member::has_directory) {
+        if self.members.iter().any(EmbeddedNode::has_directory) {
             let started = Instant::now();
-            for node in &self.ask_to_stop(&members) {
+            for node in &self.request_stop(&members) {
                 node.handle().command(BrokerCommand::Heal);
                 let left = timeout.saturating_sub(started.elapsed());
                 stopped = stopped.and(node.wait_end(left).map(drop));
             }
         }
-        self.members.iter().for_each(Member::close);
+        self.members.iter().for_each(EmbeddedNode::close);
         Ok(stopped?)
     }
 
     /// Whether any client is connected to a running node.
     pub fn has_clients(&self) -> Result<bool, Error> {
         // In a cluster, the first listener is for the nodes and the last for the controllers.
-        let first = usize::from(self.is_several());
-        for member in self.awake()? {
+        let first = usize::from(self.is_cluster());
+        for member in self.responsive()? {
             let listeners = first..member.configuration.listeners.client.len();
-            let found = member.look(move |broker| {
+            let found = member.inspect(move |broker| {
                 broker.connections().any(|(listener, client_id)| {
                     listeners.contains(&usize::from(listener))
                         && client_id != FAULT_EXEMPT_CLIENT_ID
@@ -186,8 +186,8 @@ impl Broker {
         Ok(false)
     }
 
-    fn cut_power(&self, members: &[&Member]) -> Result<(), Error> {
-        if self.members.iter().any(Member::has_directory) {
+    fn cut_power(&self, members: &[&EmbeddedNode]) -> Result<(), Error> {
+        if self.members.iter().any(EmbeddedNode::has_directory) {
             return Err(Error::invalid(
                 "only a broker in memory can lose its power: use crash instead, or do not set a directory",
             ));
@@ -197,8 +197,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Whether there are several nodes.
-    pub(crate) fn is_several(&self) -> bool {
+    /// Whether there is more than one node.
+    pub(crate) fn is_cluster(&self) -> bool {
         self.members.len() > 1
     }
 
@@ -207,13 +207,13 @@ impl Broker {
         self.members[0].check_open()
     }
 
-    pub(crate) fn all(&self) -> Result<Vec<&Member>, Error> {
+    pub(crate) fn all(&self) -> Result<Vec<&EmbeddedNode>, Error> {
         self.check_open()?;
         Ok(self.members.iter().collect())
     }
 
     /// A node by its id.
-    pub(crate) fn member(&self, node: i32) -> Result<&Member, Error> {
+    pub(crate) fn member(&self, node: i32) -> Result<&EmbeddedNode, Error> {
         self.check_open()?;
         let member = self.members.iter().find(|member| member.id() == node);
         member.ok_or_else(|| {
@@ -223,46 +223,49 @@ impl Broker {
         })
     }
 
-    fn start_these(&self, members: &[&Member]) -> Result<(), Error> {
-        let led = self.members.iter().any(|member| self.is_heard(member));
+    fn start_nodes(&self, members: &[&EmbeddedNode]) -> Result<(), Error> {
+        let has_quorum = self
+            .members
+            .iter()
+            .any(|member| self.is_in_majority(member));
         for member in members {
             member.begin(&self.log)?;
         }
-        if self.is_several()
-            && !led
+        if self.is_cluster()
+            && !has_quorum
             && let Ok(first) = members[0].running()
         {
-            // One alone: who stands together gets half of the votes.
+            // Hurry only one node: simultaneous candidates would split the vote.
             first.hurry();
         }
         self.wait_until_served(members)
     }
 
-    /// Waits until these nodes serve, as far as they can.
-    pub(crate) fn wait_until_served(&self, members: &[&Member]) -> Result<(), Error> {
+    /// Waits until these nodes serve clients, unless they lack a quorum.
+    pub(crate) fn wait_until_served(&self, members: &[&EmbeddedNode]) -> Result<(), Error> {
         for member in members {
-            while !member.is_ready(GLANCE)? && self.is_heard(member) {}
+            while !member.is_ready(READY_POLL)? && self.is_in_majority(member) {}
         }
-        // Whoever ends another node next finds a copy of everything here.
-        self.wait_for_copies(members)
+        // The caller may stop another node next, so these must be in sync first.
+        self.wait_for_isr(members)
     }
 
-    fn stop_these(&self, members: &[&Member]) -> Result<(), Error> {
-        for node in &self.ask_to_stop(members) {
+    fn stop_nodes(&self, members: &[&EmbeddedNode]) -> Result<(), Error> {
+        for node in &self.request_stop(members) {
             node.wait_end(Duration::MAX)?;
         }
         Ok(())
     }
 
-    fn ask_to_stop(&self, members: &[&Member]) -> Vec<Node> {
-        // Whether there are others who can choose a leader.
-        let heard = members.iter().all(|member| self.is_heard(member));
+    fn request_stop(&self, members: &[&EmbeddedNode]) -> Vec<Node> {
+        // A handover needs a remaining majority that can elect new leaders.
+        let in_majority = members.iter().all(|member| self.is_in_majority(member));
         let nodes = take(members);
         let left = self.members.iter().filter(|member| member.is_running());
-        let hands_over = heard && left.count() * 2 > self.members.len();
+        let hands_over = in_majority && left.count() * 2 > self.members.len();
         for node in nodes.iter().map(Node::handle) {
             node.pause(false);
-            match hands_over || !self.is_several() {
+            match hands_over || !self.is_cluster() {
                 true => node.stop(),
                 false => node.stop_with_others(),
             }
@@ -270,21 +273,22 @@ impl Broker {
         nodes
     }
 
-    /// Whether a node runs and hears more than half of all, itself among them. No other one can serve for long.
-    pub(crate) fn is_heard(&self, member: &Member) -> bool {
-        let awake = |member: &Member| member.is_running() && !member.is_paused();
-        let cut = |other: &Member| {
+    /// Whether a node runs and can reach a majority, including itself. Only such a node keeps
+    /// serving.
+    pub(crate) fn is_in_majority(&self, member: &EmbeddedNode) -> bool {
+        let responsive = |member: &EmbeddedNode| member.is_running() && !member.is_paused();
+        let cut = |other: &EmbeddedNode| {
             let network = self.network.as_ref();
             network.is_some_and(|network| network.is_cut(member.id(), other.id()))
         };
         let others = self.members.iter();
-        let heard = others.filter(|other| awake(other) && !cut(other));
-        awake(member) && heard.count() * 2 > self.members.len()
+        let in_majority = others.filter(|other| responsive(other) && !cut(other));
+        responsive(member) && in_majority.count() * 2 > self.members.len()
     }
 
-    /// Whether all nodes run and hear one another.
-    pub(crate) fn is_whole(&self) -> bool {
-        let ids: Vec<i32> = self.members.iter().map(Member::id).collect();
+    /// Whether all nodes run and can reach each other.
+    pub(crate) fn is_fully_connected(&self) -> bool {
+        let ids: Vec<i32> = self.members.iter().map(EmbeddedNode::id).collect();
         let cut = |one: i32, other: i32| {
             let network = self.network.as_ref();
             network.is_some_and(|network| network.is_cut(one, other))
@@ -295,37 +299,40 @@ impl Broker {
         self.members.iter().all(|member| member.running().is_ok()) && !one_is_cut
     }
 
-    /// Those that can be asked; an error when there is none.
-    pub(crate) fn awake(&self) -> Result<Vec<&Member>, Error> {
-        let awake: Vec<&Member> = self
+    /// The nodes that are running and not paused. Fails if there are none.
+    pub(crate) fn responsive(&self) -> Result<Vec<&EmbeddedNode>, Error> {
+        let responsive: Vec<&EmbeddedNode> = self
             .members
             .iter()
             .filter(|member| member.running().is_ok())
             .collect();
-        match awake.is_empty() {
-            true => Err(self.members[0].running().err().unwrap_or_else(gone)),
-            false => Ok(awake),
+        match responsive.is_empty() {
+            true => Err(self.members[0]
+                .running()
+                .err()
+                .unwrap_or_else(stopped_error)),
+            false => Ok(responsive),
         }
     }
 
-    /// Tells every node something; it is so when this returns.
+    /// Sends a command to every responsive node, and waits until it has taken effect.
     pub(crate) fn command(&self, command: &BrokerCommand) -> Result<(), Error> {
-        let mut told = self.awake()?.into_iter();
-        told.try_for_each(|member| member.command(command.clone()))
+        let mut members = self.responsive()?.into_iter();
+        members.try_for_each(|member| member.command(command.clone()))
     }
 }
 
-fn take(members: &[&Member]) -> Vec<Node> {
+fn take(members: &[&EmbeddedNode]) -> Vec<Node> {
     members.iter().filter_map(|member| member.take()).collect()
 }
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        if self.members.iter().any(Member::is_inherited) {
+        if self.members.iter().any(EmbeddedNode::is_inherited) {
             // Dropping the nodes would wait for threads that do not exist in this process.
             return std::mem::forget(std::mem::take(&mut self.members));
         }
         // After an unclean stop, the next start recovers the logs.
-        let _ = self.close_within(FAREWELL);
+        let _ = self.close_within(DROP_TIMEOUT);
     }
 }

@@ -9,7 +9,7 @@ use ottla_machine::Level;
 
 use crate::broker::Broker;
 use crate::error::Error;
-use crate::log::{Log, say};
+use crate::log::{Log, emit};
 use crate::new_topic::NewTopic;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Asker, Settings, Source};
@@ -125,26 +125,26 @@ impl Builder {
         }
         let nodes = match self.nodes {
             0 => return Err(Error::invalid("nodes must be at least 1, not 0")),
-            1 => vec![(self.alone()?, None)],
+            1 => vec![(self.single_node()?, None)],
             count => nodes::configurations(&self, count)?,
         };
-        // All of them warn of the same.
+        // All nodes have the same warnings.
         for warning in &nodes[0].0.warnings {
-            say(&self.log, Level::Warn, warning);
+            emit(&self.log, Level::Warn, warning);
         }
         Broker::begin(nodes, self.topics, self.log)
     }
 
-    fn alone(&self) -> Result<Configuration, Error> {
+    fn single_node(&self) -> Result<Configuration, Error> {
         let mut settings = self.gather(&[]);
         if let Some(path) = &self.directory {
             settings.set("data-dir", nodes::name(path)?, Source::Program);
             nodes::check(path, 1)?;
         }
-        self.judge(&settings)
+        self.validate(&settings)
     }
 
-    /// What the program has set, over these defaults.
+    /// The program's settings on top of these defaults.
     pub(crate) fn gather(&self, defaults: &[(&str, String)]) -> Settings {
         let mut settings = Settings::shipped();
         settings.asker = Asker::Program;
@@ -160,8 +160,8 @@ impl Builder {
         settings
     }
 
-    /// Whether that can be had.
-    pub(crate) fn judge(&self, settings: &Settings) -> Result<Configuration, Error> {
+    /// Validates the settings and adds the defaults for tests.
+    pub(crate) fn validate(&self, settings: &Settings) -> Result<Configuration, Error> {
         let mut configuration = Configuration::of(settings)?;
         for (key, value) in DEFAULTS {
             if settings.find(key).is_none() {

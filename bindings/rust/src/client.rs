@@ -1,6 +1,6 @@
-//! A small blocking client over the broker's own protocol: how this crate sees and seeds topics. In: requests. Out: bodies of responses.
+//! A small blocking Kafka client, which the test helpers use.
 //!
-//! Versions are not negotiated: those that are asked for have been there since Kafka 3.0.
+//! It does not negotiate versions: all that it uses exist since Kafka 3.0.
 
 use std::io::{self, ErrorKind as Io, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,10 +13,10 @@ use ottla_protocol::{ApiKey, Reader, ResponseHeader};
 
 use crate::error::{Error, ErrorKind};
 use crate::locked;
-use crate::wire::Body;
+use crate::transport::Body;
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for connecting and for each request.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One connection.
 struct Client {
@@ -25,15 +25,15 @@ struct Client {
     owner: u32,
 }
 
-/// Connects when asked, and keeps one idle connection.
-pub(crate) struct Clients {
+/// A pool that connects on demand and keeps one idle connection.
+pub(crate) struct ConnectionPool {
     address: SocketAddr,
     idle: Mutex<Option<Client>>,
 }
 
-impl Clients {
-    pub(crate) fn new(address: SocketAddr) -> Clients {
-        Clients {
+impl ConnectionPool {
+    pub(crate) fn new(address: SocketAddr) -> ConnectionPool {
+        ConnectionPool {
             address,
             idle: Mutex::new(None),
         }
@@ -44,13 +44,13 @@ impl Clients {
         *locked(&self.idle) = None;
     }
 
-    /// Asks the broker; the body of its answer.
-    pub(crate) fn ask(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
+    /// Sends a request and returns the body of the response.
+    pub(crate) fn send(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
         let frame = ottla_protocol::request(key, version, 0, Some(FAULT_EXEMPT_CLIENT_ID), body)
             .map_err(|error| Error::invalid(format!("cannot encode the {key} request: {error}")))?;
         let failed = |error: io::Error| match error.kind() {
             Io::WouldBlock | Io::TimedOut => {
-                let seconds = PATIENCE.as_secs();
+                let seconds = TIMEOUT.as_secs();
                 let why = format!("the {key} request timed out after {seconds} seconds");
                 Error::new(ErrorKind::TimedOut, why)
             }
@@ -59,29 +59,29 @@ impl Clients {
                 Error::new(ErrorKind::Stopped, why)
             }
         };
-        let kept = locked(&self.idle).take();
-        let mut client = match kept {
-            // One that was idle for long is closed by the broker, which has then read nothing of it.
+        let idle = locked(&self.idle).take();
+        let mut client = match idle {
+            // The broker closes idle connections, so check before sending.
             Some(client) if client.owner == std::process::id() && client.is_open() => client,
             _ => Client::connect(self.address).map_err(failed)?,
         };
-        let answer = client.ask(key, version, &frame.bytes).map_err(failed)?;
+        let response = client.send(key, version, &frame.bytes).map_err(failed)?;
         *locked(&self.idle) = Some(client);
-        Ok(answer)
+        Ok(response)
     }
 }
 
 impl Client {
     fn connect(address: SocketAddr) -> io::Result<Client> {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         stream.set_nodelay(true)?;
         let owner = std::process::id();
         Ok(Client { stream, owner })
     }
 
-    /// Nothing comes unasked: what can be read now is the end.
+    /// The broker never sends unrequested data, so a readable socket has been closed.
     fn is_open(&self) -> bool {
         let end = self
             .stream
@@ -91,7 +91,7 @@ impl Client {
         nothing && self.stream.set_nonblocking(false).is_ok()
     }
 
-    fn ask(&mut self, key: ApiKey, version: i16, request: &[u8]) -> io::Result<Bytes> {
+    fn send(&mut self, key: ApiKey, version: i16, request: &[u8]) -> io::Result<Bytes> {
         self.stream.write_all(request)?;
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;

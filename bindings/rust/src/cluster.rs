@@ -1,6 +1,6 @@
 //! An external cluster, for running the same tests against Kafka. It has no fault injection.
 //!
-//! K1: only what was created after [`Cluster::connect`] is ever deleted.
+//! It only deletes topics and groups that were created after [`Cluster::connect`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::ToSocketAddrs;
@@ -13,22 +13,24 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
-use crate::client::Clients;
-use crate::error::garbled;
+use crate::client::ConnectionPool;
+use crate::error::malformed;
 use crate::error::{Error, ErrorKind};
 use crate::groups::{self, Group};
 use crate::message::{Message, Position, Record};
 use crate::records::{self, Records};
 use crate::topics::{self, LATEST, Topic};
+use crate::transport::{
+    Body, ByLeader, Fetches, PartitionCounts, Target, Transport, coordinator, retry_until,
+};
 use crate::wait::Wait;
-use crate::wire::{Body, ByLeader, Counts, Fetches, To, Wire, coordinator, until};
 use crate::{admin, locked, produce};
 
-/// Those of Kafka 3.0.
+/// Supported since Kafka 3.0.
 const METADATA_VERSION: i16 = 9;
 
-/// How long somebody waits before asking again.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The interval between two attempts.
+const BACKOFF: Duration = Duration::from_millis(20);
 
 /// An external cluster: Kafka 3.0 or later, without authentication or TLS.
 ///
@@ -44,14 +46,14 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// ```
 pub struct Cluster {
     bootstrap: String,
-    clients: Mutex<BTreeMap<String, Arc<Clients>>>,
-    /// K1.
+    clients: Mutex<BTreeMap<String, Arc<ConnectionPool>>>,
+    /// The topics and groups that existed at `connect`. They are never deleted.
     before: (BTreeSet<String>, BTreeSet<String>),
-    turn: AtomicU32,
+    round_robin: AtomicU32,
 }
 
-/// Who is there, and who leads what.
-struct Nodes {
+/// The brokers' addresses, and each topic's partition leaders or error code.
+struct ClusterMetadata {
     addresses: BTreeMap<i32, String>,
     topics: BTreeMap<String, Result<Vec<i32>, i16>>,
 }
@@ -63,7 +65,7 @@ impl Cluster {
             bootstrap: bootstrap.to_owned(),
             clients: Mutex::default(),
             before: Default::default(),
-            turn: AtomicU32::new(0),
+            round_robin: AtomicU32::new(0),
         };
         cluster.before = cluster.present()?;
         Ok(cluster)
@@ -82,7 +84,7 @@ impl Cluster {
         settings: &[(&str, &str)],
     ) -> Result<(), Error> {
         topics::create(self, name, partitions, settings)?;
-        self.led(name, false).map(drop)
+        self.leaders(name, false).map(drop)
     }
 
     /// Returns all topics except internal ones, sorted by name.
@@ -107,8 +109,8 @@ impl Cluster {
 
     /// Produces a record and returns its position.
     pub fn produce(&self, topic: &str, message: impl Into<Message>) -> Result<Position, Error> {
-        let places = produce::store(self, topic, [message.into()].into_iter())?;
-        Ok(places[0])
+        let positions = produce::store(self, topic, [message.into()].into_iter())?;
+        Ok(positions[0])
     }
 
     /// See [`Broker::read`](crate::Broker::read).
@@ -144,8 +146,8 @@ impl Cluster {
             return Ok(());
         }
         admin::delete_topics(self, &new)?;
-        // A name can be given again once nobody knows it any more.
-        self.until(|| {
+        // Wait until the deletion is visible, so that the names can be reused.
+        self.retry_until(|| {
             let left = self.counts()?;
             Ok((!new.iter().any(|name| left.contains_key(*name))).then_some(()))
         })
@@ -156,15 +158,16 @@ impl Cluster {
         Ok((topics, groups::ids(self)?.into_iter().collect()))
     }
 
-    /// Asks again until there is an answer.
-    fn until<T>(&self, ask: impl FnMut() -> Result<Option<T>, Error>) -> Result<T, Error> {
-        until(&self.bootstrap, PAUSE, ask)
+    /// Retries until there is a result.
+    fn retry_until<T>(&self, send: impl FnMut() -> Result<Option<T>, Error>) -> Result<T, Error> {
+        retry_until(&self.bootstrap, BACKOFF, send)
     }
 
-    /// Who leads the partitions of a topic, once all have a leader; none of a topic that is not there.
-    fn led(&self, topic: &str, create: bool) -> Result<Option<Vec<i32>>, Error> {
+    /// Waits until all partitions of a topic have a leader, and returns the leaders. Returns `None`
+    /// if the topic does not exist.
+    fn leaders(&self, topic: &str, create: bool) -> Result<Option<Vec<i32>>, Error> {
         let mut tries = 0;
-        self.until(|| {
+        self.retry_until(|| {
             tries += 1;
             let mut found = self.metadata(Some(&[topic]), create)?;
             let Some(leaders) = found.topics.remove(topic) else {
@@ -173,7 +176,8 @@ impl Cluster {
             let unknown = ErrorCode::UnknownTopicOrPartition.code();
             match leaders {
                 Ok(leaders) if leaders.iter().all(|leader| *leader >= 0) => Ok(Some(Some(leaders))),
-                // Whoever has it created is told so first, and so is whoever may not.
+                // Auto-creation first reports an unknown topic, and keeps doing so if it is
+                // disabled.
                 Err(code) if code == unknown && (!create || tries > 50) => Ok(Some(None)),
                 Err(code) if code != unknown && code != ErrorCode::LeaderNotAvailable.code() => {
                     Err(Error::kafka(&format!("topic {topic}"), code, None))
@@ -183,8 +187,9 @@ impl Cluster {
         })
     }
 
-    /// What any node knows: of these topics, which may be made, or of all.
-    fn metadata(&self, topics: Option<&[&str]>, create: bool) -> Result<Nodes, Error> {
+    /// Requests metadata for these topics, or for all, from the first bootstrap server that
+    /// responds.
+    fn metadata(&self, topics: Option<&[&str]>, create: bool) -> Result<ClusterMetadata, Error> {
         let named = |name: &&str| MetadataRequestTopic {
             name: Some((*name).to_owned().into()),
             ..MetadataRequestTopic::default()
@@ -195,26 +200,26 @@ impl Cluster {
             ..MetadataRequest::default()
         };
         let (key, version) = (MetadataRequest::KEY, METADATA_VERSION);
-        let mut refusal = Error::invalid(format!(
+        let mut last_error = Error::invalid(format!(
             "bootstrap {:?} contains no address",
             self.bootstrap
         ));
         for seed in self.bootstrap.split(',').map(str::trim) {
-            let answer = self
+            let response = self
                 .client(seed)
-                .and_then(|client| client.ask(key, version, &|w| request.encode(w, version)));
-            match answer {
+                .and_then(|client| client.send(key, version, &|w| request.encode(w, version)));
+            match response {
                 Ok(body) => {
-                    let answer = MetadataResponse::decode(&mut Reader::new(&body), version);
-                    return Ok(nodes(&answer.map_err(garbled)?));
+                    let response = MetadataResponse::decode(&mut Reader::new(&body), version);
+                    return Ok(nodes(&response.map_err(malformed)?));
                 }
-                Err(error) => refusal = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(refusal)
+        Err(last_error)
     }
 
-    fn client(&self, address: &str) -> Result<Arc<Clients>, Error> {
+    fn client(&self, address: &str) -> Result<Arc<ConnectionPool>, Error> {
         if let Some(client) = locked(&self.clients).get(address) {
             return Ok(client.clone());
         }
@@ -223,20 +228,20 @@ impl Cluster {
             let why = format!("cannot resolve {address:?}: expected HOST:PORT");
             Error::invalid(why)
         })?;
-        let client = Arc::new(Clients::new(at));
+        let client = Arc::new(ConnectionPool::new(at));
         locked(&self.clients).insert(address.to_owned(), client.clone());
         Ok(client)
     }
 }
 
-fn nodes(answer: &MetadataResponse<'_>) -> Nodes {
+fn nodes(response: &MetadataResponse<'_>) -> ClusterMetadata {
     let address = |host: &str, port: i32| match host.contains(':') {
         true => format!("[{host}]:{port}"),
         false => format!("{host}:{port}"),
     };
-    let brokers = answer.brokers.iter();
-    let topics = answer.topics.iter().filter(|topic| !topic.is_internal);
-    Nodes {
+    let brokers = response.brokers.iter();
+    let topics = response.topics.iter().filter(|topic| !topic.is_internal);
+    ClusterMetadata {
         addresses: brokers
             .map(|node| (node.node_id, address(&node.host, node.port)))
             .collect(),
@@ -256,17 +261,23 @@ fn nodes(answer: &MetadataResponse<'_>) -> Nodes {
     }
 }
 
-impl Wire for Cluster {
-    fn ask(&self, to: To<'_>, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
+impl Transport for Cluster {
+    fn send(
+        &self,
+        to: Target<'_>,
+        key: ApiKey,
+        version: i16,
+        body: Body<'_>,
+    ) -> Result<Bytes, Error> {
         let node = match to {
-            To::Coordinator(group) => {
-                let (_, at) = self.until(|| coordinator(self, group))?;
-                return self.client(&at)?.ask(key, version, body);
+            Target::Coordinator(group) => {
+                let (_, at) = self.retry_until(|| coordinator(self, group))?;
+                return self.client(&at)?.send(key, version, body);
             }
-            To::Any => None,
-            To::Node(node) => Some(node),
-            To::Leader(topic, partition) => {
-                let leaders = self.led(topic, false)?.unwrap_or_default();
+            Target::Any => None,
+            Target::Node(node) => Some(node),
+            Target::Leader(topic, partition) => {
+                let leaders = self.leaders(topic, false)?.unwrap_or_default();
                 leaders.get(partition as usize).copied()
             }
         };
@@ -276,27 +287,27 @@ impl Wire for Cluster {
             let why = format!("{} reports no brokers", self.bootstrap);
             Error::new(ErrorKind::Stopped, why)
         })?;
-        self.client(at)?.ask(key, version, body)
+        self.client(at)?.send(key, version, body)
     }
 
-    fn counts(&self) -> Result<Counts, Error> {
+    fn counts(&self) -> Result<PartitionCounts, Error> {
         let topics = self.metadata(None, false)?.topics.into_iter();
         let known = topics.filter_map(|(name, leaders)| Some((name, leaders.ok()?.len())));
         Ok(known.collect())
     }
 
     fn count(&self, topic: &str) -> Result<Option<usize>, Error> {
-        Ok(self.led(topic, false)?.map(|leaders| leaders.len()))
+        Ok(self.leaders(topic, false)?.map(|leaders| leaders.len()))
     }
 
     fn create_for_writing(&self, topic: &str) -> Result<(), Error> {
-        self.led(topic, true).map(drop)
+        self.leaders(topic, true).map(drop)
     }
 
-    fn by_leader(&self, counts: &Counts) -> Result<ByLeader, Error> {
+    fn by_leader(&self, counts: &PartitionCounts) -> Result<ByLeader, Error> {
         let mut by_leader: BTreeMap<i32, Vec<(String, i32)>> = BTreeMap::new();
         for topic in counts.keys() {
-            for (index, leader) in (0..).zip(self.led(topic, false)?.unwrap_or_default()) {
+            for (index, leader) in (0..).zip(self.leaders(topic, false)?.unwrap_or_default()) {
                 by_leader
                     .entry(leader)
                     .or_default()
@@ -306,7 +317,7 @@ impl Wire for Cluster {
         Ok(by_leader.into_iter().collect())
     }
 
-    fn ends(&self, counts: &Counts) -> Result<Vec<(String, i32, i64)>, Error> {
+    fn ends(&self, counts: &PartitionCounts) -> Result<Vec<(String, i32, i64)>, Error> {
         topics::offsets(self, counts, LATEST)
     }
 
@@ -322,11 +333,11 @@ impl Wire for Cluster {
             .collect())
     }
 
-    fn is_alone(&self) -> bool {
+    fn is_single_node(&self) -> bool {
         false
     }
 
-    fn turn(&self) -> &AtomicU32 {
-        &self.turn
+    fn round_robin(&self) -> &AtomicU32 {
+        &self.round_robin
     }
 }

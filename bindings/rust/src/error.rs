@@ -58,7 +58,7 @@ impl Error {
         Error::new(ErrorKind::Invalid, message)
     }
 
-    /// An error code in an answer; `what` was refused.
+    /// An error code in a response. `what` describes the failed operation.
     pub(crate) fn kafka(what: &str, code: i16, message: Option<&str>) -> Error {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         let why = message.filter(|why| !why.is_empty());
@@ -109,13 +109,13 @@ impl From<Failure> for Error {
     }
 }
 
-/// Somebody else has stopped it meanwhile.
-pub(crate) fn gone() -> Error {
+/// The error if another thread has stopped the broker meanwhile.
+pub(crate) fn stopped_error() -> Error {
     Error::new(ErrorKind::Stopped, "the broker has stopped")
 }
 
-/// An answer that cannot be read: it is of the version that was asked for, so that is a defect.
-pub(crate) fn garbled(error: DecodeError) -> Error {
+/// The error for a response that cannot be decoded, which is a bug in the broker.
+pub(crate) fn malformed(error: DecodeError) -> Error {
     let why = format!("cannot decode the broker's response: {error}; please report this bug");
     Error::new(ErrorKind::Broken, why)
 }

@@ -69,7 +69,7 @@ impl Broker {
     pub fn refuse(&self, api: &str, error: &str, requests: Requests) -> Result<(), Error> {
         let code = ErrorCode::ALL
             .iter()
-            .find(|code| is_called(code.name(), error));
+            .find(|code| names_match(code.name(), error));
         let code = code.filter(|code| !code.is_none()).ok_or_else(|| {
             Error::invalid(format!(
                 "error must be a Kafka error name such as NOT_LEADER_OR_FOLLOWER, not {error:?}"
@@ -163,10 +163,10 @@ impl Broker {
             member.disk_faults.set_full(false);
             member.disk_faults.set_slow(Duration::ZERO);
         }
-        self.mend();
+        self.heal_network();
     }
 
-    /// Those that are stopped are left out; an error when all are.
+    /// Skips stopped nodes, and fails if all are stopped.
     fn set_paused(&self, paused: bool) -> Result<(), Error> {
         let running = self.members.iter().filter(|member| member.is_running());
         let mut members = running.peekable();
@@ -177,7 +177,7 @@ impl Broker {
     }
 
     fn inject(&self, action: FaultAction, api: &str, requests: Requests) -> Result<(), Error> {
-        let key = ApiKey::ALL.iter().find(|key| is_called(key.name(), api));
+        let key = ApiKey::ALL.iter().find(|key| names_match(key.name(), api));
         if key.is_none() && api != "*" {
             return Err(Error::invalid(format!(
                 "api must be a Kafka API name such as Produce, or * for all, not {api:?}"
@@ -195,13 +195,13 @@ impl Broker {
     }
 }
 
-/// Whether two names are one, however words are joined in it.
-fn is_called(name: &str, asked: &str) -> bool {
+/// Compares two names, ignoring case and underscores.
+fn names_match(name: &str, given: &str) -> bool {
     let letters = |name: &str| {
         let letters = name.chars().filter(|letter| *letter != '_');
         letters
             .map(|letter| letter.to_ascii_lowercase())
             .collect::<String>()
     };
-    letters(name) == letters(asked)
+    letters(name) == letters(given)
 }

@@ -15,11 +15,11 @@ use ottla_protocol::{ErrorCode, Reader};
 
 use crate::broker::Broker;
 use crate::error::Error;
-use crate::error::garbled;
+use crate::error::malformed;
 use crate::topics;
-use crate::wire::{To, Wire, until, when_loaded};
+use crate::transport::{Target, Transport, retry_until, when_loaded};
 
-/// Those of Kafka 3.0, which clusters elsewhere may be of.
+/// Versions that Kafka 3.0 supports, for external clusters.
 const OFFSETS_VERSION: i16 = 8;
 const LIST_VERSION: i16 = 4;
 const DESCRIBE_VERSION: i16 = 5;
@@ -29,7 +29,7 @@ const DELETE_VERSION: i16 = 2;
 /// The interval between two attempts to delete a group.
 const BACKOFF: Duration = Duration::from_millis(5);
 
-/// The state of a group that nobody knows.
+/// The state of an unknown group.
 const DEAD: &str = "Dead";
 
 /// A group.
@@ -111,18 +111,24 @@ impl Broker {
 }
 
 /// The ids of all groups, in order.
-pub(crate) fn ids(wire: &dyn Wire) -> Result<Vec<String>, Error> {
+pub(crate) fn ids(transport: &dyn Transport) -> Result<Vec<String>, Error> {
     let request = ListGroupsRequest::default();
     let mut ids = Vec::new();
-    for node in wire.nodes()? {
-        let (code, listed) = when_loaded(wire, || {
-            let body = wire.ask(To::Node(node), ListGroupsRequest::KEY, LIST_VERSION, &|w| {
-                request.encode(w, LIST_VERSION)
-            })?;
-            let answer = ListGroupsResponse::decode(&mut Reader::new(&body), LIST_VERSION);
-            let answer = answer.map_err(garbled)?;
-            let listed = answer.groups.iter().map(|group| group.group_id.to_string());
-            Ok((answer.error_code, listed.collect::<Vec<_>>()))
+    for node in transport.nodes()? {
+        let (code, listed) = when_loaded(transport, || {
+            let body = transport.send(
+                Target::Node(node),
+                ListGroupsRequest::KEY,
+                LIST_VERSION,
+                &|w| request.encode(w, LIST_VERSION),
+            )?;
+            let response = ListGroupsResponse::decode(&mut Reader::new(&body), LIST_VERSION);
+            let response = response.map_err(malformed)?;
+            let listed = response
+                .groups
+                .iter()
+                .map(|group| group.group_id.to_string());
+            Ok((response.error_code, listed.collect::<Vec<_>>()))
         })?;
         if code != 0 {
             return Err(Error::kafka("cannot list groups", code, None));
@@ -134,61 +140,67 @@ pub(crate) fn ids(wire: &dyn Wire) -> Result<Vec<String>, Error> {
 }
 
 /// All groups.
-pub(crate) fn all(wire: &dyn Wire) -> Result<Vec<Group>, Error> {
-    ids(wire)?.iter().map(|id| one(wire, id)).collect()
+pub(crate) fn all(transport: &dyn Transport) -> Result<Vec<Group>, Error> {
+    ids(transport)?
+        .iter()
+        .map(|id| one(transport, id))
+        .collect()
 }
 
 /// One group.
-pub(crate) fn one(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
-    let mut group = describe(wire, id)?;
-    group.offsets = committed(wire, id)?;
+pub(crate) fn one(transport: &dyn Transport, id: &str) -> Result<Group, Error> {
+    let mut group = describe(transport, id)?;
+    group.offsets = committed(transport, id)?;
     Ok(group)
 }
 
 /// A group's state and members, without its offsets.
-pub(crate) fn describe(wire: &dyn Wire, id: &str) -> Result<Group, Error> {
+pub(crate) fn describe(transport: &dyn Transport, id: &str) -> Result<Group, Error> {
     let request = DescribeGroupsRequest {
         groups: vec![id.into()],
         ..DescribeGroupsRequest::default()
     };
     let (key, version) = (DescribeGroupsRequest::KEY, DESCRIBE_VERSION);
-    let (_, body) = when_loaded(wire, || {
-        let body = wire.ask(To::Coordinator(id), key, version, &|w| {
+    let (_, body) = when_loaded(transport, || {
+        let body = transport.send(Target::Coordinator(id), key, version, &|w| {
             request.encode(w, version)
         })?;
-        let answer = DescribeGroupsResponse::decode(&mut Reader::new(&body), version);
-        let answer = answer.map_err(garbled)?;
-        let code = answer.groups.first().map_or(0, |group| group.error_code);
+        let response = DescribeGroupsResponse::decode(&mut Reader::new(&body), version);
+        let response = response.map_err(malformed)?;
+        let code = response.groups.first().map_or(0, |group| group.error_code);
         Ok((code, body))
     })?;
-    let answer = DescribeGroupsResponse::decode(&mut Reader::new(&body), version);
-    let answer = answer.map_err(garbled)?;
+    let response = DescribeGroupsResponse::decode(&mut Reader::new(&body), version);
+    let response = response.map_err(malformed)?;
     let mut group = Group {
         id: id.to_owned(),
         state: DEAD.to_owned(),
         members: Vec::new(),
         offsets: Vec::new(),
     };
-    for said in &answer.groups {
-        // Nobody keeps groups before the first one comes.
+    for described in &response.groups {
+        // There is no coordinator until the first group creates `__consumer_offsets`.
         let unknown = [ErrorCode::GroupIdNotFound, ErrorCode::NotCoordinator];
-        if unknown.iter().any(|code| code.code() == said.error_code) {
+        if unknown
+            .iter()
+            .any(|code| code.code() == described.error_code)
+        {
             continue;
         }
-        if said.error_code != 0 {
+        if described.error_code != 0 {
             let what = format!("cannot describe group {id}");
-            let why = said.error_message.as_deref();
-            return Err(Error::kafka(&what, said.error_code, why));
+            let why = described.error_message.as_deref();
+            return Err(Error::kafka(&what, described.error_code, why));
         }
-        group.state = said.group_state.to_string();
-        group.members = said.members.iter().map(member).collect();
+        group.state = described.group_state.to_string();
+        group.members = described.members.iter().map(member).collect();
     }
     Ok(group)
 }
 
-/// Ends the session of a group's members with this client id.
-pub(crate) fn expire(wire: &dyn Wire, group: &str, client_id: &str) -> Result<(), Error> {
-    let found = describe(wire, group)?;
+/// Removes the members with this client id from a group.
+pub(crate) fn expire(transport: &dyn Transport, group: &str, client_id: &str) -> Result<(), Error> {
+    let found = describe(transport, group)?;
     let ids: BTreeSet<&str> = found.members.iter().map(|it| &*it.client_id).collect();
     if !ids.contains(client_id) {
         let ids = ids.into_iter().collect::<Vec<_>>().join(", ");
@@ -202,7 +214,7 @@ pub(crate) fn expire(wire: &dyn Wire, group: &str, client_id: &str) -> Result<()
     }
     let members = found.members.into_iter();
     let members = members.filter(|member| member.client_id == client_id);
-    let code = remove(wire, group, &members.collect::<Vec<_>>())?;
+    let code = remove(transport, group, &members.collect::<Vec<_>>())?;
     match code {
         0 => Ok(()),
         code => {
@@ -213,22 +225,22 @@ pub(crate) fn expire(wire: &dyn Wire, group: &str, client_id: &str) -> Result<()
 }
 
 /// Removes a group's members and deletes the group with its offsets.
-pub(crate) fn delete(wire: &dyn Wire, id: &str) -> Result<(), Error> {
+pub(crate) fn delete(transport: &dyn Transport, id: &str) -> Result<(), Error> {
     let (key, version) = (DeleteGroupsRequest::KEY, DELETE_VERSION);
     let request = DeleteGroupsRequest {
         groups_names: vec![id.into()],
     };
-    until(&format!("group {id}"), BACKOFF, || {
-        let members = describe(wire, id)?.members;
+    retry_until(&format!("group {id}"), BACKOFF, || {
+        let members = describe(transport, id)?.members;
         if !members.is_empty() {
             // A member may have left meanwhile. DeleteGroups reports whether any remain.
-            remove(wire, id, &members)?;
+            remove(transport, id, &members)?;
         }
-        let body = wire.ask(To::Coordinator(id), key, version, &|w| {
+        let body = transport.send(Target::Coordinator(id), key, version, &|w| {
             request.encode(w, version)
         })?;
         let response = DeleteGroupsResponse::decode(&mut Reader::new(&body), version);
-        let results = response.map_err(garbled)?.results;
+        let results = response.map_err(malformed)?.results;
         let code = results.first().map_or(0, |result| result.error_code);
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => Ok(Some(())),
@@ -243,7 +255,7 @@ pub(crate) fn delete(wire: &dyn Wire, id: &str) -> Result<(), Error> {
 }
 
 /// Removes members from their group and returns the first error code, or 0.
-fn remove(wire: &dyn Wire, group: &str, members: &[Member]) -> Result<i16, Error> {
+fn remove(transport: &dyn Transport, group: &str, members: &[Member]) -> Result<i16, Error> {
     let members = members.iter().map(|member| MemberIdentity {
         member_id: (&*member.id).into(),
         group_instance_id: member.instance_id.as_deref().map(Into::into),
@@ -255,17 +267,17 @@ fn remove(wire: &dyn Wire, group: &str, members: &[Member]) -> Result<i16, Error
         ..LeaveGroupRequest::default()
     };
     let (key, version) = (LeaveGroupRequest::KEY, LEAVE_VERSION);
-    let body = wire.ask(To::Coordinator(group), key, version, &|w| {
+    let body = transport.send(Target::Coordinator(group), key, version, &|w| {
         request.encode(w, version)
     })?;
-    let answer = LeaveGroupResponse::decode(&mut Reader::new(&body), version);
-    let answer = answer.map_err(garbled)?;
-    let codes = answer.members.iter().map(|member| member.error_code);
-    let code = codes.chain([answer.error_code]).find(|code| *code != 0);
+    let response = LeaveGroupResponse::decode(&mut Reader::new(&body), version);
+    let response = response.map_err(malformed)?;
+    let codes = response.members.iter().map(|member| member.error_code);
+    let code = codes.chain([response.error_code]).find(|code| *code != 0);
     Ok(code.unwrap_or(0))
 }
 
-fn committed(wire: &dyn Wire, group: &str) -> Result<Vec<Committed>, Error> {
+fn committed(transport: &dyn Transport, group: &str) -> Result<Vec<Committed>, Error> {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: group.into(),
@@ -275,25 +287,25 @@ fn committed(wire: &dyn Wire, group: &str) -> Result<Vec<Committed>, Error> {
         ..OffsetFetchRequest::default()
     };
     let (key, version) = (OffsetFetchRequest::KEY, OFFSETS_VERSION);
-    let (_, body) = when_loaded(wire, || {
-        let body = wire.ask(To::Coordinator(group), key, version, &|w| {
+    let (_, body) = when_loaded(transport, || {
+        let body = transport.send(Target::Coordinator(group), key, version, &|w| {
             request.encode(w, version)
         })?;
-        let answer = OffsetFetchResponse::decode(&mut Reader::new(&body), version);
-        let answer = answer.map_err(garbled)?;
-        let code = answer.groups.first().map_or(0, |group| group.error_code);
+        let response = OffsetFetchResponse::decode(&mut Reader::new(&body), version);
+        let response = response.map_err(malformed)?;
+        let code = response.groups.first().map_or(0, |group| group.error_code);
         Ok((code, body))
     })?;
-    let answer = OffsetFetchResponse::decode(&mut Reader::new(&body), version);
-    let answer = answer.map_err(garbled)?;
-    let topics = answer.groups.iter().flat_map(|group| &group.topics);
+    let response = OffsetFetchResponse::decode(&mut Reader::new(&body), version);
+    let response = response.map_err(malformed)?;
+    let topics = response.groups.iter().flat_map(|group| &group.topics);
     let mut ends: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     let mut committed = Vec::new();
     for topic in topics {
         let name = topic.name.to_string();
         if !ends.contains_key(&name) {
             // Offsets may outlive their topic.
-            let partitions = match topics::one(wire, &name) {
+            let partitions = match topics::one(transport, &name) {
                 Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
                 topic => topic?.partitions,
             };
@@ -316,16 +328,16 @@ fn committed(wire: &dyn Wire, group: &str) -> Result<Vec<Committed>, Error> {
     Ok(committed)
 }
 
-fn member(said: &DescribedGroupMember<'_>) -> Member {
+fn member(described: &DescribedGroupMember<'_>) -> Member {
     Member {
-        id: said.member_id.to_string(),
-        client_id: said.client_id.to_string(),
-        instance_id: said.group_instance_id.as_deref().map(str::to_owned),
-        partitions: partitions(&said.member_assignment).unwrap_or_default(),
+        id: described.member_id.to_string(),
+        client_id: described.client_id.to_string(),
+        instance_id: described.group_instance_id.as_deref().map(str::to_owned),
+        partitions: partitions(&described.member_assignment).unwrap_or_default(),
     }
 }
 
-/// Of members of another kind than consumers nobody here knows what they do.
+/// Decodes a consumer's assignment. Returns `None` for other protocol types.
 fn partitions(assignment: &[u8]) -> Option<Vec<(String, i32)>> {
     let mut reader = Reader::new(assignment);
     let version = reader

@@ -24,24 +24,24 @@ mod broker;
 mod builder;
 mod client;
 mod cluster;
-mod cuts;
+mod embedded_node;
 mod error;
 mod faults;
 mod groups;
-mod leaders;
 mod log;
 mod log_lines;
-mod member;
 mod message;
+mod network_faults;
 mod new_topic;
 mod produce;
 mod records;
 mod reset;
+mod routing;
 mod time;
 mod topics;
 mod transactions;
+mod transport;
 mod wait;
-mod wire;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

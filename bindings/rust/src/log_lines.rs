@@ -1,7 +1,5 @@
-//! Log lines on their way from the broker's thread to whoever fetches them, for languages that no foreign thread may call: the broker never waits
-//! for them.
-//!
-//! Q1: at most [`MOST`] lines wait; of more, the oldest are dropped and counted.
+//! A bounded queue of log lines, for languages whose code a broker thread must not call. The broker
+//! never waits for the reader.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -11,8 +9,8 @@ use ottla_machine::Level;
 
 use crate::locked;
 
-/// Q1.
-const MOST: usize = 10_000;
+/// The queue's capacity. Beyond it, the oldest lines are dropped and counted.
+const MAX_LINES: usize = 10_000;
 
 #[derive(Default)]
 struct Lines {
@@ -21,7 +19,7 @@ struct Lines {
     ended: bool,
 }
 
-/// What a broker has said and nobody has fetched.
+/// A queue of log lines that have not been read yet.
 ///
 /// ```
 /// use std::{sync::Arc, time::Duration};
@@ -40,10 +38,10 @@ pub struct LogLines {
 }
 
 impl LogLines {
-    /// Takes a line in.
+    /// Appends a line.
     pub fn push(&self, level: Level, line: &str) {
         let mut lines = locked(&self.lines);
-        if lines.waiting.len() == MOST {
+        if lines.waiting.len() == MAX_LINES {
             lines.waiting.pop_front();
             lines.dropped += 1;
         }
@@ -51,11 +49,12 @@ impl LogLines {
         self.more.notify_one();
     }
 
-    /// The next lines, each with its level; none when the time is up. `None` once there will be no more.
-    pub fn next(&self, patience: Duration) -> Option<Vec<(Level, String)>> {
+    /// Waits up to `timeout` for lines and returns them with their levels. The list is empty after
+    /// a timeout. Returns `None` once the queue has ended and is empty.
+    pub fn next(&self, timeout: Duration) -> Option<Vec<(Level, String)>> {
         let lines = locked(&self.lines);
         let idle = |lines: &mut Lines| lines.waiting.is_empty() && !lines.ended;
-        let waited = self.more.wait_timeout_while(lines, patience, idle);
+        let waited = self.more.wait_timeout_while(lines, timeout, idle);
         let (mut lines, _) = waited.unwrap_or_else(PoisonError::into_inner);
         if lines.waiting.is_empty() && lines.ended {
             return None;
@@ -69,7 +68,7 @@ impl LogLines {
         Some(next)
     }
 
-    /// Whoever waits goes home.
+    /// Ends the queue and wakes all waiting readers.
     pub fn end(&self) {
         locked(&self.lines).ended = true;
         self.more.notify_all();

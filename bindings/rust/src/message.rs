@@ -135,25 +135,25 @@ pub struct Record {
     pub partition: i32,
     /// The offset in it.
     pub offset: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the epoch.
     pub timestamp: i64,
-    /// The key; none and empty differ.
+    /// The key. `None` differs from an empty key.
     pub key: Option<Bytes>,
-    /// The value; none is a tombstone.
+    /// The value. `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// The headers in the order sent. A name that is not UTF-8 has its wrong bytes replaced.
+    /// The headers, in the order sent. Invalid UTF-8 in a name is replaced with U+FFFD.
     pub headers: Vec<(String, Option<Bytes>)>,
     /// The outcome of its transaction.
     pub state: RecordState,
 }
 
 impl Record {
-    /// The key as text; empty without one.
+    /// The key as a string, or an empty string if it is null.
     pub fn key_text(&self) -> String {
         text(&self.key)
     }
 
-    /// The value as text; empty without one.
+    /// The value as a string, or an empty string if it is null.
     pub fn value_text(&self) -> String {
         text(&self.value)
     }

@@ -12,15 +12,15 @@ use ottla_record::{Builder, BuilderSettings, RecordHeader};
 
 use crate::broker::Broker;
 use crate::error::Error;
-use crate::error::garbled;
+use crate::error::malformed;
 use crate::message::{Message, Position};
 use crate::topics;
-use crate::wire::{To, Wire, ask_leaders};
+use crate::transport::{Target, Transport, retry_on_leader_change};
 
-/// That of Kafka 3.0, which clusters elsewhere may be of.
+/// A version that Kafka 3.0 supports, for external clusters.
 const VERSION: i16 = 9;
 
-/// A batch is sent when it has so many bytes: the default `max.message.bytes` allows a little more.
+/// The largest batch, slightly below the default `max.message.bytes`.
 const BATCH_BYTES: usize = 900_000;
 
 impl Broker {
@@ -34,8 +34,8 @@ impl Broker {
     /// # Ok::<(), ottla::Error>(())
     /// ```
     pub fn produce(&self, topic: &str, message: impl Into<Message>) -> Result<Position, Error> {
-        let places = self.produce_all(topic, [message.into()])?;
-        Ok(places[0])
+        let positions = self.produce_all(topic, [message.into()])?;
+        Ok(positions[0])
     }
 
     /// Produces many records in large batches and returns their positions. After an error, some of
@@ -49,57 +49,69 @@ impl Broker {
     }
 }
 
-/// Stores messages, in large batches; where each of them lies.
+/// Produces messages in large batches and returns their positions.
 pub(crate) fn store(
-    wire: &dyn Wire,
+    transport: &dyn Transport,
     topic: &str,
     messages: impl Iterator<Item = Message>,
 ) -> Result<Vec<Position>, Error> {
-    let partitions = topics::partitions_for_writing(wire, topic)?;
-    let mut places = Vec::new();
+    let partitions = topics::partitions_for_writing(transport, topic)?;
+    let mut positions = Vec::new();
     let mut batches: BTreeMap<i32, Batch> = BTreeMap::new();
     for message in messages {
         let partition = match (message.partition, &message.key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partition_of(key, partitions),
             (None, None) => {
-                let turn = wire.turn().fetch_add(1, Ordering::Relaxed);
-                (turn % partitions.unsigned_abs()) as i32
+                let round_robin = transport.round_robin().fetch_add(1, Ordering::Relaxed);
+                (round_robin % partitions.unsigned_abs()) as i32
             }
         };
         let batch = batches.entry(partition).or_default();
         if batch.bytes > 0 && batch.bytes + message.size() > BATCH_BYTES {
-            send(wire, topic, partition, &std::mem::take(batch), &mut places)?;
+            send_batch(
+                transport,
+                topic,
+                partition,
+                &std::mem::take(batch),
+                &mut positions,
+            )?;
         }
         batch.bytes += message.size();
-        batch.messages.push((places.len(), message));
-        places.push(Position {
+        batch.messages.push((positions.len(), message));
+        positions.push(Position {
             partition,
             offset: -1,
         });
     }
     for (partition, batch) in batches {
-        send(wire, topic, partition, &batch, &mut places)?;
+        send_batch(transport, topic, partition, &batch, &mut positions)?;
     }
-    Ok(places)
+    Ok(positions)
 }
 
-fn send(
-    wire: &dyn Wire,
+fn send_batch(
+    transport: &dyn Transport,
     topic: &str,
     partition: i32,
     batch: &Batch,
-    places: &mut [Position],
+    positions: &mut [Position],
 ) -> Result<(), Error> {
-    let base_offset = ask_leaders(wire, || append(wire, topic, partition, batch))?;
+    let base_offset =
+        retry_on_leader_change(transport, || append(transport, topic, partition, batch))?;
     for (offset, (place, _)) in (base_offset..).zip(&batch.messages) {
-        places[*place].offset = offset;
+        positions[*place].offset = offset;
     }
     Ok(())
 }
 
-/// The offset of a batch's first record.
-fn append(wire: &dyn Wire, topic: &str, partition: i32, batch: &Batch) -> Result<i64, Error> {
+/// Sends one Produce request and returns the batch's base offset.
+fn append(
+    transport: &dyn Transport,
+    topic: &str,
+    partition: i32,
+    batch: &Batch,
+) -> Result<i64, Error> {
     let records = batch.encode();
     let request = ProduceRequest {
         transactional_id: None,
@@ -115,25 +127,28 @@ fn append(wire: &dyn Wire, topic: &str, partition: i32, batch: &Batch) -> Result
             ..TopicProduceData::default()
         }],
     };
-    let leader = To::Leader(topic, partition);
-    let body = wire.ask(leader, ProduceRequest::KEY, VERSION, &|w| {
+    let leader = Target::Leader(topic, partition);
+    let body = transport.send(leader, ProduceRequest::KEY, VERSION, &|w| {
         request.encode(w, VERSION)
     })?;
-    let answer = ProduceResponse::decode(&mut Reader::new(&body), VERSION).map_err(garbled)?;
-    let mut answers = answer.responses.iter();
-    let answer = answers.find_map(|topic| topic.partition_responses.first());
-    let refused = |code: i16, why: Option<&str>| {
+    let response = ProduceResponse::decode(&mut Reader::new(&body), VERSION).map_err(malformed)?;
+    let mut responses = response.responses.iter();
+    let response = responses.find_map(|topic| topic.partition_responses.first());
+    let rejected = |code: i16, why: Option<&str>| {
         let what = format!("cannot produce to {topic}-{partition}");
         Error::kafka(&what, code, why)
     };
-    match answer {
-        Some(answer) if answer.error_code == 0 => Ok(answer.base_offset),
-        Some(answer) => Err(refused(answer.error_code, answer.error_message.as_deref())),
-        None => Err(refused(ErrorCode::UnknownServerError.code(), None)),
+    match response {
+        Some(response) if response.error_code == 0 => Ok(response.base_offset),
+        Some(response) => Err(rejected(
+            response.error_code,
+            response.error_message.as_deref(),
+        )),
+        None => Err(rejected(ErrorCode::UnknownServerError.code(), None)),
     }
 }
 
-/// Messages for one partition, each with its place in the answer.
+/// The messages for one partition, each with its index in the result.
 #[derive(Default)]
 struct Batch {
     messages: Vec<(usize, Message)>,
@@ -190,7 +205,7 @@ fn murmur2(bytes: &[u8]) -> u32 {
 mod tests {
     use super::murmur2;
 
-    /// From Apache Kafka's own test of it.
+    /// The expected values are from Apache Kafka's test of this hash.
     #[test]
     fn keys_hash_as_in_kafka() {
         let known: [(&[u8], i32); 6] = [

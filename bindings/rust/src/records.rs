@@ -1,6 +1,5 @@
-//! Reading topics without a client. In: a topic's name. Out: what is stored there, a page at a time.
-//!
-//! R1: a page is one fetch: memory is bounded by it, however large the topic is.
+//! Reads topics without a client, one page at a time. A page is one fetch, so memory use is bounded
+//! however large the topic is.
 
 use std::collections::VecDeque;
 
@@ -11,24 +10,24 @@ use ottla_protocol::{ErrorCode, Reader};
 use ottla_record::{Batch, Batches};
 
 use crate::broker::Broker;
-use crate::error::garbled;
+use crate::error::malformed;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Record, RecordState};
 use crate::topics::{self, Partition};
 use crate::transactions::Undecided;
-use crate::wire::{To, Wire, ask_leaders};
+use crate::transport::{Target, Transport, retry_on_leader_change};
 
-/// The last version that names topics.
+/// The last Fetch version that identifies topics by name.
 const VERSION: i16 = 12;
 
-/// R1: a fetch brings so many bytes, or one larger batch.
+/// The size of a fetch. A single larger batch is returned whole.
 const PAGE_BYTES: i32 = 1 << 20;
 
-/// One batch unpacks to at most this.
+/// The limit on a batch's decompressed size.
 const BATCH_BYTES: usize = 256 << 20;
 
-/// What was acknowledged with `acks=1` may still be on its way to the disk.
-const PATIENCE_MS: i32 = 10_000;
+/// How long a fetch waits. A record acknowledged with `acks=1` is readable only once it is synced.
+const MAX_WAIT_MS: i32 = 10_000;
 
 impl Broker {
     /// Returns a topic's records, ordered by partition and offset. [`Record::state`] has the
@@ -58,15 +57,15 @@ impl Broker {
     }
 }
 
-/// All that is stored in a topic now.
-pub(crate) fn read<'a>(wire: &'a dyn Wire, topic: &str) -> Result<Records<'a>, Error> {
-    let partitions = topics::one(wire, topic)?.partitions;
-    Ok(read_ranges(wire, topic, &partitions))
+/// Reads all records that a topic has now.
+pub(crate) fn read<'a>(transport: &'a dyn Transport, topic: &str) -> Result<Records<'a>, Error> {
+    let partitions = topics::one(transport, topic)?.partitions;
+    Ok(read_ranges(transport, topic, &partitions))
 }
 
 /// Reads each partition of a topic between the given offsets.
 pub(crate) fn read_ranges<'a>(
-    wire: &'a dyn Wire,
+    transport: &'a dyn Transport,
     topic: &str,
     partitions: &[Partition],
 ) -> Records<'a> {
@@ -76,21 +75,21 @@ pub(crate) fn read_ranges<'a>(
         end: at.end,
     });
     Records {
-        wire,
+        transport,
         topic: topic.to_owned(),
         ranges: ranges.collect(),
         page: VecDeque::new(),
     }
 }
 
-/// The records of one partition from an offset on.
+/// Reads one page of a partition, starting at an offset.
 pub(crate) fn page(
-    wire: &dyn Wire,
+    transport: &dyn Transport,
     topic: &str,
     partition: i32,
     from: i64,
 ) -> Result<Vec<Record>, Error> {
-    let partitions = topics::one(wire, topic)?.partitions;
+    let partitions = topics::one(transport, topic)?.partitions;
     let at = usize::try_from(partition)
         .ok()
         .and_then(|at| partitions.get(at));
@@ -105,7 +104,7 @@ pub(crate) fn page(
         end: at.end,
     };
     while range.next < range.end {
-        let page = fetch(wire, topic, &mut range)?;
+        let page = fetch(transport, topic, &mut range)?;
         if !page.is_empty() {
             return Ok(page);
         }
@@ -113,16 +112,17 @@ pub(crate) fn page(
     Ok(Vec::new())
 }
 
-/// The next page of a range, and the range after it. A page may be empty where there are no records but those of transactions' ends.
-fn fetch(wire: &dyn Wire, topic: &str, range: &mut Range) -> Result<Vec<Record>, Error> {
+/// Fetches the next page and advances the range. A page that holds only transaction markers is
+/// empty.
+fn fetch(transport: &dyn Transport, topic: &str, range: &mut Range) -> Result<Vec<Record>, Error> {
     let (mut page, mut undecided) = (Vec::new(), Undecided::default());
-    batches(wire, topic, range, &mut |batch, range| {
+    batches(transport, topic, range, &mut |batch, range| {
         undecided.end(batch, &mut page);
-        unpack(batch, range, &mut page, &mut undecided)
+        decode_records(batch, range, &mut page, &mut undecided)
     })?;
     let mut ahead = *range;
     while !undecided.is_empty() && ahead.next < ahead.end {
-        batches(wire, topic, &mut ahead, &mut |batch, _| {
+        batches(transport, topic, &mut ahead, &mut |batch, _| {
             undecided.end(batch, &mut page);
             Ok(())
         })?;
@@ -132,19 +132,24 @@ fn fetch(wire: &dyn Wire, topic: &str, range: &mut Range) -> Result<Vec<Record>,
 
 type Each<'a> = &'a mut dyn FnMut(&Batch<'_>, Range) -> Result<(), Error>;
 
-/// One fetch of a range: each batch, with what was still to be read before it. R1.
-fn batches(wire: &dyn Wire, topic: &str, range: &mut Range, each: Each<'_>) -> Result<(), Error> {
-    ask_leaders(wire, || fetch_once(wire, topic, range, each))
+/// Fetches once, and calls `each` with every batch and the range that remained before it.
+fn batches(
+    transport: &dyn Transport,
+    topic: &str,
+    range: &mut Range,
+    each: Each<'_>,
+) -> Result<(), Error> {
+    retry_on_leader_change(transport, || fetch_once(transport, topic, range, each))
 }
 
 fn fetch_once(
-    wire: &dyn Wire,
+    transport: &dyn Transport,
     topic: &str,
     range: &mut Range,
     each: Each<'_>,
 ) -> Result<(), Error> {
     let request = FetchRequest {
-        max_wait_ms: PATIENCE_MS,
+        max_wait_ms: MAX_WAIT_MS,
         min_bytes: 1,
         max_bytes: PAGE_BYTES,
         session_epoch: -1,
@@ -161,16 +166,19 @@ fn fetch_once(
         }],
         ..FetchRequest::default()
     };
-    let leader = To::Leader(topic, range.partition);
-    let body = wire.ask(leader, FetchRequest::KEY, VERSION, &|w| {
+    let leader = Target::Leader(topic, range.partition);
+    let body = transport.send(leader, FetchRequest::KEY, VERSION, &|w| {
         request.encode(w, VERSION)
     })?;
-    let answer = FetchResponse::decode(&mut Reader::new(&body), VERSION).map_err(garbled)?;
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let response = FetchResponse::decode(&mut Reader::new(&body), VERSION).map_err(malformed)?;
+    let partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions);
     for partition in partitions {
         match ErrorCode::from_code(partition.error_code) {
             Some(ErrorCode::None) => {}
-            // Retention was faster.
+            // Retention has deleted these records meanwhile.
             Some(ErrorCode::OffsetOutOfRange) if partition.log_start_offset > range.next => {
                 range.next = partition.log_start_offset;
                 return Ok(());
@@ -198,8 +206,8 @@ fn fetch_once(
     Ok(())
 }
 
-/// The records of a batch that lie in the range.
-fn unpack(
+/// Appends the batch's records that are in the range to the page.
+fn decode_records(
     batch: &Batch<'_>,
     range: Range,
     page: &mut Vec<Record>,
@@ -209,14 +217,14 @@ fn unpack(
     if header.is_control() {
         return Ok(());
     }
-    let damaged = |error| {
+    let corrupt = |error| {
         let (of, at) = (range.partition, header.base_offset);
         let why = format!("cannot decode the batch at offset {at} of partition {of}: {error}");
         Error::new(ErrorKind::Broken, why)
     };
-    let records = batch.records(BATCH_BYTES).map_err(damaged)?;
+    let records = batch.records(BATCH_BYTES).map_err(corrupt)?;
     for record in records.iter() {
-        let record = record.map_err(damaged)?;
+        let record = record.map_err(corrupt)?;
         let offset = header.offset_of(&record);
         if offset < range.next || offset >= range.end {
             continue;
@@ -243,7 +251,7 @@ fn unpack(
     Ok(())
 }
 
-/// What is still to be read of a partition.
+/// The offsets of a partition that remain to be read.
 #[derive(Clone, Copy, Debug)]
 struct Range {
     partition: i32,
@@ -253,7 +261,7 @@ struct Range {
 
 /// An iterator over the records of a topic.
 pub struct Records<'a> {
-    wire: &'a dyn Wire,
+    transport: &'a dyn Transport,
     topic: String,
     ranges: VecDeque<Range>,
     page: VecDeque<Record>,
@@ -272,7 +280,7 @@ impl Iterator for Records<'_> {
                 self.ranges.pop_front();
                 continue;
             }
-            match fetch(self.wire, &self.topic, range) {
+            match fetch(self.transport, &self.topic, range) {
                 Ok(page) => self.page = page.into(),
                 Err(error) => {
                     self.ranges.clear();

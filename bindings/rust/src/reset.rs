@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
 use crate::groups::{self, Group};
 use crate::new_topic::{NewTopic, Settings};
-use crate::wire::{Wire, until};
+use crate::transport::{Transport, retry_until};
 use crate::{admin, locked, topics};
 
 /// The interval between two attempts.
@@ -81,7 +81,7 @@ impl Broker {
         for group in adopted {
             let timeout = SERVICE_STARTUP.saturating_sub(started.elapsed());
             match self.wait_for_assignment(&group, 1, timeout) {
-                // A group may have nothing to consume yet. That is for the test to judge.
+                // A group may have nothing to consume yet. That is for the test to decide.
                 Err(error) if error.kind() == ErrorKind::TimedOut => {}
                 waited => waited?,
             }
@@ -113,7 +113,7 @@ impl Broker {
     }
 
     fn inventory(&self) -> Result<Inventory, Error> {
-        let mut inventory = Inventory::of(&self.newest()?);
+        let mut inventory = Inventory::of(&self.latest_image()?);
         for id in groups::ids(self)? {
             let members = groups::describe(self, &id)?.members;
             if !members.is_empty() {
@@ -146,16 +146,16 @@ impl Broker {
                 }
             }
         }
-        let image = self.newest()?;
+        let image = self.latest_image()?;
         let names = image.topics().map(|topic| &*topic.name);
         let (kept, deleted): (Vec<&str>, Vec<&str>) = names.partition(|it| kept.contains(it));
         if !deleted.is_empty() {
             admin::delete_topics(self, &deleted)?;
-            self.agree()?;
+            self.wait_for_metadata()?;
         }
         let emptied = kept.into_iter().filter(|it| !INTERNAL_TOPICS.contains(it));
         concurrently(emptied, |name| self.empty_topic(name))?;
-        self.turn.store(0, Ordering::Relaxed);
+        self.round_robin.store(0, Ordering::Relaxed);
         wanted.values().try_for_each(|it| self.ensure_topic(it))
     }
 
@@ -172,7 +172,7 @@ impl Broker {
     }
 
     fn restore_configs(&self, wanted: &Configs) -> Result<(), Error> {
-        let current = Inventory::of(&self.newest()?).configs;
+        let current = Inventory::of(&self.latest_image()?).configs;
         let resources: BTreeSet<&Resource> = current.keys().chain(wanted.keys()).collect();
         let none = Settings::new();
         for resource in resources {
@@ -188,7 +188,11 @@ impl Broker {
     }
 
     fn configs_of(&self, resource: &Resource) -> Result<Settings, Error> {
-        Ok(self.newest()?.config(resource).cloned().unwrap_or_default())
+        Ok(self
+            .latest_image()?
+            .config(resource)
+            .cloned()
+            .unwrap_or_default())
     }
 
     fn set_configs(&self, resource: &Resource, settings: &Settings) -> Result<(), Error> {
@@ -196,13 +200,13 @@ impl Broker {
             return Ok(());
         }
         admin::replace_configs(self, resource, settings)?;
-        self.agree()
+        self.wait_for_metadata()
     }
 
     /// Ends the transactions that a test left open: they would block a `read_committed` service.
     fn end_transactions(&self, of_services: &BTreeSet<String>) -> Result<(), Error> {
         let started = Instant::now();
-        until("the transaction coordinator", BACKOFF, || {
+        retry_until("the transaction coordinator", BACKOFF, || {
             let mut open = admin::list_transactions(self)?;
             open.retain(|transaction| transaction.is_open);
             if started.elapsed() > TRANSACTION_GRACE {
@@ -244,12 +248,12 @@ impl Broker {
     /// existing topic is adjusted. It is deleted only if it has too many partitions.
     fn ensure_topic(&self, topic: &NewTopic) -> Result<(), Error> {
         let name = &*topic.name;
-        until(&format!("topic {name}"), BACKOFF, || {
+        retry_until(&format!("topic {name}"), BACKOFF, || {
             match topics::create(self, name, topic.partitions, &topic.pairs()) {
                 Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {}
                 created => return created.map(Some),
             }
-            self.agree()?;
+            self.wait_for_metadata()?;
             let Some(count) = self.count(name)? else {
                 return Ok(None);
             };
@@ -263,7 +267,7 @@ impl Broker {
             let resource = Resource::topic(name);
             self.set_configs(&resource, &topic.settings).map(Some)
         })?;
-        self.agree()
+        self.wait_for_metadata()
     }
 }
 

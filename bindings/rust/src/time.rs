@@ -8,15 +8,16 @@ use ottla_machine::Offset;
 
 use crate::broker::Broker;
 use crate::error::Error;
-use crate::error::gone;
+use crate::error::stopped_error;
 use crate::locked;
 use ottla_runtime::node::NodeHandle;
 
-/// So many looks in a row must find that nothing changes any more: retention closes a segment with one, and drops it with the next.
-const LOOKS: usize = 3;
+/// The number of consecutive passes without a change. Retention rolls a segment in one pass and
+/// deletes it in the next.
+const STABLE_PASSES: usize = 3;
 
-/// How long somebody waits for copies before looking again.
-const PAUSE: Duration = Duration::from_millis(1);
+/// How long to wait for replication before the next pass.
+const BACKOFF: Duration = Duration::from_millis(1);
 
 /// Longer durations are clamped, so that adding one to the wall clock cannot overflow.
 const MAX_ADVANCE_MS: u128 = 1 << 62;
@@ -36,18 +37,18 @@ impl Broker {
     /// ```
     pub fn advance(&self, by: Duration) -> Result<(), Error> {
         self.check_open()?;
-        let _alone = locked(&self.date);
-        // Opens the logs that nobody has asked for since the start.
+        let _alone = locked(&self.clock);
+        // This opens the logs that have not been used since the start.
         self.topics()?;
         let ms = by.as_millis().min(MAX_ADVANCE_MS) as i64;
         let Some(network) = &self.network else {
             let node = self.members[0].running()?;
             node.set_ahead(ms);
-            let done = keep_up(std::slice::from_ref(&node));
+            let done = run_upkeep(std::slice::from_ref(&node));
             node.set_ahead(0);
-            return done.ok_or_else(gone);
+            return done.ok_or_else(stopped_error);
         };
-        if !self.is_whole() {
+        if !self.is_fully_connected() {
             let why = "advance needs every node: start those that are stopped, and call heal";
             return Err(Error::invalid(why));
         }
@@ -60,50 +61,55 @@ impl Broker {
             nodes.iter().for_each(|node| node.set_ahead_with_others(ms));
         };
         set(ms);
-        let done = keep_up(&nodes);
+        let done = run_upkeep(&nodes);
         set(0);
-        done.ok_or_else(gone)
+        done.ok_or_else(stopped_error)
     }
 }
 
-/// Lets the nodes do their upkeep until there is none left; `None` when one is gone.
-fn keep_up(nodes: &[NodeHandle]) -> Option<()> {
+/// Runs the nodes' periodic work until the logs stop changing. Returns `None` if a node has
+/// stopped.
+fn run_upkeep(nodes: &[NodeHandle]) -> Option<()> {
     let mut last = Vec::new();
     let mut same = 0;
-    while same < LOOKS {
+    while same < STABLE_PASSES {
         let mut logs = Vec::new();
         for node in nodes {
             node.command(BrokerCommand::Upkeep);
         }
         for node in nodes {
-            logs.extend(node.inspect_quiet(look)?);
+            logs.extend(node.inspect_quiet(log_offsets)?);
         }
-        let copied = logs.iter().all(|log| log.copied);
-        if !copied {
-            thread::sleep(PAUSE);
+        let replicated = logs.iter().all(|log| log.replicated);
+        if !replicated {
+            thread::sleep(BACKOFF);
         }
-        same = if copied && logs == last { same + 1 } else { 0 };
+        same = if replicated && logs == last {
+            same + 1
+        } else {
+            0
+        };
         last = logs;
     }
     Some(())
 }
 
-/// A log as upkeep changes it.
+/// The offsets of a log that periodic work can change.
 #[derive(PartialEq, Eq)]
-struct Seen {
+struct LogOffsets {
     id: PartitionId,
     start: Offset,
     end: Offset,
-    /// Not led here, or in-sync replicas have all of it.
-    copied: bool,
+    /// Whether the ISR has all of the log. Always true on a follower.
+    replicated: bool,
 }
 
-fn look(broker: &ottla_broker::Broker) -> Vec<Seen> {
-    let logs = broker.logs().map(|log| Seen {
+fn log_offsets(broker: &ottla_broker::Broker) -> Vec<LogOffsets> {
+    let logs = broker.logs().map(|log| LogOffsets {
         id: log.id,
         start: log.log_start,
         end: log.assigned,
-        copied: log.leader_epoch.is_none() || log.high_watermark == log.assigned,
+        replicated: log.leader_epoch.is_none() || log.high_watermark == log.assigned,
     });
     logs.collect()
 }

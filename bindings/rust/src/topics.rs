@@ -12,18 +12,18 @@ use ottla_protocol::{ErrorCode, Reader};
 
 use crate::broker::Broker;
 use crate::error::Error;
-use crate::error::garbled;
+use crate::error::malformed;
 use crate::locked;
 use crate::new_topic::NewTopic;
-use crate::wire::{Counts, To, Wire, ask_leaders};
+use crate::transport::{PartitionCounts, Target, Transport, retry_on_leader_change};
 
-/// Those of Kafka 3.0, which clusters elsewhere may be of.
+/// Versions that Kafka 3.0 supports, for external clusters.
 const OFFSETS_VERSION: i16 = 6;
 const CREATE_VERSION: i16 = 7;
 
-/// ListOffsets' word for the first offset.
+/// The ListOffsets timestamp that selects the log start offset.
 const EARLIEST: i64 = -2;
-/// Its word for the next one.
+/// The ListOffsets timestamp that selects the end offset.
 pub(crate) const LATEST: i64 = -1;
 
 /// A topic.
@@ -72,7 +72,7 @@ impl Broker {
     ) -> Result<(), Error> {
         create(self, name, partitions, settings)?;
         locked(&self.baseline).note_created(name);
-        self.agree()
+        self.wait_for_metadata()
     }
 
     /// Creates the topics that do not exist.
@@ -82,80 +82,85 @@ impl Broker {
                 Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {}
                 created => created?,
             }
-            self.agree()?;
+            self.wait_for_metadata()?;
         }
         Ok(())
     }
 }
 
-/// All topics by name, but Kafka's own.
-pub(crate) fn all(wire: &dyn Wire) -> Result<Vec<Topic>, Error> {
-    let places = places(wire, &wire.counts()?)?.into_iter();
-    Ok(places
+/// All topics except internal ones, sorted by name.
+pub(crate) fn all(transport: &dyn Transport) -> Result<Vec<Topic>, Error> {
+    let positions = positions(transport, &transport.counts()?)?.into_iter();
+    Ok(positions
         .map(|(name, partitions)| Topic { name, partitions })
         .collect())
 }
 
 /// One topic.
-pub(crate) fn one(wire: &dyn Wire, name: &str) -> Result<Topic, Error> {
-    let Some(count) = wire.count(name)? else {
+pub(crate) fn one(transport: &dyn Transport, name: &str) -> Result<Topic, Error> {
+    let Some(count) = transport.count(name)? else {
         let code = ErrorCode::UnknownTopicOrPartition.code();
         let what = format!("there is no topic {name}");
         return Err(Error::kafka(&what, code, None));
     };
-    let mut places = places(wire, &BTreeMap::from([(name.to_owned(), count)]))?;
+    let mut positions = positions(transport, &BTreeMap::from([(name.to_owned(), count)]))?;
     Ok(Topic {
         name: name.to_owned(),
-        partitions: places.remove(name).unwrap_or_default(),
+        partitions: positions.remove(name).unwrap_or_default(),
     })
 }
 
-/// How many partitions a topic has, which is made when it is not there and may be made.
-pub(crate) fn partitions_for_writing(wire: &dyn Wire, name: &str) -> Result<i32, Error> {
-    if wire.count(name)?.is_none() {
-        wire.create_for_writing(name)?;
+/// A topic's partition count. Creates a missing topic if auto-creation is enabled.
+pub(crate) fn partitions_for_writing(transport: &dyn Transport, name: &str) -> Result<i32, Error> {
+    if transport.count(name)?.is_none() {
+        transport.create_for_writing(name)?;
     }
-    Ok(one(wire, name)?.partitions.len() as i32)
+    Ok(one(transport, name)?.partitions.len() as i32)
 }
 
-/// Where the partitions of these topics begin and end. What is asked by a client opens logs that nobody has asked for since the start.
-fn places(wire: &dyn Wire, counts: &Counts) -> Result<BTreeMap<String, Vec<Partition>>, Error> {
-    let mut places: BTreeMap<String, Vec<Partition>> = BTreeMap::new();
+/// The start and end offsets of these topics' partitions. The request also opens the logs that have
+/// not been used since the start.
+fn positions(
+    transport: &dyn Transport,
+    counts: &PartitionCounts,
+) -> Result<BTreeMap<String, Vec<Partition>>, Error> {
+    let mut positions: BTreeMap<String, Vec<Partition>> = BTreeMap::new();
     for (name, count) in counts {
-        places.insert(name.clone(), vec![Partition { start: 0, end: 0 }; *count]);
+        positions.insert(name.clone(), vec![Partition { start: 0, end: 0 }; *count]);
     }
     let mut set = |topic: &str, index: i32, change: &dyn Fn(&mut Partition)| {
-        let partitions = places.get_mut(topic);
+        let partitions = positions.get_mut(topic);
         partitions
             .and_then(|all| all.get_mut(index as usize))
             .map(change);
     };
-    for (topic, index, start) in offsets(wire, counts, EARLIEST)? {
+    for (topic, index, start) in offsets(transport, counts, EARLIEST)? {
         set(&topic, index, &|at| (at.start, at.end) = (start, start));
     }
-    // What is stored and not durable yet has no place in that answer.
-    for (topic, index, end) in wire.ends(counts)? {
+    // ListOffsets omits records that are not yet synced, so the end offsets come from the
+    // transport.
+    for (topic, index, end) in transport.ends(counts)? {
         set(&topic, index, &|at| at.end = end.max(at.start));
     }
-    Ok(places)
+    Ok(positions)
 }
 
-/// One offset of each partition of these topics: the first, or the next.
+/// The earliest or the latest offset of each partition of these topics.
 pub(crate) fn offsets(
-    wire: &dyn Wire,
-    counts: &Counts,
+    transport: &dyn Transport,
+    counts: &PartitionCounts,
     which: i64,
 ) -> Result<Vec<(String, i32, i64)>, Error> {
-    ask_leaders(wire, || list_offsets(wire, counts, which))
+    retry_on_leader_change(transport, || list_offsets(transport, counts, which))
 }
 
 fn list_offsets(
-    wire: &dyn Wire,
-    counts: &Counts,
+    transport: &dyn Transport,
+    counts: &PartitionCounts,
     which: i64,
 ) -> Result<Vec<(String, i32, i64)>, Error> {
     let mut found = Vec::new();
-    for (node, partitions) in wire.by_leader(counts)? {
+    for (node, partitions) in transport.by_leader(counts)? {
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
         for (topic, partition_index) in &partitions {
             let partition = ListOffsetsPartition {
@@ -177,11 +182,11 @@ fn list_offsets(
             ..ListOffsetsRequest::default()
         };
         let key = ListOffsetsRequest::KEY;
-        let body = wire.ask(To::Node(node), key, OFFSETS_VERSION, &|w| {
+        let body = transport.send(Target::Node(node), key, OFFSETS_VERSION, &|w| {
             request.encode(w, OFFSETS_VERSION)
         })?;
-        let answer = ListOffsetsResponse::decode(&mut Reader::new(&body), OFFSETS_VERSION);
-        for topic in answer.map_err(garbled)?.topics {
+        let response = ListOffsetsResponse::decode(&mut Reader::new(&body), OFFSETS_VERSION);
+        for topic in response.map_err(malformed)?.topics {
             for partition in topic.partitions {
                 let index = partition.partition_index;
                 if partition.error_code != 0 {
@@ -195,9 +200,9 @@ fn list_offsets(
     Ok(found)
 }
 
-/// Makes a topic.
+/// Creates a topic.
 pub(crate) fn create(
-    wire: &dyn Wire,
+    transport: &dyn Transport,
     name: &str,
     partitions: i32,
     settings: &[(&str, &str)],
@@ -210,20 +215,23 @@ pub(crate) fn create(
         topics: vec![CreatableTopic {
             name: name.into(),
             num_partitions: partitions,
-            replication_factor: if wire.is_alone() { 1 } else { -1 },
+            replication_factor: if transport.is_single_node() { 1 } else { -1 },
             configs: configs.collect(),
             ..CreatableTopic::default()
         }],
         timeout_ms: 30_000,
         ..CreateTopicsRequest::default()
     };
-    ask_leaders(wire, || {
-        let body = wire.ask(To::Any, CreateTopicsRequest::KEY, CREATE_VERSION, &|w| {
-            request.encode(w, CREATE_VERSION)
-        })?;
-        let answer = CreateTopicsResponse::decode(&mut Reader::new(&body), CREATE_VERSION);
-        let answer = answer.map_err(garbled)?;
-        match answer.topics.first() {
+    retry_on_leader_change(transport, || {
+        let body = transport.send(
+            Target::Any,
+            CreateTopicsRequest::KEY,
+            CREATE_VERSION,
+            &|w| request.encode(w, CREATE_VERSION),
+        )?;
+        let response = CreateTopicsResponse::decode(&mut Reader::new(&body), CREATE_VERSION);
+        let response = response.map_err(malformed)?;
+        match response.topics.first() {
             Some(topic) if topic.error_code != 0 => Err(Error::kafka(
                 &format!("cannot create topic {name}"),
                 topic.error_code,

@@ -15,7 +15,7 @@ use crate::groups::{self, Group};
 use crate::message::{Record, RecordState};
 use crate::records;
 use crate::topics::{self, Partition};
-use crate::wire::Wire;
+use crate::transport::Transport;
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -101,12 +101,12 @@ impl Wait {
     }
 
     /// Checks the condition once, and sleeps briefly if it does not hold.
-    pub(crate) fn step(&mut self, wire: &dyn Wire) -> Result<bool, Error> {
+    pub(crate) fn step(&mut self, transport: &dyn Transport) -> Result<bool, Error> {
         let is_last = self.started.elapsed() >= self.timeout;
         let progress = match &mut self.condition {
-            Condition::Records(records) => records.check(wire)?,
-            Condition::Assignment(assignment) => assignment.check(wire)?,
-            Condition::CaughtUp { group } => check_caught_up(wire, group)?,
+            Condition::Records(records) => records.check(transport)?,
+            Condition::Assignment(assignment) => assignment.check(transport)?,
+            Condition::CaughtUp { group } => check_caught_up(transport, group)?,
         };
         match progress {
             Progress::Done => Ok(true),
@@ -123,8 +123,8 @@ impl Wait {
         }
     }
 
-    pub(crate) fn finish(mut self, wire: &dyn Wire) -> Result<(), Error> {
-        while !self.step(wire)? {}
+    pub(crate) fn finish(mut self, transport: &dyn Transport) -> Result<(), Error> {
+        while !self.step(transport)? {}
         Ok(())
     }
 }
@@ -209,8 +209,8 @@ struct RecordCount {
 }
 
 impl RecordCount {
-    fn check(&mut self, wire: &dyn Wire) -> Result<Progress, Error> {
-        let (matching, others) = match self.scan(wire) {
+    fn check(&mut self, transport: &dyn Transport) -> Result<Progress, Error> {
+        let (matching, others) = match self.scan(transport) {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => (0, 0),
             counts => counts?,
         };
@@ -227,8 +227,8 @@ impl RecordCount {
         }))
     }
 
-    fn scan(&mut self, wire: &dyn Wire) -> Result<(usize, usize), Error> {
-        let partitions = topics::one(wire, &self.topic)?.partitions;
+    fn scan(&mut self, transport: &dyn Transport) -> Result<(usize, usize), Error> {
+        let partitions = topics::one(transport, &self.topic)?.partitions;
         // A transaction's marker takes an offset, so no state changes while the offsets stand still.
         if let Some((scanned, matching, others)) = &self.last_scan
             && *scanned == partitions
@@ -236,7 +236,7 @@ impl RecordCount {
             return Ok((*matching, *others));
         }
         let (mut matching, mut others) = (0, 0);
-        for record in records::read_ranges(wire, &self.topic, &partitions) {
+        for record in records::read_ranges(transport, &self.topic, &partitions) {
             let found = record?.state;
             match self.state.is_none_or(|state| state == found) {
                 true => matching += 1,
@@ -259,14 +259,14 @@ struct Assignment {
 }
 
 impl Assignment {
-    fn check(&mut self, wire: &dyn Wire) -> Result<Progress, Error> {
-        let group = groups::describe(wire, &self.group)?;
-        if let Some(missing) = self.missing(wire, &group)? {
+    fn check(&mut self, transport: &dyn Transport) -> Result<Progress, Error> {
+        let group = groups::describe(transport, &self.group)?;
+        if let Some(missing) = self.missing(transport, &group)? {
             self.complete_since = None;
             return Ok(Progress::Pending(missing));
         }
         let since = self.complete_since.get_or_insert_with(Instant::now);
-        let fetches = wire.waiting_fetches()?;
+        let fetches = transport.waiting_fetches()?;
         let all_fetch = group.members.iter().all(|member| {
             member.partitions.iter().all(|(topic, partition)| {
                 fetches.contains(&(member.client_id.clone(), topic.clone(), *partition))
@@ -279,7 +279,7 @@ impl Assignment {
     }
 
     /// Describes why the assignment is incomplete, if it is.
-    fn missing(&self, wire: &dyn Wire, group: &Group) -> Result<Option<String>, Error> {
+    fn missing(&self, transport: &dyn Transport, group: &Group) -> Result<Option<String>, Error> {
         let (id, state, count) = (&group.id, &group.state, group.members.len());
         if !group.exists() {
             return Ok(Some(format!("group {id} does not exist")));
@@ -297,7 +297,7 @@ impl Assignment {
         }
         // A cooperative rebalance is briefly stable while the partitions that move are unassigned.
         for topic in group.topics() {
-            let mut partitions = 0..wire.count(topic)?.unwrap_or(0) as i32;
+            let mut partitions = 0..transport.count(topic)?.unwrap_or(0) as i32;
             if let Some(partition) = partitions.find(|at| !assigned.contains(&(topic, *at))) {
                 return Ok(Some(format!(
                     "group {id} has not assigned {topic}-{partition}"
@@ -308,8 +308,8 @@ impl Assignment {
     }
 }
 
-fn check_caught_up(wire: &dyn Wire, id: &str) -> Result<Progress, Error> {
-    let group = groups::one(wire, id)?;
+fn check_caught_up(transport: &dyn Transport, id: &str) -> Result<Progress, Error> {
+    let group = groups::one(transport, id)?;
     let pending = |state: &str| Ok(Progress::Pending(format!("group {id} {state}")));
     if !group.exists() {
         return pending("does not exist");
@@ -325,7 +325,7 @@ fn check_caught_up(wire: &dyn Wire, id: &str) -> Result<Progress, Error> {
         return pending("has no assigned partitions and no committed offsets");
     }
     for topic in consumed {
-        match first_unconsumed(wire, &group, topic) {
+        match first_unconsumed(transport, &group, topic) {
             Ok(None) => {}
             Ok(Some(Record {
                 partition, offset, ..
@@ -342,15 +342,19 @@ fn check_caught_up(wire: &dyn Wire, id: &str) -> Result<Progress, Error> {
     Ok(Progress::Done)
 }
 
-fn first_unconsumed(wire: &dyn Wire, group: &Group, topic: &str) -> Result<Option<Record>, Error> {
-    let mut partitions = topics::one(wire, topic)?.partitions;
+fn first_unconsumed(
+    transport: &dyn Transport,
+    group: &Group,
+    topic: &str,
+) -> Result<Option<Record>, Error> {
+    let mut partitions = topics::one(transport, topic)?.partitions;
     for committed in group.offsets.iter().filter(|it| it.topic == topic) {
         if let Some(partition) = partitions.get_mut(committed.partition as usize) {
             partition.start = partition.start.max(committed.offset);
         }
     }
     let is_aborted = |record: &Record| record.state == RecordState::Aborted;
-    let mut rest = records::read_ranges(wire, topic, &partitions);
+    let mut rest = records::read_ranges(transport, topic, &partitions);
     rest.find(|record| !record.as_ref().is_ok_and(is_aborted))
         .transpose()
 }

@@ -1,9 +1,8 @@
-//! What each node of a cluster in this process is told: who the others are, and how soon they give one up. In: the settings of a [`Builder`]. Out: a
-//! [`Configuration`] and a port for each.
+//! Builds the [`Configuration`] of each node of an embedded cluster.
 //!
-//! Each has these listeners: `NODES` for the other brokers, then those for clients, then `CONTROLLER`.
-//!
-//! In a directory each has a folder, `node-1` and so on. All are made at once, so that their number tells that of the nodes.
+//! Each node has the inter-broker listener `NODES`, then the client listeners, then `CONTROLLER`.
+//! In a data directory, the nodes use `node-1`, `node-2` and so on. These are created together, so
+//! that their count is the cluster's size.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,14 +15,14 @@ use ottla_runtime::address::Named;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Settings, Source};
 
-/// What every directory has in which a node has run.
+/// The file that marks a formatted directory.
 const FORMATTED: &str = "meta.properties";
 
-/// Most nodes; each has three threads.
-const MOST: usize = 9;
+/// The largest cluster. Each node needs three threads.
+const MAX_NODES: usize = 9;
 
-/// What the nodes know of one another.
-const TAKEN: [&str; 15] = [
+/// The settings that the builder derives for each node.
+const DERIVED_SETTINGS: [&str; 15] = [
     "advertise",
     "advertised.listeners",
     "broker.id",
@@ -41,33 +40,33 @@ const TAKEN: [&str; 15] = [
     "process.roles",
 ];
 
-/// Tests wait for an election, and no wire is long here: milliseconds.
-const PATIENCE: [(&str, &str); 4] = [
+/// Short timeouts: tests wait for failovers, and loopback has almost no latency.
+const TIMEOUTS: [(&str, &str); 4] = [
     ("broker.heartbeat.interval.ms", "200"),
     ("broker.session.timeout.ms", "2000"),
     ("controller.quorum.fetch.timeout.ms", "1000"),
     ("replica.lag.time.max.ms", "3000"),
 ];
 
-/// An election takes so long, or twice as long, where a node does not get the votes: enough for a busy machine. Each node takes its time, so that they do
-/// not stand together; the first election is not waited for. Milliseconds.
+/// The election timeout of node 1, long enough for a busy machine. The first election does not wait
+/// for it.
 const ELECTION_MS: usize = 500;
-/// So much longer for each next node.
-const LATER_MS: usize = 200;
+/// Each further node waits this much longer, so that the nodes do not split the vote.
+const ELECTION_STAGGER_MS: usize = 200;
 
-/// The configurations of so many nodes, with the ports of their controllers.
+/// The configuration and the reserved controller port of each of `count` nodes.
 pub(crate) fn configurations(
     builder: &Builder,
     count: usize,
 ) -> Result<Vec<(Configuration, Option<Port>)>, Error> {
-    if count > MOST {
-        let why = format!("nodes must be between 1 and {MOST}, not {count}");
+    if count > MAX_NODES {
+        let why = format!("nodes must be between 1 and {MAX_NODES}, not {count}");
         return Err(Error::invalid(why));
     }
     if let Some((key, _)) = builder
         .settings
         .iter()
-        .find(|(key, _)| TAKEN.contains(&&**key))
+        .find(|(key, _)| DERIVED_SETTINGS.contains(&&**key))
     {
         let why =
             format!("{key} cannot be set for a cluster, because each node has its own: remove it");
@@ -89,12 +88,12 @@ pub(crate) fn configurations(
         all.push((configuration, Some(port)));
     }
     if let Some(path) = &builder.directory {
-        make_folders(path, count)?;
+        create_directories(path, count)?;
     }
     Ok(all)
 }
 
-/// That of a node among so many.
+/// The configuration of one of `count` nodes.
 fn configuration(
     builder: &Builder,
     (node, count): (usize, usize),
@@ -112,68 +111,72 @@ fn configuration(
         settings.set(key, value, Source::Program);
     }
     if let Some(path) = &builder.directory {
-        settings.set("data-dir", name(&folder(path, node))?, Source::Program);
+        settings.set(
+            "data-dir",
+            name(&node_directory(path, node))?,
+            Source::Program,
+        );
     }
-    builder.judge(&settings)
+    builder.validate(&settings)
 }
 
-fn folder(directory: &Path, node: usize) -> PathBuf {
+fn node_directory(directory: &Path, node: usize) -> PathBuf {
     directory.join(format!("node-{node}"))
 }
 
-/// How many nodes a directory holds: 0 when none has ever run there.
-pub(crate) fn held(directory: &Path) -> usize {
-    if !folder(directory, 1).join(FORMATTED).exists() {
+/// The number of nodes whose data a directory holds, or 0 if it is unused.
+pub(crate) fn stored_nodes(directory: &Path) -> usize {
+    if !node_directory(directory, 1).join(FORMATTED).exists() {
         return usize::from(directory.join(FORMATTED).exists());
     }
-    let nodes = (1..).take_while(|node| folder(directory, *node).exists());
+    let nodes = (1..).take_while(|node| node_directory(directory, *node).exists());
     nodes.count()
 }
 
-/// Whether the nodes that a directory holds are as many as are wanted.
+/// Fails if a directory holds the data of a different number of nodes.
 pub(crate) fn check(directory: &Path, count: usize) -> Result<(), Error> {
-    match held(directory) {
+    match stored_nodes(directory) {
         0 => Ok(()),
-        held if held == count => Ok(()),
-        held => Err(Error::invalid(format!(
-            "data directory {} holds the data of {held} nodes, not of {count}: set nodes to {held}, or use another directory",
+        stored_nodes if stored_nodes == count => Ok(()),
+        stored_nodes => Err(Error::invalid(format!(
+            "data directory {} holds the data of {stored_nodes} nodes, not of {count}: set nodes to {stored_nodes}, or use another directory",
             directory.display()
         ))),
     }
 }
 
-fn make_folders(directory: &Path, count: usize) -> Result<(), Error> {
+fn create_directories(directory: &Path, count: usize) -> Result<(), Error> {
     check(directory, count)?;
     for node in 1..=count {
-        let folder = folder(directory, node);
-        fs::create_dir_all(&folder).map_err(|error| {
-            let folder = folder.display();
+        let node_directory = node_directory(directory, node);
+        fs::create_dir_all(&node_directory).map_err(|error| {
+            let node_directory = node_directory.display();
             Error::invalid(format!(
-                "data directory {folder}: {error}: use a writable directory"
+                "data directory {node_directory}: {error}: use a writable directory"
             ))
         })?;
     }
     Ok(())
 }
 
-/// What a node is when the program does not say otherwise.
+/// The defaults of a cluster node.
 fn defaults(count: usize, node: usize) -> Vec<(&'static str, String)> {
-    let copies = count.min(3);
+    let replicas = count.min(3);
     let mut defaults = vec![
-        ("default.replication.factor", copies.to_string()),
-        ("min.insync.replicas", (copies - 1).to_string()),
+        ("default.replication.factor", replicas.to_string()),
+        ("min.insync.replicas", (replicas - 1).to_string()),
         (
             "controller.quorum.election.timeout.ms",
-            (ELECTION_MS + LATER_MS * (node - 1)).to_string(),
+            (ELECTION_MS + ELECTION_STAGGER_MS * (node - 1)).to_string(),
         ),
     ];
-    defaults.extend(PATIENCE.map(|(key, value)| (key, value.to_owned())));
+    defaults.extend(TIMEOUTS.map(|(key, value)| (key, value.to_owned())));
     defaults
 }
 
-/// Where each node listens for clients, every listener with its name.
+/// The client listeners, each with a name.
 fn clients(settings: &Settings) -> Result<String, Error> {
-    let listen = settings.find("listen").expect("there is a default");
+    let listen = settings.find("listen").expect("listen has a default");
     let list = Named::parse_list(&listen.value).map_err(|why| listen.wrong("listen", &why))?;
     if list.is_empty() || list.iter().any(|named| named.address.port != 0) {
         let why = "the nodes of a cluster cannot share a port: use port 0 to give each a free one";
@@ -189,7 +192,7 @@ fn clients(settings: &Settings) -> Result<String, Error> {
     Ok(list.collect::<Vec<_>>().join(","))
 }
 
-/// A path as a setting.
+/// A path as the value of a setting.
 pub(crate) fn name(path: &Path) -> Result<String, Error> {
     let name = path.to_str().map(str::to_owned);
     name.ok_or_else(|| {

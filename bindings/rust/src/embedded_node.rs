@@ -1,13 +1,13 @@
-//! One node of a [`Broker`](crate::Broker), with what outlives its ends: ports, disk, and what is to go wrong there. In: a [`Configuration`]. Out:
-//! a running [`Node`], again and again.
+//! One node of an embedded [`Broker`](crate::Broker), with the state that survives its restarts:
+//! its ports, its in-memory disk and its injected faults.
 //!
-//! | state | on | becomes |
+//! | State | Event | Next state |
 //! |---|---|---|
-//! | stopped | [`Member::begin`] | starting |
-//! | starting | enough of the others are there | serving |
-//! | starting, serving | [`Member::take`] | stopped: clients are refused, the ports stay |
+//! | stopped | [`EmbeddedNode::begin`] | starting |
+//! | starting | a majority of the nodes is running | serving |
+//! | starting, serving | [`EmbeddedNode::take`] | stopped: connections are refused |
 //!
-//! E1: nobody else gets its ports as long as it lives.
+//! Its ports stay reserved while it is stopped, so that no other process can take them.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -20,12 +20,12 @@ use ottla_io::{DiskFaults, Memory, NetworkFaults, Port};
 use ottla_media::{Fate, Media};
 use ottla_protocol::ApiKey;
 
-use crate::client::Clients;
-use crate::error::gone;
+use crate::client::ConnectionPool;
+use crate::error::stopped_error;
 use crate::error::{Error, ErrorKind};
 use crate::locked;
 use crate::log::{Log, notes};
-use crate::wire::Body;
+use crate::transport::Body;
 use ottla_runtime::address::Address;
 use ottla_runtime::binding;
 use ottla_runtime::configuration::{Configuration, Data};
@@ -33,7 +33,7 @@ use ottla_runtime::listeners::Listener;
 use ottla_runtime::node::{Faults, MEMORY_DISK_BYTES, Node, NodeHandle, Storage};
 
 /// One node.
-pub(crate) struct Member {
+pub(crate) struct EmbeddedNode {
     pub configuration: Configuration,
     /// `None` once the broker is closed.
     resources: Mutex<Option<Resources>>,
@@ -41,7 +41,7 @@ pub(crate) struct Member {
     owner: u32,
     pub disk_faults: DiskFaults,
     network: Option<NetworkFaults>,
-    clients: Clients,
+    clients: ConnectionPool,
     node: Mutex<Option<Node>>,
     paused: AtomicBool,
 }
@@ -57,13 +57,14 @@ enum Disk {
     Memory(Memory),
 }
 
-impl Member {
-    /// Takes the ports. One of several nodes has that for the other controllers already, and a network that can be cut.
+impl EmbeddedNode {
+    /// Reserves the client ports. A cluster node also gets its reserved controller port and the
+    /// network's fault injector.
     pub fn new(
         mut configuration: Configuration,
         controller: Option<Port>,
         network: Option<NetworkFaults>,
-    ) -> Result<Member, Error> {
+    ) -> Result<EmbeddedNode, Error> {
         let by = configuration.listeners.by.clone();
         let mut ports = Vec::new();
         for listener in &mut configuration.listeners.client {
@@ -80,8 +81,8 @@ impl Member {
             Data::Directories(_) => Disk::Directory,
             Data::Memory => Disk::Memory(Memory::new(Media::new(MEMORY_DISK_BYTES))),
         };
-        Ok(Member {
-            clients: Clients::new(own),
+        Ok(EmbeddedNode {
+            clients: ConnectionPool::new(own),
             configuration,
             resources: Mutex::new(Some(Resources { disk, ports })),
             owner: std::process::id(),
@@ -97,7 +98,7 @@ impl Member {
         self.configuration.node
     }
 
-    /// Whether it was begun and has not ended.
+    /// Whether it is starting or serving.
     pub fn is_running(&self) -> bool {
         !self.is_inherited() && locked(&self.node).is_some()
     }
@@ -128,7 +129,7 @@ impl Member {
         self.clients.disconnect();
     }
 
-    /// Whether it stands still.
+    /// Whether it is paused.
     pub fn is_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire)
     }
@@ -138,10 +139,10 @@ impl Member {
         matches!(self.configuration.data, Data::Directories(_))
     }
 
-    /// Begins to run, unless it does. The addresses of its listeners, as clients are told of them.
+    /// Starts the node unless it is running, and returns its advertised addresses.
     pub fn begin(&self, log: &Log) -> Result<Vec<String>, Error> {
-        let mut place = locked(&self.node);
-        let node = match &mut *place {
+        let mut slot = locked(&self.node);
+        let node = match &mut *slot {
             Some(node) => node,
             none => none.insert(self.begin_node(log)?),
         };
@@ -175,24 +176,24 @@ impl Member {
         Ok(lend(ports, begin)??)
     }
 
-    /// Waits so long for clients to be served; whether they are.
-    pub fn is_ready(&self, patience: Duration) -> Result<bool, Error> {
-        let mut place = locked(&self.node);
-        let node = place.as_ref().ok_or_else(gone)?;
-        node.is_ready(patience).map_err(|failure| {
-            *place = None;
+    /// Waits up to `timeout` for the node to serve clients, and returns whether it does.
+    pub fn is_ready(&self, timeout: Duration) -> Result<bool, Error> {
+        let mut slot = locked(&self.node);
+        let node = slot.as_ref().ok_or_else(stopped_error)?;
+        node.is_ready(timeout).map_err(|failure| {
+            *slot = None;
             failure.into()
         })
     }
 
-    /// Ends it as a kill would, once the node is dropped.
+    /// Removes the running node. Dropping the result stops it abruptly.
     pub fn take(&self) -> Option<Node> {
         let node = locked(&self.node).take();
         self.paused.store(false, Ordering::Release);
         node
     }
 
-    /// Loses what was not synced. It has ended before.
+    /// Discards the unsynced data of a stopped node.
     pub fn lose_power(&self) {
         let resources = locked(&self.resources);
         if let Some(Disk::Memory(memory)) = resources.as_ref().map(|it| &it.disk) {
@@ -200,7 +201,7 @@ impl Member {
         }
     }
 
-    /// The running node, for whoever needs an answer of it.
+    /// A handle to the node. Fails if it is stopped or paused, because it would not respond.
     pub fn running(&self) -> Result<NodeHandle, Error> {
         if self.is_paused() {
             let why = "the broker is paused: call resume first";
@@ -217,33 +218,33 @@ impl Member {
         node.ok_or_else(|| Error::new(ErrorKind::Stopped, why))
     }
 
-    /// Looks at the broker from inside, between two turns.
-    pub fn look<R: Send + 'static>(
+    /// Calls a function with the broker between two turns.
+    pub fn inspect<R: Send + 'static>(
         &self,
-        look: impl FnOnce(&ottla_broker::Broker) -> R + Send + 'static,
+        inspect: impl FnOnce(&ottla_broker::Broker) -> R + Send + 'static,
     ) -> Result<R, Error> {
-        let seen = self.running()?.inspect(look);
-        seen.ok_or_else(gone)
+        let seen = self.running()?.inspect(inspect);
+        seen.ok_or_else(stopped_error)
     }
 
-    /// Tells the broker something; it is so when this returns.
+    /// Sends a command and waits until it has taken effect.
     pub fn command(&self, command: BrokerCommand) -> Result<(), Error> {
         self.running()?.command(command);
-        // Commands are taken before anybody looks.
-        self.look(|_| ())
+        // The driver handles commands before inspections.
+        self.inspect(|_| ())
     }
 
-    /// Lets it stand still, or go on.
+    /// Pauses or resumes the node.
     pub fn set_paused(&self, paused: bool) -> Result<(), Error> {
         self.handle()?.pause(paused);
         self.paused.store(paused, Ordering::Release);
         Ok(())
     }
 
-    /// Asks it as a client; the body of its answer.
-    pub fn ask(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
+    /// Sends a request as a client, and returns the body of the response.
+    pub fn send(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
         self.running()?;
-        self.clients.ask(key, version, body)
+        self.clients.send(key, version, body)
     }
 }
 
@@ -251,12 +252,12 @@ fn closed() -> Error {
     Error::new(ErrorKind::Stopped, "the broker is closed: create a new one")
 }
 
-/// E1: takes a listener's port, and says which it is.
+/// Reserves a listener's port, and records the actual port in the listener.
 fn reserve(listener: &mut Listener, by: &str) -> Result<Port, Error> {
     let Address { host, port } = &listener.bind;
     let port = match host.is_empty() {
         false => ottla_io::reserve(&listener.bind.to_string()),
-        // Every interface: of both families where there are two.
+        // All interfaces: dual-stack if IPv6 is available, otherwise IPv4.
         true => ottla_io::reserve(&format!("[::]:{port}"))
             .or_else(|_| ottla_io::reserve(&format!("0.0.0.0:{port}"))),
     };
@@ -266,7 +267,7 @@ fn reserve(listener: &mut Listener, by: &str) -> Result<Port, Error> {
     Ok(port)
 }
 
-/// Where a client of this process reaches a listener.
+/// The address at which a local client reaches a listener.
 fn reachable(mut at: SocketAddr) -> SocketAddr {
     if at.ip().is_unspecified() {
         at.set_ip(match at {
@@ -277,7 +278,7 @@ fn reachable(mut at: SocketAddr) -> SocketAddr {
     at
 }
 
-/// Lends all ports to what listens.
+/// Releases the reservations to `listen`, which binds the ports.
 fn lend<T>(ports: &[Port], listen: impl FnOnce() -> T) -> Result<T, Error> {
     let broken = |error| Error::new(ErrorKind::Broken, format!("cannot reuse the port: {error}"));
     match ports {

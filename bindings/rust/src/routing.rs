@@ -1,7 +1,7 @@
-//! Who answers for what among the nodes of a [`Broker`]: one node for everything; of several, the leaders. In: their metadata, looked at from inside.
-//! Out: the node that a request goes to.
+//! Routes requests to the nodes of an embedded [`Broker`], using their metadata images.
 //!
-//! A1: what a node knows that most of the others do not hear is not believed: they may have chosen another leader.
+//! A node that cannot reach a majority is not trusted, because the others may have elected new
+//! leaders.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
@@ -14,14 +14,16 @@ use ottla_metadata::{Image, Partition};
 use ottla_protocol::ApiKey;
 
 use crate::broker::Broker;
+use crate::embedded_node::EmbeddedNode;
 use crate::error::{Error, ErrorKind};
-use crate::member::Member;
 use crate::new_topic::NewTopic;
 use crate::topics;
-use crate::wire::{Body, ByLeader, Counts, Fetches, To, Wire, coordinator, until};
+use crate::transport::{
+    Body, ByLeader, Fetches, PartitionCounts, Target, Transport, coordinator, retry_until,
+};
 
-/// How long somebody waits before looking again.
-const PAUSE: Duration = Duration::from_millis(2);
+/// The interval between two checks.
+const BACKOFF: Duration = Duration::from_millis(2);
 
 impl Broker {
     /// Returns the node id of a partition's leader. If the leader is stopped or isolated, this
@@ -35,12 +37,12 @@ impl Broker {
     /// # Ok::<(), ottla::Error>(())
     /// ```
     pub fn leader(&self, topic: &str, partition: i32) -> Result<i32, Error> {
-        if self.is_several()
-            && let Some(leader) = self.led(topic, partition)?
+        if self.is_cluster()
+            && let Some(leader) = self.partition_leader(topic, partition)?
         {
             return Ok(leader);
         }
-        // Of one node: whether there is such a partition.
+        // A single node leads every partition that exists.
         let known = topics::one(self, topic)?.partitions.len();
         match usize::try_from(partition).is_ok_and(|partition| partition < known) {
             true => Ok(self.members[0].id()),
@@ -50,46 +52,46 @@ impl Broker {
         }
     }
 
-    /// Nodes that run and hear most of the others: A1.
-    fn heard(&self) -> Result<Vec<&Member>, Error> {
-        let mut awake = self.awake()?;
-        if self.is_several() {
-            awake.retain(|member| self.is_heard(member));
+    /// The running nodes that can reach a majority.
+    fn majority(&self) -> Result<Vec<&EmbeddedNode>, Error> {
+        let mut responsive = self.responsive()?;
+        if self.is_cluster() {
+            responsive.retain(|member| self.is_in_majority(member));
         }
-        if awake.is_empty() {
+        if responsive.is_empty() {
             let why = "the cluster has no quorum: start the stopped nodes or call heal";
             return Err(Error::new(ErrorKind::Stopped, why));
         }
-        Ok(awake)
+        Ok(responsive)
     }
 
-    /// The newest metadata that a node has.
-    pub(crate) fn newest(&self) -> Result<Image, Error> {
+    /// The newest metadata image of any node in the majority.
+    pub(crate) fn latest_image(&self) -> Result<Image, Error> {
         if let [only] = &self.members[..] {
-            return only.look(|broker| Image::clone(broker.image()));
+            return only.inspect(|broker| Image::clone(broker.image()));
         }
-        let mut newest = Image::new();
-        for member in self.heard()? {
-            let image = member.look(|broker| match broker.committed_image() {
+        let mut latest_image = Image::new();
+        for member in self.majority()? {
+            let image = member.inspect(|broker| match broker.committed_image() {
                 Some(image) => image.clone(),
                 None => Image::clone(broker.image()),
             })?;
-            if image.offset > newest.offset {
-                newest = image;
+            if image.offset > latest_image.offset {
+                latest_image = image;
             }
         }
-        Ok(newest)
+        Ok(latest_image)
     }
 
-    /// Waits until all nodes that hear the others serve what is committed now.
-    pub(crate) fn agree(&self) -> Result<(), Error> {
-        if !self.is_several() {
+    /// Waits until all nodes in the majority have applied the committed metadata.
+    pub(crate) fn wait_for_metadata(&self) -> Result<(), Error> {
+        if !self.is_cluster() {
             return Ok(());
         }
-        let newest = self.newest()?.offset;
+        let latest_image = self.latest_image()?.offset;
         self.wait_for(|| {
-            for member in self.heard()? {
-                if member.look(|broker| broker.image().offset)? < newest {
+            for member in self.majority()? {
+                if member.inspect(|broker| broker.image().offset)? < latest_image {
                     return Ok(None);
                 }
             }
@@ -97,50 +99,52 @@ impl Broker {
         })
     }
 
-    /// Waits until these nodes have everything that is committed, of all partitions that somebody leads.
-    pub(crate) fn wait_for_copies(&self, members: &[&Member]) -> Result<(), Error> {
-        if !self.is_several() {
+    /// Waits until these nodes are in the ISR of each of their partitions that has a reachable
+    /// leader.
+    pub(crate) fn wait_for_isr(&self, members: &[&EmbeddedNode]) -> Result<(), Error> {
+        if !self.is_cluster() {
             return Ok(());
         }
         self.wait_for(|| {
-            let heard = |node: i32| {
+            let majority = |node: i32| {
                 let mut all = self.members.iter();
-                all.any(|member| member.id() == node && self.is_heard(member))
+                all.any(|member| member.id() == node && self.is_in_majority(member))
             };
             let ids = members.iter().map(|member| member.id());
-            let ids: Vec<i32> = ids.filter(|id| heard(*id)).collect();
+            let ids: Vec<i32> = ids.filter(|id| majority(*id)).collect();
             if ids.is_empty() {
                 return Ok(Some(()));
             }
-            let image = self.newest()?;
+            let image = self.latest_image()?;
             let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-            let lacks = partitions.any(|partition| {
-                let mut copies = partition.replicas.iter();
+            let is_lagging = partitions.any(|partition| {
+                let mut replicas = partition.replicas.iter();
                 let waits = |node: &NodeId| ids.contains(&node.0) && !partition.isr.contains(node);
-                heard(partition.leader.0) && copies.any(waits)
+                majority(partition.leader.0) && replicas.any(waits)
             });
-            Ok((!lacks).then_some(()))
+            Ok((!is_lagging).then_some(()))
         })
     }
 
-    fn wait_for<T>(&self, look: impl FnMut() -> Result<Option<T>, Error>) -> Result<T, Error> {
-        until("the cluster", PAUSE, look)
+    fn wait_for<T>(&self, inspect: impl FnMut() -> Result<Option<T>, Error>) -> Result<T, Error> {
+        retry_until("the cluster", BACKOFF, inspect)
     }
 
-    /// Who leads a partition, once that node knows it; `None`: there is no such partition.
-    fn led(&self, topic: &str, index: i32) -> Result<Option<i32>, Error> {
+    /// Waits until a partition's leader knows that it leads, and returns it. Returns `None` if the
+    /// partition does not exist.
+    fn partition_leader(&self, topic: &str, index: i32) -> Result<Option<i32>, Error> {
         self.wait_for(|| {
-            let image = self.newest()?;
+            let image = self.latest_image()?;
             let Some(found) = partition(&image, topic, index) else {
                 return Ok(Some(None));
             };
             let (leader, epoch) = (found.leader.0, found.leader_epoch);
-            let member = self.heard()?.into_iter().find(|it| it.id() == leader);
+            let member = self.majority()?.into_iter().find(|it| it.id() == leader);
             let Some(member) = member else {
                 return Ok(None);
             };
             let name = topic.to_owned();
-            let knows = member.look(move |broker| {
+            let knows = member.inspect(move |broker| {
                 let found = partition(broker.image(), &name, index);
                 found.is_some_and(|found| found.leader_epoch == epoch)
             })?;
@@ -148,22 +152,22 @@ impl Broker {
         })
     }
 
-    fn answering(&self, to: To<'_>) -> Result<&Member, Error> {
+    fn route(&self, to: Target<'_>) -> Result<&EmbeddedNode, Error> {
         if let [only] = &self.members[..] {
             return Ok(only);
         }
         let node = match to {
-            To::Any => None,
-            To::Node(node) => Some(node),
-            To::Leader(topic, partition) => self.led(topic, partition)?,
-            To::Coordinator(group) => {
+            Target::Any => None,
+            Target::Node(node) => Some(node),
+            Target::Leader(topic, partition) => self.partition_leader(topic, partition)?,
+            Target::Coordinator(group) => {
                 let found = self.wait_for(|| coordinator(self, group))?;
                 Some(found.0)
             }
         };
         match node {
             Some(node) => self.member(node),
-            None => Ok(self.heard()?[0]),
+            None => Ok(self.majority()?[0]),
         }
     }
 }
@@ -174,13 +178,19 @@ fn partition<'a>(image: &'a Image, topic: &str, index: i32) -> Option<&'a Partit
     found.map(|partition| &**partition)
 }
 
-impl Wire for Broker {
-    fn ask(&self, to: To<'_>, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
-        self.answering(to)?.ask(key, version, body)
+impl Transport for Broker {
+    fn send(
+        &self,
+        to: Target<'_>,
+        key: ApiKey,
+        version: i16,
+        body: Body<'_>,
+    ) -> Result<Bytes, Error> {
+        self.route(to)?.send(key, version, body)
     }
 
-    fn counts(&self) -> Result<Counts, Error> {
-        let image = self.newest()?;
+    fn counts(&self) -> Result<PartitionCounts, Error> {
+        let image = self.latest_image()?;
         let topics = image.topics();
         let topics = topics.filter(|topic| !topic.name.starts_with("__"));
         let counts = topics.map(|topic| (topic.name.to_string(), topic.partitions.len()));
@@ -188,7 +198,7 @@ impl Wire for Broker {
     }
 
     fn count(&self, topic: &str) -> Result<Option<usize>, Error> {
-        let image = self.newest()?;
+        let image = self.latest_image()?;
         let topic = image.topic_named(topic);
         Ok(topic.map(|topic| topic.partitions.len()))
     }
@@ -201,14 +211,16 @@ impl Wire for Broker {
         }
     }
 
-    fn by_leader(&self, counts: &Counts) -> Result<ByLeader, Error> {
+    fn by_leader(&self, counts: &PartitionCounts) -> Result<ByLeader, Error> {
         let mut by_leader: BTreeMap<i32, Vec<(String, i32)>> = BTreeMap::new();
         for (topic, count) in counts {
             for index in 0..*count as i32 {
                 let leader = match &self.members[..] {
                     [only] => only.id(),
-                    // One that was deleted meanwhile is not there for anybody.
-                    _ => self.led(topic, index)?.unwrap_or(self.heard()?[0].id()),
+                    // If the topic has just been deleted, any node reports that.
+                    _ => self
+                        .partition_leader(topic, index)?
+                        .unwrap_or(self.majority()?[0].id()),
                 };
                 let partitions = by_leader.entry(leader).or_default();
                 partitions.push((topic.clone(), index));
@@ -217,10 +229,10 @@ impl Wire for Broker {
         Ok(by_leader.into_iter().collect())
     }
 
-    fn ends(&self, _: &Counts) -> Result<Vec<(String, i32, i64)>, Error> {
+    fn ends(&self, _: &PartitionCounts) -> Result<Vec<(String, i32, i64)>, Error> {
         let mut ends = BTreeMap::new();
-        for member in self.heard()? {
-            let logs = member.look(|broker| {
+        for member in self.majority()? {
+            let logs = member.inspect(|broker| {
                 let logs = broker.logs().filter(|log| !log.leaving);
                 let end = |log: ReplicaView<'_>| {
                     let partition = (log.topic.to_owned(), log.id.index);
@@ -229,7 +241,7 @@ impl Wire for Broker {
                 logs.map(end).collect::<Vec<_>>()
             })?;
             for (partition, epoch, end) in logs {
-                // Who led it before may not know of that yet.
+                // A former leader may not know about the new epoch yet.
                 let last = ends.entry(partition).or_insert((epoch, end));
                 if epoch > last.0 {
                     *last = (epoch, end);
@@ -243,8 +255,8 @@ impl Wire for Broker {
 
     fn waiting_fetches(&self) -> Result<Fetches, Error> {
         let mut all = Fetches::new();
-        for member in self.heard()? {
-            all.extend(member.look(|broker| {
+        for member in self.majority()? {
+            all.extend(member.inspect(|broker| {
                 let fetches = broker.waiting_fetches();
                 let fetches = fetches.map(|(client, topic, at)| (client.into(), topic.into(), at));
                 fetches.collect::<Fetches>()
@@ -254,15 +266,15 @@ impl Wire for Broker {
     }
 
     fn nodes(&self) -> Result<Vec<i32>, Error> {
-        let heard = self.heard()?;
-        Ok(heard.iter().map(|member| member.id()).collect())
+        let majority = self.majority()?;
+        Ok(majority.iter().map(|member| member.id()).collect())
     }
 
-    fn is_alone(&self) -> bool {
-        !self.is_several()
+    fn is_single_node(&self) -> bool {
+        !self.is_cluster()
     }
 
-    fn turn(&self) -> &AtomicU32 {
-        &self.turn
+    fn round_robin(&self) -> &AtomicU32 {
+        &self.round_robin
     }
 }

@@ -68,8 +68,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Ends all cuts.
-    pub(crate) fn mend(&self) {
+    /// Heals all network partitions.
+    pub(crate) fn heal_network(&self) {
         let Some(network) = &self.network else {
             return;
         };
