@@ -64,7 +64,7 @@ def test_a_directory_keeps_its_data(tmp_path: Path) -> None:
         kafka.produce("orders", "a letter")
         with pytest.raises(ottla.KafkaError, match="memory"):
             kafka.power_cut()
-        with pytest.raises(ottla.KafkaError, match=f"in use by process {os.getpid()}.*name another directory$"):
+        with pytest.raises(ottla.KafkaError, match=f"in use by process {os.getpid()}.*specify another directory$"):
             ottla.Broker(tmp_path / "data")
     with ottla.Broker(tmp_path / "data") as kafka:
         assert [record.value for record in kafka.records("orders")] == [b"a letter"]

@@ -47,8 +47,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
         let advertised = node.told.iter().filter(|told| told.address != told.bound);
         lines.extend(
-            advertised
-                .map(|told| format!("listener {} is advertised as {}", told.name, told.address)),
+            advertised.map(|told| format!("clients of {} are sent to {}", told.name, told.address)),
         );
         lines.extend(
             node.told

@@ -1,5 +1,5 @@
-//! `ottla check` on the directories that Apache Kafka left: sound as they are; and every damage that is done to them is named, by file and
-//! place, unless it is what a crash may leave.
+//! `ottla check` on directories recorded from Kafka. They pass unchanged, and each injected
+//! corruption is reported with its file and position, as a note if a crash could cause it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn kafkas_directories_are_sound_and_left_as_they_are() {
+fn kafka_directories_pass_and_are_not_modified() {
     for (which, state) in [
         ("clean", "stopped cleanly in broker epoch 13"),
         ("crashed", "not stopped cleanly"),
@@ -56,18 +56,18 @@ fn kafkas_directories_are_sound_and_left_as_they_are() {
 }
 
 enum Harm {
-    /// A bit of the byte at this place, from the end when negative.
+    /// Flips a bit of the byte at this position. A negative position counts from the end.
     Flip(i64),
-    /// So many bytes of its end are gone.
+    /// Removes this many bytes from the end.
     Cut(u64),
-    /// These bytes follow.
+    /// Appends these bytes.
     Add(&'static [u8]),
-    /// It has these bytes instead.
+    /// Replaces the contents.
     Put(&'static [u8]),
-    /// As many zeros.
+    /// Overwrites the contents with zeros.
     Zero,
     Remove,
-    /// All files in it are gone.
+    /// Removes all files of a directory.
     Clear,
 }
 
@@ -99,8 +99,8 @@ fn harm(path: &Path, harm: &Harm) {
 
 const ZEROS: &[u8] = &[0; 3000];
 
-/// What is done to which file (`@140` is a segment's name); what becomes of the clean directory and of the crashed one: `d` damage, `n` a
-/// note, `-` nothing; and what is said.
+/// The file (`@140` is a segment's base offset), the corruption, the expected result for the clean
+/// and the crashed directory (`d` error, `n` note, `-` nothing), and the message.
 const HARMS: &[(&str, Harm, &str, &str)] = &[
     (
         "rolled-0/@0.log",
@@ -121,7 +121,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "the batch is truncated",
     ),
     ("txn-0/@0.log", Harm::Add(ZEROS), "dn", "only zeros follow"),
-    // What no checksum covers either, but tells: a length, a magic.
+    // The CRC does not cover the length and the magic byte, but it can confirm a repair.
     (
         "rolled-0/@0.log",
         Harm::Flip(369 + 10),
@@ -140,7 +140,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "dn",
         "at byte 0: the batch length or magic byte is corrupt",
     ),
-    // An offset, which no checksum covers: of the first batch, of one in the middle, of the last.
+    // The CRC does not cover base offsets: of the first, a middle and the last batch.
     (
         "rolled-0/@0.log",
         Harm::Flip(0),
@@ -392,7 +392,7 @@ const ANOTHER: &[u8] = b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABB";
 const SOMEBODY_ELSE: &[u8] =
     b"version=1\nnode.id=2\ncluster.id=x\ndirectory.id=AAAAAAAAAAAAAAAAAAAABA";
 
-/// `@140` as a segment is named.
+/// Expands `@140` to a segment's file name.
 fn spelled(file: &str) -> String {
     let Some((front, rest)) = file.split_once('@') else {
         return file.to_owned();
@@ -402,7 +402,7 @@ fn spelled(file: &str) -> String {
 }
 
 #[test]
-fn damage_is_named_and_what_a_crash_may_leave_is_not_called_so() {
+fn corruption_is_an_error_and_crash_leftovers_are_notes() {
     for (file, done, weights, needle) in HARMS {
         for (which, weight) in EXPECTED.iter().zip(weights.chars()) {
             let dir = unpacked(which);
@@ -426,7 +426,7 @@ fn damage_is_named_and_what_a_crash_may_leave_is_not_called_so() {
 }
 
 #[test]
-fn exit_codes_say_sound_damaged_or_misused() {
+fn exit_code_distinguishes_intact_corrupt_and_invalid_usage() {
     let dir = unpacked("clean");
     let path = dir.path().to_str().expect("text");
     let (code, out, errors) = run(dir.path(), &["check", path]);
@@ -446,7 +446,7 @@ fn exit_codes_say_sound_damaged_or_misused() {
 }
 
 #[test]
-fn a_directory_in_use_is_left_to_its_owner_and_what_it_leaves_is_sound() {
+fn directory_in_use_is_rejected_and_passes_after_a_kill() {
     let dir = tempfile::TempDir::new().expect("a directory");
     let arguments = ["serve", "--data-dir", "data", "--listen", "127.0.0.1:0"];
     let node = Node::start(ottla(dir.path(), &arguments), 1);

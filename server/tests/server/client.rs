@@ -1,4 +1,4 @@
-//! A client that says exactly what it is told to, and waits for the answer. In: values. Out: a socket, and values again.
+//! A minimal blocking client that sends exactly the given requests.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -26,18 +26,18 @@ use crate::embedded::PATIENCE;
 /// A topic's partition.
 pub type Place = (String, i32);
 
-/// What a read brought.
+/// The result of a fetch.
 #[derive(Debug)]
 pub struct Fetched {
     pub high_watermark: i64,
     pub last_stable_offset: i64,
-    /// Producer and first offset of each aborted transaction, when they were asked for.
+    /// The producer id and first offset of each aborted transaction, for `read_committed`.
     pub aborted: Vec<(i64, i64)>,
     /// Whole batches.
     pub batches: Vec<Bytes>,
 }
 
-/// One record that is no control record.
+/// A data record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub offset: i64,
@@ -77,7 +77,7 @@ impl Client {
         self.correlation
     }
 
-    /// The next answer: its body.
+    /// The body of the next response.
     fn receive(&mut self, key: ApiKey, version: i16, correlation: i32) -> Bytes {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).expect("an answer");
@@ -94,7 +94,7 @@ impl Client {
         Bytes::from(frame).slice(body..)
     }
 
-    /// Makes a topic: its id, or an error code.
+    /// Creates a topic and returns its id, or an error code.
     pub fn create_topic(
         &mut self,
         name: &str,
@@ -151,7 +151,7 @@ impl Client {
         };
         let start = Instant::now();
         loop {
-            // Whoever asks first has the topic made that keeps commits.
+            // The first FindCoordinator request creates `__consumer_offsets`.
             let asked = self.send(ApiKey::FindCoordinator, 4, |w| coordinator.encode(w, 4));
             self.receive(ApiKey::FindCoordinator, 4, asked);
             let asked = self.send(ApiKey::OffsetCommit, 8, |w| request.encode(w, 8));
@@ -178,7 +178,7 @@ impl Client {
         answer.responses[0].error_code
     }
 
-    /// The topics that there are: id and number of partitions.
+    /// The id and partition count of every topic.
     pub fn topics(&mut self) -> BTreeMap<String, (Uuid, i32)> {
         let request = MetadataRequest {
             topics: None,
@@ -210,7 +210,7 @@ impl Client {
         (answer.producer_id, answer.producer_epoch)
     }
 
-    /// Sends batches, one per partition; [`Client::produced`] waits for the answer.
+    /// Sends one batch per partition. [`Client::produced`] waits for the response.
     pub fn produce(&mut self, acks: i16, batches: &[(Place, Bytes)]) -> i32 {
         let topic_data = batches
             .iter()
@@ -233,7 +233,7 @@ impl Client {
         self.send(ApiKey::Produce, 9, |w| request.encode(w, 9))
     }
 
-    /// The answer to what was produced: error code and base offset of each partition.
+    /// The Produce response: the error code and base offset of each partition.
     pub fn produced(&mut self, asked: i32) -> BTreeMap<Place, (i16, i64)> {
         let body = self.receive(ApiKey::Produce, 9, asked);
         let answer = ProduceResponse::decode(&mut Reader::new(&body), 9).expect("an answer");
@@ -272,7 +272,7 @@ impl Client {
         }
     }
 
-    /// Deletes what lies below an offset: where the log starts then, or an error code.
+    /// Deletes the records before an offset. Returns the log start offset, or an error code.
     pub fn delete_records(&mut self, (topic, index): &Place, before: i64) -> Result<i64, i16> {
         let partition = DeleteRecordsPartition {
             partition_index: *index,
@@ -376,7 +376,7 @@ impl Client {
     }
 }
 
-/// The records of batches that are no control batches.
+/// The records of all batches except control batches.
 pub fn records(batches: &[Bytes]) -> Vec<Record> {
     let mut records = Vec::new();
     for bytes in batches {

@@ -1,11 +1,11 @@
-//! What is said wrongly: exit code 2 and a sentence, before anything was touched.
+//! Invalid usage exits with code 2 and a message, before anything is modified.
 
 use tempfile::TempDir;
 
 use crate::process::{ended, ottla, run};
 
 #[test]
-fn help_and_version_are_pages() {
+fn help_and_version_are_printed() {
     let dir = TempDir::new().unwrap();
     for (arguments, needle) in [
         (&["--help"][..], "ottla serve"),
@@ -19,7 +19,7 @@ fn help_and_version_are_pages() {
 }
 
 #[test]
-fn misuse_is_a_sentence_and_exit_code_2() {
+fn invalid_usage_prints_a_message_and_exits_with_2() {
     let dir = TempDir::new().unwrap();
     std::fs::write(dir.path().join("bad.toml"), "listen = 1 = 2\n").unwrap();
     std::fs::write(
@@ -70,7 +70,7 @@ fn misuse_is_a_sentence_and_exit_code_2() {
 }
 
 #[test]
-fn a_wrong_variable_is_named() {
+fn invalid_environment_variable_is_named() {
     let dir = TempDir::new().unwrap();
     let mut command = ottla(dir.path(), &["serve"]);
     let (code, _, errors) = ended(

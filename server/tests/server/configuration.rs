@@ -125,7 +125,7 @@ fn defaults_cause_no_warnings() {
 }
 
 #[test]
-fn a_wrong_value_names_key_place_and_what_is_allowed() {
+fn invalid_value_reports_key_source_and_valid_values() {
     refusal(
         "\nnum.partitions=0",
         &[],
@@ -158,13 +158,13 @@ fn a_wrong_value_names_key_place_and_what_is_allowed() {
         why.starts_with("num.partitions=x (environment variable OTTLA_NUM_PARTITIONS): expected"),
         "{why}"
     );
-    // All of them at once, one a line.
+    // All errors are reported together, one per line.
     let why = properties("num.partitions=0\nmin.insync.replicas=0", &[]).unwrap_err();
     assert_eq!(why.lines().count(), 2, "{why}");
 }
 
 #[test]
-fn a_stronger_place_wins_under_another_name_too() {
+fn precedence_applies_between_synonyms() {
     let file =
         "log.retention.ms=1000\nlog.roll.ms=1000\nbroker.id=1\nlog.dirs=/a\nmetadata.log.dir=/a\n";
     let stronger = [
@@ -179,7 +179,7 @@ fn a_stronger_place_wins_under_another_name_too() {
     assert_eq!(found.statics.configured("log.retention.ms"), None);
     assert_eq!(found.statics.configured("log.retention.hours"), Some("2"));
     assert_eq!(found.statics.configured("log.roll.ms"), None);
-    // What does not hold today is checked all the same.
+    // An overridden value is validated too.
     refusal("log.retention.ms=x", &stronger, &["log.retention.ms=x"]);
 }
 
@@ -228,7 +228,7 @@ fn removed_kafka_settings_are_reported_with_advice() {
 }
 
 #[test]
-fn a_file_of_kafkas_has_kafkas_rebalance_delay() {
+fn properties_file_gets_kafkas_rebalance_delay() {
     let delay = |name: &str, text: &str| {
         let found = gather(name, text, &[], Serve::default()).unwrap();
         found.statics.integer("group.initial.rebalance.delay.ms")
@@ -240,7 +240,7 @@ fn a_file_of_kafkas_has_kafkas_rebalance_delay() {
 }
 
 #[test]
-fn an_unknown_key_names_the_nearest() {
+fn unknown_key_suggests_a_correction() {
     refusal(
         "log.retention.hour=1",
         &[],
@@ -258,7 +258,7 @@ fn an_unknown_key_names_the_nearest() {
 }
 
 #[test]
-fn a_node_that_would_delete_every_record_at_once_is_refused() {
+fn zero_retention_is_rejected() {
     for key in ["ms", "minutes", "hours"] {
         let said = format!("log.retention.{key}=0");
         refusal("", &[&said], &[&said, "(--override)", "at least 1"]);
@@ -268,11 +268,11 @@ fn a_node_that_would_delete_every_record_at_once_is_refused() {
 }
 
 #[test]
-fn a_strange_variable_is_a_warning_since_the_environment_is_shared() {
+fn unknown_environment_variable_only_warns() {
     let variables = [
         ("OTTLA_LOG_RETENTION_HOUR", "1"),
         ("OTTLA_TASTE", "sweet"),
-        // What Kubernetes says of a service called ottla is no setting.
+        // The variables that Kubernetes sets for a service named ottla are not settings.
         ("OTTLA_SERVICE_HOST", "10.0.0.1"),
         ("OTTLA_SERVICE_PORT_KAFKA", "9092"),
         ("OTTLA_PORT", "tcp://10.0.0.1:9092"),
@@ -305,7 +305,7 @@ fn settings_without_effect_share_one_warning() {
 }
 
 #[test]
-fn protection_is_never_dropped_silently() {
+fn security_settings_are_never_ignored_silently() {
     let asking = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:admin",
@@ -329,7 +329,7 @@ fn protection_is_never_dropped_silently() {
         assert!(!properties(text, &[]).unwrap_err().contains("hunter2"));
         let found = properties(text, &["authorizer.class.name="]).unwrap();
         assert!(found.unprotected);
-        // Giving up the authorizer leaves nothing that the override itself did not replace.
+        // The override replaces the only security setting, so nothing is left to warn about.
         assert_eq!(
             found.warnings.len(),
             usize::from(!text.starts_with("authorizer")),
@@ -337,7 +337,7 @@ fn protection_is_never_dropped_silently() {
             found.warnings
         );
     }
-    // Only the command line gives it up: an empty value in a file is Kafka's default.
+    // Only the command line can disable security: an empty value in a file is Kafka's default.
     refusal(
         "authorizer.class.name=\nsuper.users=User:admin",
         &[],
@@ -420,7 +420,7 @@ fn roles_and_voters_use_kafkas_settings() {
 }
 
 #[test]
-fn a_toml_file_says_both_kinds_of_names() {
+fn toml_file_accepts_flag_names_and_kafka_settings() {
     let text = "listen = [\"127.0.0.1:1\", \"127.0.0.1:2\"]\nmetrics = \"127.0.0.1:3\"\n[num]\npartitions = 4\n";
     let found = gather("ottla.toml", text, &[], Serve::default()).unwrap();
     assert_eq!(found.listeners.client.len(), 2);

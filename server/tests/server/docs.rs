@@ -1,4 +1,4 @@
-//! The pages under `docs/` say what is so: settings are those of the catalogue, metrics those of a live page.
+//! The manual's lists of settings and metrics match the catalog and a running node.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,8 +12,8 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::hardship::produced;
 use crate::process::{Node, http, ottla};
+use crate::resource_limits::produced;
 
 fn page(name: &str) -> (PathBuf, String) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -23,7 +23,7 @@ fn page(name: &str) -> (PathBuf, String) {
     (path, text)
 }
 
-/// The lines between two marks, and what is before and behind them.
+/// Splits a page into the text before, between and after two markers.
 fn part<'a>(text: &'a str, begin: &str, end: &str) -> [&'a str; 3] {
     let from = text.find(begin).expect("the mark is there");
     let from = from + text[from..].find('\n').expect("a line ends") + 1;

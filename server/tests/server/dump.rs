@@ -1,5 +1,5 @@
-//! `ottla log dump` on the files that Apache Kafka left: what it shows of records is what Kafka's own consumer printed, what it shows of the
-//! files beside them fits the segments; and what is not whole is said.
+//! `ottla log dump` on files recorded from Kafka: records match the output of Kafka's console
+//! consumer, indexes match the segments, and corruption is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::golden::unpacked;
 use crate::process::run;
 
-/// The lines of JSON of these files; all must be whole.
+/// Dumps intact files as JSON.
 fn lines(files: &[PathBuf]) -> Vec<Value> {
     let mut out = Vec::new();
     assert!(dump(files, true, &mut out).expect("Kafka's files"), "whole");
@@ -27,7 +27,7 @@ fn files(dir: &Path, partition: &str, suffix: &str) -> Vec<PathBuf> {
         .expect("a partition")
         .map(|entry| entry.expect("an entry").path())
         .filter(|path| path.extension().is_some_and(|found| found == suffix))
-        // What Kafka set aside for an index and never used.
+        // Skip the indexes that Kafka preallocated and never used.
         .filter(|path| fs::metadata(path).expect("a file").len() < 1 << 20)
         .collect();
     files.sort();
@@ -60,7 +60,7 @@ fn printed(record: &Value, partition: u32) -> String {
 }
 
 #[test]
-fn records_are_those_that_kafka_printed() {
+fn records_match_kafkas_console_consumer() {
     let mut seen = 0;
     for which in EXPECTED {
         let dir = unpacked(which);
@@ -88,7 +88,7 @@ fn records_are_those_that_kafka_printed() {
 }
 
 #[test]
-fn indexes_name_batches_that_are_there() {
+fn index_entries_match_the_batches() {
     let mut entries = 0;
     for which in EXPECTED {
         let dir = unpacked(which);
@@ -139,7 +139,7 @@ fn indexes_name_batches_that_are_there() {
 }
 
 #[test]
-fn aborted_transactions_and_producers_are_those_of_the_segment() {
+fn transaction_index_and_producer_snapshot_match_the_segment() {
     let dir = unpacked("clean");
     let segment = lines(&files(dir.path(), "txn-0", "log"));
     let aborts: Vec<&Value> = of(&segment, "record")
@@ -163,7 +163,7 @@ fn aborted_transactions_and_producers_are_those_of_the_segment() {
 }
 
 #[test]
-fn kafkas_own_records_are_decoded() {
+fn internal_topic_records_are_decoded() {
     let dir = unpacked("clean");
     let said = |partition: &str| -> Vec<Value> {
         let lines = lines(&files(dir.path(), partition, "log"));
@@ -234,7 +234,7 @@ fn kafkas_own_records_are_decoded() {
 }
 
 #[test]
-fn exit_codes_say_whole_damaged_or_misused() {
+fn exit_code_distinguishes_intact_corrupt_and_invalid_usage() {
     let dir = unpacked("clean");
     let log = format!("rolled-0/{:020}.log", 0);
     let small = [
@@ -278,7 +278,7 @@ fn exit_codes_say_whole_damaged_or_misused() {
         damage.is_some() && damage < last,
         "what follows is shown: {out}"
     );
-    // Apache Kafka's preallocate.
+    // Kafka's `log.preallocate` leaves zeros after the last batch.
     let active = format!("rolled-0/{:020}.log", 426);
     let mut bytes = fs::read(dir.path().join(&active)).expect("bytes");
     bytes.resize(bytes.len() + 5000, 0);

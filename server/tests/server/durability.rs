@@ -1,8 +1,8 @@
-//! The whole node under load on recorded files: at drawn moments a copy is made of what a power cut would leave. On every copy a broker must show
-//! whatever had been acknowledged or read before: records at their offsets with their bytes, topics, deletions; and an idempotent producer that
-//! sends again is told the offset it had been told before.
+//! Runs a node under load on recorded files, and copies what a power loss would leave at random
+//! moments. A broker on each copy must serve everything that had been acknowledged or read:
+//! records, topics and deletions. An idempotent producer that retries must get its original offset.
 //!
-//! The same with `log.flush.on.ack=false` must lose something, or this test could not fail.
+//! With `log.flush.on.ack=false`, the same test must detect a loss, which proves that it can fail.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,14 +21,14 @@ use tempfile::TempDir;
 use crate::client::{Client, Place, records};
 use crate::embedded::{Embedded, PATIENCE, ROOT};
 
-/// How often the power goes in a life.
+/// The number of power losses per run.
 const CUTS: usize = 6;
 const PRODUCERS: u64 = 4;
 const TOPICS: i32 = 4;
-/// Requests on their way per producer; fewer than the batches that a broker remembers of each.
+/// In-flight requests per producer; fewer than the batches that a broker remembers for it.
 const PIPELINE: usize = 4;
 
-/// What a producer was told.
+/// An acknowledgement.
 #[derive(Clone)]
 pub struct Acked {
     pub place: Place,
@@ -46,7 +46,7 @@ pub struct Ledger {
     over: bool,
 }
 
-/// How much the ledger held when the power went, and what that left.
+/// The length of the ledger at a power loss, and the disk that it left.
 struct Moment {
     acked: usize,
     seen: usize,
@@ -58,7 +58,7 @@ struct Moment {
 impl Moment {
     fn now(shared: &Shared, recording: &Recording) -> Moment {
         let left = TempDir::new().expect("a directory");
-        // First what is promised, then the cut: what comes in between is promised to nobody here.
+        // Read the ledger before the power loss: anything acknowledged in between is not required.
         let ledger = shared.lock();
         let (acked, seen) = (ledger.acked.len(), ledger.seen.len());
         let (topics, deleted) = (ledger.topics.len(), ledger.deleted.len());
@@ -218,7 +218,7 @@ impl Producer {
     }
 }
 
-/// Reads partitions that there are, from where it was.
+/// Consumes the existing partitions from its last position.
 fn consume(mut client: Client, mut rng: Rng, shared: &Shared) {
     let mut positions: BTreeMap<Place, i64> = BTreeMap::new();
     loop {
@@ -245,7 +245,7 @@ fn consume(mut client: Client, mut rng: Rng, shared: &Shared) {
     }
 }
 
-/// Makes topics of small segments, and others that it deletes again.
+/// Creates topics with small segments, and creates and deletes others.
 fn administer(mut client: Client, mut rng: Rng, life: usize, shared: &Shared) {
     let topic = |client: &mut Client, name: &str, rng: &mut Rng| {
         let partitions = 1 + rng.below(3) as i32;
@@ -270,7 +270,7 @@ fn administer(mut client: Client, mut rng: Rng, life: usize, shared: &Shared) {
     }
 }
 
-/// A life under load, on a directory in which this had been promised before.
+/// One run under load, on a directory with these earlier acknowledgements.
 fn life(
     host: &Host,
     life: usize,
@@ -336,7 +336,7 @@ fn on_disk(left: &Path) -> Box<dyn Files + Send> {
     Box::new(RealFiles::open("after", vec![(ROOT, left.into())]).expect("the copy"))
 }
 
-/// What a broker on such a copy does not show although it was promised.
+/// The acknowledged data that a broker on this copy does not serve.
 pub fn lost(
     host: &Host,
     promised: &Ledger,
@@ -391,7 +391,7 @@ pub fn lost(
     lost
 }
 
-/// The last batch of every idempotent producer in a partition is sent once more, as one does that has not heard the answer.
+/// Resends each idempotent producer's last batch, as after a lost response.
 fn send_again(client: &mut Client, place: &Place, batches: &[Bytes]) {
     let mut last: BTreeMap<i64, (i64, &Bytes)> = BTreeMap::new();
     for bytes in batches {
@@ -419,8 +419,8 @@ fn send_again(client: &mut Client, place: &Place, batches: &[Bytes]) {
     );
 }
 
-/// Runs lives, each on what a power cut had left of the one before, and judges what the other cuts left: what was lost in all, and how many
-/// batches had been acknowledged before the last cut.
+/// Starts each run on what a power loss left of the previous one, and checks the other copies.
+/// Returns all losses and the number of batches acknowledged before the last power loss.
 fn losses(name: &str, lives: usize, settings: &[(&str, &str)]) -> (Vec<String>, usize) {
     let mut rng = rng(seed(name));
     let host = Host::start(name).expect("a thread");
@@ -444,7 +444,7 @@ fn losses(name: &str, lives: usize, settings: &[(&str, &str)]) -> (Vec<String>, 
 }
 
 #[test]
-fn a_power_cut_takes_nothing_that_was_acknowledged_or_read() {
+fn power_loss_keeps_everything_acknowledged_or_read() {
     let (lost, promised) = losses("flushed", 3, &[]);
     assert!(
         lost.is_empty(),
@@ -456,7 +456,7 @@ fn a_power_cut_takes_nothing_that_was_acknowledged_or_read() {
 }
 
 #[test]
-fn without_flush_on_ack_the_same_test_sees_records_lost_and_no_topic() {
+fn power_loss_without_flush_on_ack_loses_records_but_no_topics() {
     let (lost, _) = losses("unflushed", 1, &[("log.flush.on.ack", "false")]);
     assert!(
         lost.iter().any(|lost| lost.starts_with("acknowledged")),

@@ -1,5 +1,4 @@
-//! A broker in this process, as an embedder has it: on a host's thread, with one listener. In: files and settings. Out: where it listens, what it
-//! tells.
+//! A broker in this process on the test's own files, with one listener.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -11,7 +10,7 @@ use ottla_io::{Files, FromMachine, Handle, Host, Setup, tcp};
 use ottla_machine::{Dir, Time};
 use ottla_metadata::config::StaticConfig;
 
-/// A bound on waiting, never a pace.
+/// A timeout. No test relies on it for pacing.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Its only directory, as the files name it.
@@ -24,7 +23,7 @@ pub struct Embedded {
 }
 
 impl Embedded {
-    /// Begins; it has not said yet whether it serves. `life` is another number in every life.
+    /// Starts a broker without waiting for it. `life` must differ for each start.
     pub fn begin(
         host: &Host,
         files: Box<dyn Files + Send>,
@@ -34,7 +33,7 @@ impl Embedded {
         Embedded::noting(host, files, settings, life, Arc::default())
     }
 
-    /// The same; what it notes for the operator is collected, a line each.
+    /// Also collects the broker's log lines.
     pub fn noting(
         host: &Host,
         files: Box<dyn Files + Send>,
@@ -70,7 +69,7 @@ impl Embedded {
         broker
     }
 
-    /// What it tells next.
+    /// The broker's next reply.
     pub fn told(&self) -> BrokerReply {
         match self.handle.replies().recv_timeout(PATIENCE) {
             Ok(FromMachine::Reply(tell)) => tell,
@@ -83,7 +82,8 @@ impl Embedded {
         assert!(self.handle.send(BrokerCommand::Stop { by: Time::NEVER }));
     }
 
-    /// Waits until it has stopped; whether that was clean. It need not be when the start was not, and not every log was looked at since.
+    /// Waits until it has stopped, and returns whether the shutdown was clean. It may not be after
+    /// an unclean start, if some logs have not been recovered since.
     pub fn ended(self) -> bool {
         let BrokerReply::Stopped(StopReason::Requested { clean }) = self.told() else {
             panic!("it was asked to stop")

@@ -1,5 +1,5 @@
-//! The directories that Apache Kafka 4.3.1 left, after a clean stop and after a kill, served: offsets and records are those that Kafka's own tools
-//! printed of them.
+//! Serves the directories that Kafka 4.3.1 left after a clean shutdown and after a kill. Offsets
+//! and records must match the output of Kafka's own tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::client::{Client, Place, Record, records};
 use crate::embedded::{Embedded, ROOT};
 
-/// Nothing that was recorded is forgotten for its age, and its ACLs protect nothing.
+/// Disables expiry of the recorded data, and ignores its ACLs.
 pub const SETTINGS: [(&str, &str); 4] = [
     ("authorizer.class.name", ""),
     ("log.retention.ms", "-1"),
@@ -80,7 +80,7 @@ fn printed(which: &str, topic: &str, isolation: &str) -> BTreeMap<Place, Vec<Rec
     partitions
 }
 
-/// As a consumer leaves out what belongs to aborted transactions.
+/// Drops the records of aborted transactions, as a consumer does.
 fn committed(batches: &[Bytes], aborted: &[(i64, i64)]) -> Vec<Bytes> {
     let mut open = BTreeSet::new();
     let mut kept = Vec::new();
@@ -148,7 +148,7 @@ fn judge_records(client: &mut Client, which: &str, life: u8) {
 }
 
 #[test]
-fn kafkas_directories_are_served_as_kafka_printed_them_in_this_life_and_the_next() {
+fn kafka_directories_are_served_before_and_after_a_restart() {
     let host = Host::start("golden").expect("a thread");
     for which in EXPECTED {
         let dir = unpacked(which);

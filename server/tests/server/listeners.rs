@@ -1,4 +1,4 @@
-//! Listeners as flags and files say them, and what is wrong with them.
+//! Listeners from flags and files, and their error messages.
 
 use ottla_runtime::listeners::{Listener, Listeners, read};
 use ottla_server::arguments::Serve;
@@ -36,7 +36,7 @@ fn told(listeners: &Listeners) -> Vec<String> {
 }
 
 #[test]
-fn without_a_word_it_is_the_local_port_of_kafka() {
+fn default_listener_is_localhost_9092() {
     let listeners = of("", &[]).unwrap();
     assert_eq!(told(&listeners), ["PLAINTEXT://127.0.0.1:9092>"]);
     assert_eq!(
@@ -64,14 +64,14 @@ fn kafkas_single_node_file_serves_one_listener_and_records_the_other() {
 }
 
 #[test]
-fn clients_of_another_port_are_not_sent_to_the_one_in_the_file() {
+fn replaced_listener_does_not_advertise_the_files_address() {
     let file = "listeners=PLAINTEXT://:9092,IN://:9094\ninter.broker.listener.name=IN\n\
         advertised.listeners=PLAINTEXT://localhost:9092,IN://in:9094\n\
         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,IN:PLAINTEXT\n";
     let with = |flag: &str| of(file, &[flag]).map(|listeners| told(&listeners));
     let second = with("listen 127.0.0.1:9192").unwrap();
     assert_eq!(second, ["PLAINTEXT://127.0.0.1:9192>"]);
-    // The same port at every interface: what was advertised for it still leads there.
+    // The same port on all interfaces, so the advertised address still reaches it.
     let same = with("listen 0.0.0.0:9092").unwrap();
     assert_eq!(same, ["PLAINTEXT://0.0.0.0:9092>localhost:9092"]);
     let why = with("listen 0.0.0.0:9192").unwrap_err();
@@ -79,7 +79,7 @@ fn clients_of_another_port_are_not_sent_to_the_one_in_the_file() {
 }
 
 #[test]
-fn several_listeners_and_what_is_advertised_for_them() {
+fn each_listener_gets_its_advertised_address() {
     let listeners = of(
         "",
         &[
@@ -105,7 +105,7 @@ fn several_listeners_and_what_is_advertised_for_them() {
 }
 
 #[test]
-fn another_protocol_is_noticed_only_where_it_is_used() {
+fn unused_security_protocols_are_ignored() {
     let file = "listeners=IN://a:1,OUT://b:2\nlistener.security.protocol.map=IN:PLAINTEXT,OUT:SASL_SSL,X:SSL\n";
     let secured = of(file, &[]).unwrap().secured;
     assert_eq!(secured.len(), 1);
@@ -124,7 +124,7 @@ fn another_protocol_is_noticed_only_where_it_is_used() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_place() {
+fn invalid_listeners_are_reported_with_their_source() {
     for (file, flags, needles) in [
         (
             "listeners=:9092",

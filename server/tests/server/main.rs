@@ -1,20 +1,21 @@
-//! The binary, and brokers without it: started, spoken to by raw bytes, stopped. What clients and tools of others see is asked in `tests/`.
+//! Tests of the binary and of in-process brokers over raw sockets. Tests with third-party clients
+//! are in `tests/`.
 
 mod check;
+mod cleanup_crash_points;
 mod client;
 mod command_line;
 mod configuration;
-mod damage;
+mod corruption;
+mod crash_points;
 mod docs;
 mod dump;
 mod durability;
 mod embedded;
-mod every_call;
 mod golden;
-mod hardship;
 mod listeners;
+mod many_brokers;
 mod node;
 mod process;
+mod resource_limits;
 mod supervisor;
-mod twenty;
-mod upkeep;

@@ -1,4 +1,4 @@
-//! One node as a process: what it prints, how it stops, whom it keeps out.
+//! One node as a process: its output, its shutdown and its directory lock.
 
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -23,7 +23,7 @@ fn in_memory(dir: &TempDir) -> Node {
 }
 
 #[test]
-fn it_answers_and_stops_on_a_signal() {
+fn node_responds_and_stops_on_a_signal() {
     for signal in [
         Signal::TERM,
         Signal::INT,
@@ -50,7 +50,7 @@ fn it_answers_and_stops_on_a_signal() {
 }
 
 #[test]
-fn who_began_it_with_nohup_may_close_the_terminal() {
+fn sighup_stays_ignored_under_nohup() {
     let dir = TempDir::new().unwrap();
     let serve = [
         "serve",
@@ -95,7 +95,7 @@ fn a_directory_is_formatted_once_and_starts_again() {
 }
 
 #[test]
-fn a_second_one_is_told_who_holds_the_directory() {
+fn second_node_reports_the_owner_of_the_lock() {
     let dir = TempDir::new().unwrap();
     let arguments = ["serve", "--data-dir", "d", "--listen", "127.0.0.1:0"];
     let node = Node::start(ottla(dir.path(), &arguments), 1);
@@ -113,7 +113,7 @@ fn a_second_one_is_told_who_holds_the_directory() {
 }
 
 #[test]
-fn a_taken_port_is_named() {
+fn port_in_use_is_reported() {
     let dir = TempDir::new().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
@@ -128,7 +128,7 @@ fn a_taken_port_is_named() {
 }
 
 #[test]
-fn a_directory_of_something_else_is_left_alone() {
+fn unrelated_directory_is_not_modified() {
     let dir = TempDir::new().unwrap();
     std::fs::write(dir.path().join("thesis.txt"), "words").unwrap();
     let (code, output, errors) = run(
@@ -144,7 +144,7 @@ fn a_directory_of_something_else_is_left_alone() {
 }
 
 #[test]
-fn several_listeners_and_what_they_advertise() {
+fn each_listener_advertises_its_address() {
     let dir = TempDir::new().unwrap();
     let listen = [
         "serve",
@@ -169,7 +169,7 @@ fn several_listeners_and_what_they_advertise() {
 }
 
 #[test]
-fn flags_win_over_the_environment_and_that_over_the_file() {
+fn flags_override_the_environment_which_overrides_the_file() {
     let dir = TempDir::new().unwrap();
     std::fs::write(
         dir.path().join("c.toml"),
@@ -200,7 +200,7 @@ fn flags_win_over_the_environment_and_that_over_the_file() {
 }
 
 #[test]
-fn its_health_and_metrics_are_pages() {
+fn health_and_metrics_endpoints_respond() {
     let dir = TempDir::new().unwrap();
     let arguments = [
         "serve",
@@ -232,7 +232,7 @@ fn its_health_and_metrics_are_pages() {
 }
 
 #[test]
-fn warnings_are_logged_and_quiet_is_quiet() {
+fn log_level_controls_warnings() {
     let dir = TempDir::new().unwrap();
     let arguments = [
         "serve",
@@ -258,7 +258,7 @@ fn warnings_are_logged_and_quiet_is_quiet() {
 }
 
 #[test]
-fn a_directory_with_acls_is_served_only_when_protection_is_given_up() {
+fn directory_with_acls_is_served_only_with_security_disabled() {
     let dir = unpacked("clean");
     let arguments = ["serve", "--data-dir", ".", "--listen", "127.0.0.1:0"];
     let (code, output, errors) = run(dir.path(), &arguments);

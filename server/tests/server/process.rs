@@ -1,4 +1,4 @@
-//! The binary as a process of its own. In: arguments and variables. Out: what it prints, its exit code, a socket to it.
+//! Runs the binary as a child process.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A bound on waiting, never a pace.
+/// A timeout. No test relies on it for pacing.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The binary with arguments, in a directory of its own, without anything from outside that would configure it.
+/// A command for the binary in its own directory, without inherited configuration variables.
 pub fn ottla(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     for (name, _) in std::env::vars_os() {
@@ -57,7 +57,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts one and waits until it says where it listens, `listeners` times.
+    /// Starts a node and waits for `listeners` lines that report a listening address.
     pub fn start(mut command: Command, listeners: usize) -> Node {
         let mut child = command.spawn().expect("the binary starts");
         let lines = lines_of(child.stdout.take().expect("its output is a pipe"));
@@ -138,7 +138,7 @@ fn lines_of(output: ChildStdout) -> Receiver<String> {
     take
 }
 
-/// Asks ApiVersions, version 0, by its bytes: the api keys it answers with.
+/// Sends a raw ApiVersions v0 request and returns the API keys of the response.
 pub fn api_keys(address: &str) -> Vec<i16> {
     let mut stream = connect(address);
     // Key 18, version 0, correlation 7, no client id.

@@ -1,4 +1,5 @@
-//! Signals at the door of a node that does not stop. They end a process, so this one starts itself once more.
+//! Sends signals to the supervisor of a node that never stops. They end the process, so the test
+//! reruns itself as a child.
 
 use std::env;
 use std::io::{BufRead, BufReader};
@@ -15,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const ALONE: &str = "OTTLA_TEST_ALONE";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Hears that it shall stop, and does not.
+/// A node that ignores stop requests.
 struct Deaf;
 
 impl NodeControl for Deaf {
@@ -33,7 +34,7 @@ impl NodeControl for Deaf {
 }
 
 #[test]
-fn a_second_ctrl_c_ends_at_once_and_a_second_sigterm_does_not() {
+fn second_ctrl_c_exits_immediately_but_second_sigterm_does_not() {
     if env::var_os(ALONE).is_some() {
         let setup = SupervisorSetup::prepare(None).expect("signals");
         let _door = setup.start(Arc::new(Deaf)).expect("a thread");
@@ -45,7 +46,7 @@ fn a_second_ctrl_c_ends_at_once_and_a_second_sigterm_does_not() {
     let mut alone = Command::new(env::current_exe().expect("a test has a binary"));
     alone.args([
         "--exact",
-        "door::a_second_ctrl_c_ends_at_once_and_a_second_sigterm_does_not",
+        "supervisor::second_ctrl_c_exits_immediately_but_second_sigterm_does_not",
         "--nocapture",
     ]);
     let mut child = alone
@@ -59,7 +60,7 @@ fn a_second_ctrl_c_ends_at_once_and_a_second_sigterm_does_not() {
     assert!(lines.any(|line| line.ends_with("open")));
     signal(&child, Signal::TERM);
     assert_eq!(lines.next().as_deref(), Some("asked to stop"));
-    // Again and again, as supervisors and people do: only what is said by hand ends it.
+    // Repeat the signal, as service managers and people do. Only a keyboard signal forces an exit.
     let start = Instant::now();
     while start.elapsed() < Duration::from_millis(500) {
         signal(&child, Signal::TERM);

@@ -1,4 +1,4 @@
-//! A client that says what it is told to, and waits for the answer.
+//! A minimal blocking client that sends exactly the given requests.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, EncodeError, Reader, ResponseHeader, Writer};
 
-/// Of every request here.
+/// The version of every request.
 pub const VERSION: i16 = 3;
 
 /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR: ask again.
@@ -45,7 +45,7 @@ impl Client {
         self.stream.write_all(&bytes).expect("it is read");
     }
 
-    /// The next answer's body; none when the connection has ended.
+    /// The body of the next response, or `None` if the connection is closed.
     pub fn receive(&mut self, key: ApiKey) -> Option<Vec<u8>> {
         let mut length = [0; 4];
         match self
@@ -64,7 +64,7 @@ impl Client {
         Some(frame[reader.position()..].to_vec())
     }
 
-    /// The error code of an answer to ListGroups.
+    /// The error code of a ListGroups response.
     pub fn list(&mut self) -> Option<i16> {
         self.send(ApiKey::ListGroups, |w| {
             ListGroupsRequest::default().encode(w, VERSION)
@@ -172,7 +172,7 @@ impl Client {
         self.stream.write_all(&bytes).expect("it is sent");
     }
 
-    /// The error code of an answer to a heartbeat.
+    /// The error code of a Heartbeat response.
     pub fn heartbeat(&mut self, group: &str, (member, generation): &(String, i32)) -> i16 {
         let request = HeartbeatRequest {
             group_id: group.into(),

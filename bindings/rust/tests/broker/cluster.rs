@@ -1,4 +1,4 @@
-//! Several nodes in one process: what was acknowledged outlives any one of them, and a cut between them.
+//! An embedded cluster: acknowledged records survive the loss of any node and network partitions.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn values(broker: &Broker) -> Vec<String> {
 }
 
 #[test]
-fn a_cluster_goes_on_without_any_one_node() -> Result<(), Error> {
+fn cluster_survives_the_loss_of_any_node() -> Result<(), Error> {
     let cluster = three().start()?;
     assert_eq!(cluster.bootstrap().split(',').count(), 3);
     let mut sent = Vec::new();
@@ -39,7 +39,7 @@ fn a_cluster_goes_on_without_any_one_node() -> Result<(), Error> {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_is_replaced_and_comes_back() -> Result<(), Error> {
+fn isolated_leader_is_replaced_and_rejoins() -> Result<(), Error> {
     let cluster = three().start()?;
     cluster.produce("letters", "before")?;
     let old = cluster.isolate_leader("letters", 0)?;
@@ -47,7 +47,7 @@ fn a_leader_that_is_cut_off_is_replaced_and_comes_back() -> Result<(), Error> {
     assert_ne!(new, old);
     cluster.produce("letters", "meanwhile")?;
     cluster.heal()?;
-    // Nobody is left who could do without it.
+    // The remaining nodes cannot form a majority without it.
     cluster.start_node(old)?;
     cluster.stop_node(new)?;
     cluster.produce("letters", "afterwards")?;
@@ -73,7 +73,7 @@ fn a_majority_is_needed() -> Result<(), Error> {
 }
 
 #[test]
-fn nodes_find_one_another_again_in_their_directory() -> Result<(), Error> {
+fn cluster_restarts_from_its_directory() -> Result<(), Error> {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("data");
     for sent in [vec![], vec!["1"], vec!["1", "2"]] {
@@ -114,7 +114,7 @@ fn time_passes_for_all_nodes() -> Result<(), Error> {
 }
 
 #[test]
-fn topics_are_made_whoever_is_gone() -> Result<(), Error> {
+fn topics_can_be_created_with_any_node_down() -> Result<(), Error> {
     let cluster = three().start()?;
     for node in 1..=3 {
         cluster.crash_node(node)?;
@@ -147,7 +147,7 @@ fn a_reset_heals_and_empties_a_cluster() -> Result<(), Error> {
 }
 
 #[test]
-fn what_several_nodes_cannot_be_is_a_sentence() -> Result<(), Error> {
+fn invalid_cluster_options_are_rejected() -> Result<(), Error> {
     for (builder, said) in [
         (Broker::builder().nodes(0), "nodes must be at least 1"),
         (three().nodes(10), "nodes must be between 1 and 9"),

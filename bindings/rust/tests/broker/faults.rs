@@ -10,7 +10,7 @@ use ottla_protocol::messages::ListGroupsRequest;
 use crate::client::{Client, VERSION};
 
 #[test]
-fn requests_are_refused_as_often_as_said() {
+fn requests_are_rejected_the_given_number_of_times() {
     let broker = Broker::builder()
         .topic("orders", 1)
         .start()
@@ -45,7 +45,7 @@ fn requests_are_refused_as_often_as_said() {
 }
 
 #[test]
-fn names_that_are_none_are_a_sentence() {
+fn unknown_api_and_error_names_are_rejected() {
     let broker = Broker::new().expect("it starts");
     let api = broker
         .refuse("Prodoce", "NONE", Requests::all())
@@ -64,7 +64,7 @@ fn names_that_are_none_are_a_sentence() {
 }
 
 #[test]
-fn an_answer_is_lost_or_late() {
+fn response_can_be_dropped_or_delayed() {
     let broker = Broker::new().expect("it starts");
     broker
         .lose_answer("ListGroups", Requests::next(1))
@@ -105,7 +105,7 @@ fn a_client_is_disconnected() {
 }
 
 #[test]
-fn a_paused_broker_answers_nobody_until_it_goes_on() {
+fn paused_broker_responds_only_after_resume() {
     let broker = Broker::new().expect("it starts");
     let mut client = Client::connect(&broker);
     broker.pause().expect("it stands still");
@@ -138,7 +138,7 @@ fn a_paused_broker_answers_nobody_until_it_goes_on() {
 }
 
 #[test]
-fn a_full_disk_takes_no_records_and_can_be_emptied() {
+fn full_disk_rejects_records_until_healed() {
     let directory = tempfile::tempdir().expect("a directory");
     for builder in [
         Broker::builder(),
@@ -162,7 +162,7 @@ fn a_full_disk_takes_no_records_and_can_be_emptied() {
 }
 
 #[test]
-fn a_slow_disk_is_waited_for() {
+fn slow_disk_delays_acknowledgements() {
     let directory = tempfile::tempdir().expect("a directory");
     for builder in [
         Broker::builder(),

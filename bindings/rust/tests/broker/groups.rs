@@ -20,7 +20,7 @@ fn committed(offset: i64, lag: i64) -> Vec<Committed> {
 }
 
 #[test]
-fn a_group_is_seen_and_a_session_ends() {
+fn group_is_described_and_its_member_expires() {
     let broker = Broker::builder()
         .topic("orders", 1)
         .start()
@@ -50,7 +50,7 @@ fn a_group_is_seen_and_a_session_ends() {
 }
 
 #[test]
-fn time_passes_for_what_is_stored_and_not_for_who_is_there() {
+fn advance_expires_data_but_not_members() {
     let directory = tempfile::tempdir().expect("a directory");
     for builder in [
         Broker::builder(),
@@ -85,7 +85,7 @@ fn time_passes_for_what_is_stored_and_not_for_who_is_there() {
 }
 
 #[test]
-fn a_reset_leaves_the_first_topics_and_every_connection() {
+fn reset_keeps_declared_topics_and_connections() {
     let broker = Broker::builder()
         .topic("orders", 2)
         .start()

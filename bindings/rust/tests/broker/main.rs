@@ -1,10 +1,10 @@
-//! The broker that a program holds, from outside: by its methods, and as clients meet it.
+//! Tests the embedded broker through its public API and through client connections.
 
 mod client;
 mod cluster;
 mod faults;
 mod fixtures;
 mod groups;
-mod life;
+mod lifecycle;
 mod scenarios;
 mod topics;

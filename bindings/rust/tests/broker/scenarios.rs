@@ -9,7 +9,7 @@ use ottla::{Broker, Error, Group, Message, Record, Requests, Wait};
 use serde_json::{Map, Value, json};
 
 #[test]
-fn every_scenario_holds() {
+fn every_scenario_passes() {
     let file: Value = serde_json::from_str(include_str!("../../../scenarios.json")).expect("JSON");
     for scenario in file["scenarios"].as_array().expect("scenarios") {
         let name = scenario["name"].as_str().expect("a name");
@@ -71,7 +71,7 @@ fn check(at: &str, step: &Value, result: Result<Value, Error>) {
     }
 }
 
-/// Whether a value is the expected one, as far as that says something.
+/// Whether a value matches the fields that the expected value specifies.
 fn holds(expected: &Value, value: &Value) -> bool {
     match (expected, value) {
         (Value::Object(expected), Value::Object(value)) => expected
@@ -234,7 +234,7 @@ fn perform_for_tests(broker: &Broker, step: &Step<'_>) -> Option<Result<Value, E
     Some(done.map(|()| Value::Null))
 }
 
-/// What is about some nodes of a cluster, or who leads.
+/// The steps that concern single nodes or partition leaders.
 fn perform_on_nodes(broker: &Broker, step: &Step<'_>) -> Option<Result<Value, Error>> {
     let number = |name: &str| step.number(name).map(|number| number as i32);
     let partition = || {
@@ -320,7 +320,7 @@ fn send(stream: &mut TcpStream, request: &str) {
         .expect("it is read");
 }
 
-/// Reads one answer, in hexadecimal; null: the connection has ended.
+/// Reads one response as hexadecimal, or null if the connection is closed.
 fn hear(stream: &mut TcpStream) -> Value {
     let mut length = [0; 4];
     match stream.read_exact(&mut length).map_err(|error| error.kind()) {

@@ -1,4 +1,4 @@
-//! What a program sees and writes without a client.
+//! Producing and reading records without a client.
 
 use ottla::{Broker, Message, Partition, Record, RecordState};
 
@@ -77,7 +77,7 @@ fn many_records_are_read_a_page_at_a_time() {
 }
 
 #[test]
-fn what_is_not_there_has_kafkas_name() {
+fn missing_topic_has_kafkas_error_code() {
     let broker = Broker::builder()
         .set("auto.create.topics.enable", "false")
         .start()

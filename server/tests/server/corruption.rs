@@ -1,18 +1,19 @@
-//! What becomes of damage: copies of real directories, Apache Kafka's and ours, stopped and killed, are harmed in one place each, and a broker is
-//! started on them. The tables say what is served then. Whatever they say: no other partition may change, no whole batch before the damage may be
-//! missing, and what is refused is refused in one sentence that names it.
+//! Starts a broker on copies of real Kafka and Ottla directories, each corrupted in one place. The
+//! directories were left by a clean shutdown or by a kill. The tables give the expected outcome. In
+//! every case, other partitions are unchanged, no intact batch before the corruption is missing,
+//! and a rejection has one message that names the cause.
 //!
-//! | letter | what becomes of it |
+//! | Letter | Outcome |
 //! |---|---|
-//! | `s` | all is served, as if nothing had happened |
-//! | `x` | all is served but the batch that was harmed, which its checksum tells the reader |
-//! | `X` | all is served but what lies in that file, from the harm on |
-//! | `b` | all is served, and the log begins elsewhere: with the next segment, or with what had been deleted |
-//! | `c` | the log ends before the damage: a crash may have left that |
-//! | `a` | the directory is said to be another topic's, and put aside |
-//! | `r` | the partition is refused, the others are served |
-//! | `n` | the node does not serve |
-//! | `-` | there is no such file |
+//! | `s` | everything is served |
+//! | `x` | everything is served, but the corrupt batch fails the consumer's CRC check |
+//! | `X` | everything is served except the rest of the corrupt file |
+//! | `b` | the log start offset moves, to the next segment or back to deleted records |
+//! | `c` | the log is truncated before the corruption, which a crash could have caused |
+//! | `a` | the directory belongs to another topic id and becomes stray |
+//! | `r` | the partition is offline, and the others are served |
+//! | `n` | the node does not start |
+//! | `-` | the file does not exist |
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,10 +31,10 @@ use tempfile::TempDir;
 use crate::client::{Client, Place};
 use crate::embedded::{Embedded, PATIENCE, ROOT};
 
-/// Of a partition: where it starts, and its batches; or an error code.
+/// A partition's log start offset and batches, or an error code.
 type Served = Result<(i64, Vec<Bytes>), i16>;
 
-/// What a broker says of a directory.
+/// What a broker serves from a directory.
 struct FromMachine {
     /// Why it does not serve, if it does not.
     refused: Option<String>,
@@ -42,7 +43,7 @@ struct FromMachine {
 }
 
 fn directory() -> TempDir {
-    // Real files, but where a sync costs nothing: what is durable is not asked here.
+    // Use real files on a file system with cheap syncs, because this does not test durability.
     let memory = Path::new("/dev/shm");
     let made = if memory.is_dir() {
         TempDir::new_in(memory)
@@ -56,7 +57,7 @@ fn write(files: &Files, dir: &Path) {
     for (path, bytes) in files {
         let path = dir.join(path);
         fs::create_dir_all(path.parent().expect("below the directory")).expect("made");
-        // What Kafka sets aside for indexes stays a hole.
+        // Keep Kafka's preallocated indexes sparse.
         let used = bytes
             .iter()
             .rposition(|byte| *byte != 0)
@@ -70,7 +71,8 @@ fn write(files: &Files, dir: &Path) {
     }
 }
 
-/// All batches that can be had of a partition: where nothing can be read, what follows by `known` is tried.
+/// All readable batches of a partition. After a failed read, it continues at the next batch in
+/// `known`.
 fn read(client: &mut Client, place: &Place, known: &[i64]) -> Served {
     let start = client.list_offset(place, -2)?;
     let (mut from, mut batches) = (start, Vec::new());
@@ -123,7 +125,7 @@ fn say(host: &Host, files: &Files, known: &BTreeMap<Place, Vec<i64>>) -> FromMac
     said
 }
 
-/// Which directories there are: whose, and how they were left.
+/// The test directories: which broker wrote each, and how it stopped.
 const DIRECTORIES: [&str; 4] = [
     "kafka stopped",
     "kafka killed",
@@ -131,7 +133,7 @@ const DIRECTORIES: [&str; 4] = [
     "ours killed",
 ];
 
-/// Files below a directory of ours, whoever uses it.
+/// The files of an Ottla directory, which may be in use.
 fn contents(dir: &Path, below: &str, files: &mut Files) {
     for entry in fs::read_dir(dir).expect("a directory") {
         let path = entry.expect("an entry").path();
@@ -145,7 +147,8 @@ fn contents(dir: &Path, below: &str, files: &mut Files) {
     }
 }
 
-/// A directory that we made: small segments, a compacted topic, a trimmed one. As it is while it is in use, and after a clean stop.
+/// An Ottla directory with small segments, a compacted topic and a trimmed topic, both while in use
+/// and after a clean shutdown.
 fn ours(host: &Host) -> [Files; 2] {
     let dir = directory();
     let real = RealFiles::open("damage", vec![(ROOT, dir.path().into())]).expect("a directory");
@@ -194,7 +197,8 @@ fn ours(host: &Host) -> [Files; 2] {
     }
     let mut killed = Files::new();
     contents(dir.path(), "", &mut killed);
-    // What came later lies above the recovery point of a killed one, however long it took to write.
+    // Later records must be above the killed node's recovery point, however long they took to
+    // write.
     let name = point.file_name().and_then(|name| name.to_str());
     killed.insert(name.expect("text").to_owned(), durable.into_bytes());
     broker.stop();
@@ -203,7 +207,7 @@ fn ours(host: &Host) -> [Files; 2] {
     [stopped, killed]
 }
 
-/// Waits for something that comes.
+/// Waits for a condition.
 pub fn wait_until(mut there: impl FnMut() -> bool) {
     let began = Instant::now();
     while !there() {
@@ -212,7 +216,7 @@ pub fn wait_until(mut there: impl FnMut() -> bool) {
     }
 }
 
-/// A directory, and what is served of it when nothing was done to it.
+/// A directory, and what a broker serves from it without corruption.
 struct Whole {
     files: Files,
     served: BTreeMap<Place, Served>,
@@ -242,20 +246,20 @@ fn directories(host: &Host) -> [Whole; 4] {
     [recorded("clean"), recorded("crashed"), stopped, killed].map(|files| Whole::of(host, files))
 }
 
-/// What is done to a file.
+/// A corruption of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Harm {
-    /// A bit of the byte at this place is another.
+    /// Flips a bit of the byte at this position.
     Flip(usize),
-    /// Only so many bytes are left.
+    /// Truncates the file to this length.
     Keep(usize),
     Missing,
     Zeros,
-    /// It is somebody else's.
+    /// Replaces it with a file of another partition or node.
     Foreign,
 }
 
-/// What is done to each file, in the order of the letters.
+/// The corruptions applied to each file, in the order of the letters.
 fn harms(bytes: &[u8]) -> [Harm; 6] {
     [
         Harm::Flip(bytes.len() / 2),
@@ -267,7 +271,7 @@ fn harms(bytes: &[u8]) -> [Harm; 6] {
     ]
 }
 
-/// Files whose harm costs nothing: what they say is said elsewhere, too.
+/// Files whose contents can be rebuilt, so that corrupting them loses nothing.
 const OF_NO_CONSEQUENCE: &[&str] = &[
     ".kafka_cleanshutdown",
     "__cluster_metadata-0/last.checkpoint",
@@ -289,7 +293,8 @@ const OF_NO_CONSEQUENCE: &[&str] = &[
     "txn-0/first.txnindex",
 ];
 
-/// The others: a bit flipped in the middle, a byte cut off, empty, missing, zeros, somebody else's; in the four directories.
+/// The outcomes for the other files in the four directories, after a flipped bit, a missing last
+/// byte, emptying, removal, zeroing and replacement.
 const TABLE: &[(&str, [&str; 4])] = &[
     (
         "__cluster_metadata-0/last.log",
@@ -321,10 +326,11 @@ const TABLE: &[(&str, [&str; 4])] = &[
 /// Bits of the header of the active segment's last batch: base offset, length, leader epoch, magic, checksum, attributes, last offset delta,
 /// newest timestamp, count of records.
 const HEADER: [usize; 9] = [5, 10, 14, 16, 19, 22, 25, 40, 60];
-/// After a stop, after a kill. No checksum covers offsets and epochs, nor length and magic; but where it fits says what those were.
+/// The outcomes after a clean shutdown and after a kill. The CRC covers neither offsets and epochs
+/// nor the length and magic byte, but it can confirm a repair of the last two.
 const OF_A_HEADER: [&str; 2] = ["xsxsrrrrr", "xsxsccccc"];
 
-/// `last.log` as it is called in this directory.
+/// Resolves `last.log` to the active segment's name.
 fn spelled(files: &Files, name: &str) -> Option<String> {
     let (dir, file) = name.rsplit_once('/').unwrap_or(("", name));
     let Some((which, suffix)) = file
@@ -368,7 +374,7 @@ impl Harm {
     }
 }
 
-/// How many batches of a partition lie whole before the harm.
+/// The number of intact batches before the corruption.
 fn before(whole: &Whole, path: &str, harm: Harm) -> usize {
     let Some((dir, _)) = path.split_once('/').filter(|_| path.ends_with(".log")) else {
         return 0;
@@ -393,7 +399,7 @@ fn before(whole: &Whole, path: &str, harm: Harm) -> usize {
     count
 }
 
-/// What became of a directory with one harm, as a letter of the table.
+/// The outcome of one corruption, as a letter of the table.
 fn outcome(whole: &Whole, said: &FromMachine, path: &str, harm: Harm) -> char {
     let case = format!("{path} {harm:?}: {}", said.notes);
     if let Some(why) = &said.refused {
@@ -472,17 +478,17 @@ fn positions(bytes: &[u8]) -> Vec<usize> {
     positions
 }
 
-/// How many of the bytes at which a last batch can end are tried for every change.
+/// How many truncation points of the last batch a normal test run tries.
 const TORN: usize = 12;
 
-/// The last batch of a segment, cut off at some of its bytes.
+/// Truncates a segment's last batch at several positions.
 fn cut_off(starts: &[usize]) -> Vec<Harm> {
     let (from, to) = (starts[starts.len() - 2] + 1, starts[starts.len() - 1]);
     let some = sample(to - from, TORN).into_iter();
     some.map(|nth| Harm::Keep(from + nth)).collect()
 }
 
-/// Two of the directories by both tables, and with torn last batches.
+/// Checks two directories against both tables, and with torn last batches.
 fn judge(which: [usize; 2]) {
     let host = Host::start("damage").expect("a thread");
     let all = directories(&host);
@@ -528,7 +534,7 @@ fn judge(which: [usize; 2]) {
             "ssssss",
             "{directory}: lengths and magics in the metadata"
         );
-        // Of ours the recovery points say how far it had been durable.
+        // In Ottla's directories, the recovery points show what was durable.
         let expected = if directory == "kafka killed" {
             "s"
         } else {
@@ -543,11 +549,11 @@ fn judge(which: [usize; 2]) {
 }
 
 #[test]
-fn what_becomes_of_a_directory_of_kafkas() {
+fn corrupt_kafka_directory_has_the_documented_outcome() {
     judge([0, 1]);
 }
 
 #[test]
-fn what_becomes_of_a_directory_of_ours() {
+fn corrupt_ottla_directory_has_the_documented_outcome() {
     judge([2, 3]);
 }

@@ -1,11 +1,11 @@
-//! A broker's life: start, stop, crash, power cut, and what each leaves.
+//! A broker's lifecycle: start, stop, crash and power cut, and the data that survives each.
 
 use std::net::{TcpListener, TcpStream};
 
 use ottla::{Broker, Builder, Error, ErrorKind, Level, Record};
 
 #[test]
-fn a_port_is_kept_and_clients_are_refused_meanwhile() {
+fn stopped_broker_keeps_its_port_and_refuses_connections() {
     let broker = Broker::new().expect("it starts");
     let at = broker.bootstrap().to_owned();
     let reaches = || TcpStream::connect(&at).is_ok();
@@ -32,7 +32,7 @@ fn values(broker: &Broker) -> Vec<String> {
 type End = fn(&Broker) -> Result<(), Error>;
 
 #[test]
-fn what_was_acknowledged_is_there_after_every_end() {
+fn acknowledged_records_survive_every_kind_of_stop() {
     let directory = tempfile::tempdir().expect("a directory");
     for builder in [
         Broker::builder(),
@@ -64,7 +64,7 @@ fn what_was_acknowledged_is_there_after_every_end() {
 }
 
 #[test]
-fn a_power_cut_takes_what_was_not_synced() {
+fn power_cut_loses_unsynced_data() {
     let broker = Broker::builder()
         .set("log.flush.on.ack", "false")
         .topic("letters", 1)
@@ -85,7 +85,7 @@ fn a_power_cut_takes_what_was_not_synced() {
 }
 
 #[test]
-fn wrong_settings_are_a_sentence() {
+fn invalid_settings_are_rejected() {
     let wrong = |builder: Builder| builder.start().err().expect("it cannot be had").to_string();
     let key = wrong(Broker::builder().set("log.retention.msec", "1"));
     assert!(
@@ -99,11 +99,11 @@ fn wrong_settings_are_a_sentence() {
     );
     let first = Broker::new().expect("it starts");
     let taken = wrong(Broker::builder().listen(first.bootstrap()));
-    assert!(taken.contains("another program does"), "{taken}");
+    assert!(taken.contains("address already in use"), "{taken}");
 }
 
 #[test]
-fn log_lines_come_and_a_sink_that_panics_harms_nobody() {
+fn log_callback_receives_lines_and_may_panic() {
     let (send, lines) = std::sync::mpsc::channel();
     let broker = Broker::builder()
         .set("max.connections", "1")

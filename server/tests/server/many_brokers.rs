@@ -1,5 +1,5 @@
-//! Twenty brokers in one process, as an embedder would have them: on one host's thread, each with listener and directory of its own. Nothing
-//! of them may be left: no thread, descriptor or port; and nothing process-wide is touched while they live.
+//! Runs twenty brokers on one host thread, each with its own listener and directory. They must not
+//! change process-wide state or leak a thread, descriptor or port.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -26,10 +26,11 @@ const TWENTY: u8 = 20;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
-fn twenty_brokers_in_one_process_start_and_stop_without_a_trace() {
+fn twenty_brokers_in_one_process_leak_nothing() {
     if env::var_os(ALONE).is_none() {
-        // Threads and descriptors of other tests would be counted, too: once more, in a process of its own.
-        let name = "twenty::twenty_brokers_in_one_process_start_and_stop_without_a_trace";
+        // Other tests' threads and descriptors would be counted too, so rerun in a separate
+        // process.
+        let name = "many_brokers::twenty_brokers_in_one_process_leak_nothing";
         let this = env::current_exe().expect("a test has a binary");
         let mut alone = Command::new(this);
         let output = alone
@@ -46,7 +47,7 @@ fn twenty_brokers_in_one_process_start_and_stop_without_a_trace() {
         return;
     }
     let dir = TempDir::new().expect("a directory");
-    // The first life makes whatever the process itself keeps (the allocator's arenas, standard handles).
+    // The first run creates what the process keeps anyway, such as allocator arenas.
     drop(live(&dir, 0..1));
     let before = Trace::now();
     let ports = live(&dir, 1..1 + TWENTY);
@@ -69,11 +70,11 @@ fn twenty_brokers_in_one_process_start_and_stop_without_a_trace() {
     }
 }
 
-/// What a process has, by name.
+/// The resources of a process, by name.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Trace {
     threads: BTreeSet<String>,
-    /// Each with what it leads to.
+    /// Each descriptor with its target.
     descriptors: BTreeSet<String>,
     signals: BTreeSet<String>,
 }
@@ -94,7 +95,7 @@ impl Trace {
             threads: names("/proc/self/task")
                 .map(|path| path.display().to_string())
                 .collect(),
-            // The one that lists them has gone when it is asked.
+            // The descriptor that lists the directory is closed by now.
             descriptors: names("/proc/self/fd")
                 .filter_map(|path| {
                     let target = fs::read_link(&path).ok()?;
@@ -105,7 +106,7 @@ impl Trace {
         }
     }
 
-    /// What it has and `before` had not.
+    /// The resources that `before` did not have.
     fn beside(self, before: &Trace) -> Trace {
         Trace {
             threads: &self.threads - &before.threads,
@@ -115,7 +116,7 @@ impl Trace {
     }
 }
 
-/// Starts brokers, speaks to each, stops each; where they listened.
+/// Starts brokers, sends a request to each and stops them. Returns their addresses.
 fn live(dir: &TempDir, numbers: Range<u8>) -> BTreeSet<SocketAddr> {
     let host = Host::start("twenty").expect("a thread");
     let running: Vec<(SocketAddr, Handle<Broker>)> =

@@ -1,5 +1,5 @@
-//! Directories that may not be written, and too few descriptors: said in one sentence, nothing is changed; and what was short heals when it is
-//! there again.
+//! Read-only directories and too few file descriptors: the node reports the problem, changes
+//! nothing, and recovers when the resource is available again.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -14,18 +14,18 @@ use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::damage::wait_until;
+use crate::corruption::wait_until;
 use crate::golden::unpacked;
 use crate::process::{Node, ended, ottla};
 
-/// Whom permissions concern.
+/// An unprivileged user, to whom permissions apply.
 const NOBODY: u32 = 65_534;
 
-/// All below a directory may be read, and written only if so.
+/// Makes a directory tree readable, and optionally writable.
 fn permit(path: &Path, written: bool) {
     let dir = path.is_dir();
     if dir {
-        // To look into it, first.
+        // The directory must be accessible before it can be listed.
         fs::set_permissions(path, Permissions::from_mode(0o755)).expect("ours");
         for entry in fs::read_dir(path).expect("a directory") {
             permit(&entry.expect("an entry").path(), written);
@@ -43,7 +43,7 @@ fn permit(path: &Path, written: bool) {
     fs::set_permissions(path, Permissions::from_mode(mode)).expect("ours");
 }
 
-/// The binary where anybody may run it: root may write everything, so it is run as somebody else.
+/// Root ignores permissions, so this runs a copy of the binary as another user.
 fn as_nobody(dir: &Path, arguments: &[&str]) -> Command {
     let ours = ottla(dir, arguments);
     if !geteuid().is_root() {
@@ -77,7 +77,7 @@ const SERVE: [&str; 7] = [
 ];
 
 #[test]
-fn a_directory_that_may_not_be_written_is_named() {
+fn read_only_directory_is_reported() {
     for (locked, code, needle) in [
         ("", 2, "data directory data: Permission denied"),
         (
@@ -104,7 +104,7 @@ fn a_directory_that_may_not_be_written_is_named() {
         assert!(said[0].contains(needle), "{locked}: {errors}");
         let after = crate::check::contents(&data.join("rolled-0"));
         assert_eq!(before, after, "{locked}: its records are as they were");
-        // And when it may be written again, all is there.
+        // Once it is writable again, all data is served.
         let node = Node::start(as_nobody(dir.path(), &SERVE), 1);
         let address = node.said("listening on ")[0].parse().expect("an address");
         let place = ("rolled".to_owned(), 0);
@@ -114,7 +114,7 @@ fn a_directory_that_may_not_be_written_is_named() {
 }
 
 #[test]
-fn a_node_goes_on_without_a_log_directory_that_may_not_be_written() {
+fn node_runs_without_a_read_only_log_directory() {
     let dir = TempDir::new().expect("a directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("ours");
     for name in ["one", "two"] {
@@ -145,7 +145,7 @@ fn a_node_goes_on_without_a_log_directory_that_may_not_be_written() {
     life(true);
 }
 
-/// The end of a partition, asked until somebody knows it.
+/// A partition's end offset. Retries until the leader responds.
 fn until_served(client: &mut Client, place: &(String, i32)) -> i64 {
     for _ in 0..1_000 {
         if let Ok(end) = client.list_offset(place, -1) {
@@ -155,7 +155,7 @@ fn until_served(client: &mut Client, place: &(String, i32)) -> i64 {
     panic!("{place:?} is never served")
 }
 
-/// Serves in `data` with so many descriptors.
+/// Starts a node in `data` with this limit on open files.
 fn limited(dir: &Path, descriptors: u32) -> Command {
     let ours = ottla(dir, &[]);
     let mut limited = Command::new("sh");
@@ -194,7 +194,7 @@ pub fn produced(client: &mut Client, topic: &str, partitions: i32) -> BTreeSet<i
 }
 
 #[test]
-fn with_few_descriptors_all_is_served_and_more_clients_than_that_do_no_harm() {
+fn node_survives_more_clients_than_descriptors() {
     let dir = TempDir::new().expect("a directory");
     fs::rename(unpacked("clean").keep(), dir.path().join("data")).expect("on the same disk");
     let node = Node::start(limited(dir.path(), 40), 1);
@@ -212,7 +212,7 @@ fn with_few_descriptors_all_is_served_and_more_clients_than_that_do_no_harm() {
 }
 
 #[test]
-fn a_crowd_of_clients_leaves_descriptors_to_files() {
+fn connections_leave_descriptors_for_files() {
     let dir = TempDir::new().expect("a directory");
     let node = Node::start(limited(dir.path(), 128), 1);
     let mut client = Client::connect(address(&node));
@@ -233,7 +233,7 @@ fn a_crowd_of_clients_leaves_descriptors_to_files() {
 }
 
 #[test]
-fn a_clean_stop_makes_do_with_the_descriptors_that_are_left() {
+fn clean_shutdown_works_with_few_descriptors() {
     let dir = TempDir::new().expect("a directory");
     let node = Node::start(limited(dir.path(), 64), 1);
     let mut client = Client::connect(address(&node));
@@ -257,7 +257,7 @@ fn more_partitions_than_descriptors_are_served() {
 }
 
 #[test]
-fn a_file_where_a_partition_is_to_be_is_named_and_harms_nobody_else() {
+fn file_in_place_of_a_partition_affects_only_that_partition() {
     let dir = TempDir::new().expect("a directory");
     let node = Node::start(ottla(dir.path(), &SERVE), 1);
     let notes = dir.path().join("data/notes-0");
@@ -277,7 +277,7 @@ fn a_file_where_a_partition_is_to_be_is_named_and_harms_nobody_else() {
 }
 
 #[test]
-fn a_refusal_that_nobody_can_read_has_its_exit_code() {
+fn exit_code_is_kept_when_standard_error_is_closed() {
     let dir = TempDir::new().expect("a directory");
     let mut refused = ottla(dir.path(), &["serve", "--listen", "9092"]);
     let full = fs::File::options().write(true).open("/dev/full");

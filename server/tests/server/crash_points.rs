@@ -1,7 +1,8 @@
-//! A short life of the node on recorded files, of which every call is a moment to die: after a sample of them (at night after each), with every
-//! un-synced call kept or thrown away as drawn, a broker is started on what is left, and must show what had been promised by then.
+//! Simulates a power loss after individual file operations of a short run: a sample normally, and
+//! all of them nightly. Each unsynced operation is kept or discarded at random. A broker on the
+//! result must serve everything that had been acknowledged.
 //!
-//! The same with `log.flush.on.ack=false` must lose something, or this test could not fail.
+//! With `log.flush.on.ack=false`, the same test must detect a loss, which proves that it can fail.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,10 @@ use crate::client::{Client, Place};
 use crate::durability::{Acked, Ledger, Producer, lost, rng};
 use crate::embedded::{Embedded, ROOT};
 
-/// How many subsets of what no sync has covered there are after each call.
+/// The number of subsets of unsynced operations to try after each operation.
 const SUBSETS: usize = 8;
 
-/// How many power cuts are tried for every change.
+/// The number of power losses that a normal test run tries.
 const CUTS: usize = 150;
 
 /// A broker on files of which every call is recorded; the folder that they lie in.
@@ -37,7 +38,7 @@ pub fn recorded(
     (broker, recording, dir)
 }
 
-/// What a power cut leaves of a disk: of what no sync has covered, whatever is drawn.
+/// The disk after a power loss, with a random subset of the unsynced operations.
 pub fn left(media: &Media, mut draws: Rng) -> Box<dyn Files + Send> {
     let mut left = media.clone();
     left.power_cut(|_| match draws.below(2) {
@@ -52,7 +53,7 @@ pub fn left(media: &Media, mut draws: Rng) -> Box<dyn Files + Send> {
 struct Steps {
     /// What had been promised after so many calls.
     promised: Vec<(usize, Ledger)>,
-    /// After so many the deletion of a topic was asked for.
+    /// The number of operations after which a topic's deletion was requested.
     deleting: usize,
     /// The disk after each call.
     media: Vec<Media>,
@@ -111,7 +112,7 @@ fn stepwise(host: &Host, rng: &Rng, settings: &[(&str, &str)]) -> Steps {
     }
 }
 
-/// What is lost after which call, and how many batches had been promised in all.
+/// The losses after each operation, and the total number of acknowledged batches.
 fn lost_by_steps(
     name: &str,
     settings: &[(&str, &str)],
@@ -128,7 +129,7 @@ fn lost_by_steps(
         let promised = promised.find(|(told, _)| *told <= number);
         let ledger = promised.map(|(_, ledger)| ledger.clone());
         let ledger = ledger.unwrap_or_default();
-        // A topic whose deletion is under way may be gone already.
+        // A topic whose deletion is in progress may be missing already.
         let excused = |lost: &String| number > steps.deleting && lost.contains("two");
         let files = left(&steps.media[number - 1], rng.child(1 + cut as u64));
         let lost = lost(&host, &ledger, files, settings);
@@ -140,7 +141,7 @@ fn lost_by_steps(
 }
 
 #[test]
-fn whatever_call_is_the_last_and_whatever_was_not_synced_is_lost_what_was_promised_is_there() {
+fn power_loss_after_any_file_operation_keeps_acknowledged_data() {
     let (lost, kept) = lost_by_steps("steps", &[], CUTS);
     assert!(
         lost.is_empty(),
@@ -152,7 +153,7 @@ fn whatever_call_is_the_last_and_whatever_was_not_synced_is_lost_what_was_promis
 }
 
 #[test]
-fn call_by_call_the_same_sees_records_lost_without_flush_on_ack() {
+fn crash_points_detect_loss_without_flush_on_ack() {
     let (lost, _) = lost_by_steps("unflushed-steps", &[("log.flush.on.ack", "false")], 20);
     let acked = |lost: &(usize, String)| lost.1.starts_with("acknowledged");
     assert!(lost.iter().any(acked), "{lost:?}");

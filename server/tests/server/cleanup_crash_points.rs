@@ -1,6 +1,7 @@
-//! What a node does for its disk by itself, call by call: records are deleted, a log is compacted, segments are dropped, the metadata is
-//! snapshotted. After a sample of the calls (at night after each), with every un-synced one kept or thrown away as drawn, a broker is started on
-//! what is left. Of every key the newest value that was acknowledged is there, or a later one; what was deleted is gone, and nothing else.
+//! Simulates a power loss after individual file operations of record deletion, compaction,
+//! retention and metadata snapshots: a sample normally, and all of them nightly. Each unsynced
+//! operation is kept or discarded at random. Afterwards, every key has its newest acknowledged
+//! value or a later one, and exactly the deleted records are missing.
 
 use std::collections::BTreeMap;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -12,11 +13,11 @@ use ottla_record::{Builder, BuilderSettings};
 use ottla_testdisk::{sample, seed};
 
 use crate::client::{Client, Place, records};
+use crate::crash_points::{left, recorded};
 use crate::durability::rng;
 use crate::embedded::{Embedded, PATIENCE};
-use crate::every_call::{left, recorded};
 
-/// As for every call of a life under load.
+/// As in `crash_points.rs`.
 const SUBSETS: usize = 8;
 const CUTS: usize = 150;
 const ROUNDS: i64 = 12;
@@ -31,12 +32,12 @@ const SETTINGS: &[(&str, &str)] = &[
     ("internal.metadata.log.segment.bytes", "500"),
 ];
 
-/// What had been promised, and what was under way.
+/// What had been acknowledged, and what was in flight.
 #[derive(Clone, Debug, Default)]
 struct Promised {
     /// Whether both topics had been made.
     made: bool,
-    /// Below which offset records were deleted, and were to be.
+    /// The acknowledged and the requested deletion offset.
     deleted: i64,
     deleting: i64,
     /// Records of each topic that were acknowledged.
@@ -51,7 +52,7 @@ fn trimmed() -> Place {
     ("trimmed".to_owned(), 0)
 }
 
-/// One batch of a round: its keys are those of the round before, its values say where they lie.
+/// One batch of a round. Its keys repeat the previous round's, and its values are their offsets.
 fn batch(round: i64) -> Bytes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.expect("after 1970").as_millis() as i64;
@@ -63,7 +64,7 @@ fn batch(round: i64) -> Bytes {
     builder.finish()
 }
 
-/// A life: what had been promised after so many calls, and the disk after each.
+/// One run: the acknowledgements and the disk after each file operation.
 fn life(host: &Host, settings: &[(&str, &str)]) -> (Vec<(usize, Promised)>, Vec<Media>) {
     let (broker, recording, _dir) = recorded(host, "upkeep", settings);
     let mut client = Client::connect(broker.address);
@@ -110,7 +111,7 @@ fn life(host: &Host, settings: &[(&str, &str)]) -> (Vec<(usize, Promised)>, Vec<
     (promised, recording.take_steps())
 }
 
-/// What a broker on such a disk does not show as it was promised.
+/// The differences between what a broker serves from this disk and what had been acknowledged.
 fn wrong(
     host: &Host,
     settings: &[(&str, &str)],
@@ -161,7 +162,7 @@ fn judge(client: &mut Client, promised: &Promised) -> Option<String> {
     (promised.written > 0 && !kept).then(|| format!("compacted has at the end {newest:?}"))
 }
 
-/// What is wrong after which call.
+/// The violations after each file operation.
 fn wrong_by_calls(name: &str, settings: &[(&str, &str)], cuts: usize) -> Vec<(usize, String)> {
     let host = Host::start(name).expect("a thread");
     let (promised, media) = life(&host, settings);
@@ -187,14 +188,14 @@ fn wrong_by_calls(name: &str, settings: &[(&str, &str)], cuts: usize) -> Vec<(us
 }
 
 #[test]
-fn whatever_call_of_its_upkeep_is_the_last_nothing_is_lost_and_nothing_comes_back() {
+fn power_loss_during_cleanup_neither_loses_nor_restores_records() {
     let wrong = wrong_by_calls("upkeep", SETTINGS, CUTS);
     let some = &wrong[..wrong.len().min(10)];
     assert!(wrong.is_empty(), "{} wrong: {some:?}", wrong.len());
 }
 
 #[test]
-fn its_upkeep_call_by_call_loses_records_without_flush_on_ack() {
+fn cleanup_crash_points_detect_loss_without_flush_on_ack() {
     let settings = [SETTINGS, &[("log.flush.on.ack", "false")]].concat();
     let wrong = wrong_by_calls("unflushed-upkeep", &settings, 40);
     assert!(!wrong.is_empty(), "nothing was lost");
