@@ -236,7 +236,7 @@ def end(broker, how):
     else:
         assert broker.stop() == broker.CLEAN_EXIT, broker.log()
     told = subprocess.run([brokers.BINARY, "check", broker.data], capture_output=True, text=True)
-    assert told.returncode == 0 and "damage" not in told.stdout, told.stdout + told.stderr
+    assert told.returncode == 0 and "error: " not in told.stdout, told.stdout + told.stderr
 
 
 # Who in Apache Kafka speaks of files and of what is in them; others speak of their own start.

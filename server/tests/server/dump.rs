@@ -262,10 +262,7 @@ fn exit_code_distinguishes_intact_corrupt_and_invalid_usage() {
         out.contains("corruption at byte 0: the batch fails its CRC"),
         "{out}"
     );
-    assert!(
-        out.trim_end().ends_with("the batch is truncated"),
-        "{out}"
-    );
+    assert!(out.trim_end().ends_with("the batch is truncated"), "{out}");
     let another = format!("rolled-0/{:020}.log", 140);
     let mut bytes = fs::read(dir.path().join(&another)).expect("bytes");
     bytes[10] ^= 1;
