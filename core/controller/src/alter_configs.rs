@@ -19,7 +19,7 @@ use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord};
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::topic_name::check_topic_name;
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, ConfigAlteration, ConfigChange, limits};
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -27,43 +27,49 @@ const MIN_ISR: &str = "min.insync.replicas";
 /// What became of each, in their order.
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     alterations: &[ConfigAlteration],
 ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
     let changes: usize = alterations.iter().map(|it| it.changes.len()).sum();
     if changes > limits::CONFIGS_PER_REQUEST {
-        let most = limits::CONFIGS_PER_REQUEST;
-        let why = format!("a request changes at most {most} configs, not {changes}");
+        let max = limits::CONFIGS_PER_REQUEST;
+        let why = format!(
+            "A request may change at most {max} configs, but this one changes {changes}. Split the request."
+        );
         return Err((ErrorCode::PolicyViolation, why));
     }
-    let alter = |alteration| alter(draft, at, alteration);
+    let alter = |alteration| alter(draft, ctx, alteration);
     Ok(alterations.iter().map(alter).collect())
 }
 
-fn alter(draft: &mut Draft, at: &At<'_>, wanted: &ConfigAlteration) -> Result<(), ApiError> {
-    let resource = &wanted.resource;
+fn alter(
+    draft: &mut Draft,
+    ctx: &DecisionContext<'_>,
+    requested: &ConfigAlteration,
+) -> Result<(), ApiError> {
+    let resource = &requested.resource;
     let before = draft.image().config(resource).cloned().unwrap_or_default();
     let scope = scope(resource)?;
     let mut changed = Vec::new();
     let mut values = before.clone();
-    for (name, change) in &wanted.changes {
+    for (name, change) in &requested.changes {
         let raw = changed_value(scope, name, before.get(name), change)?;
         let value = raw.as_ref().map(|raw| normalize(scope, name, raw));
-        plant!(at.view.switch, "config-stored-unnormalized" => let value = raw);
+        plant!(ctx.view.switch, "config-stored-unnormalized" => let value = raw);
         match &value {
             Some(value) => values.insert(name.clone(), value.clone()),
             None => values.remove(name),
         };
         changed.push((name, value));
     }
-    if wanted.replaces {
-        let named = |name: &String| wanted.changes.iter().any(|(it, _)| it == name);
+    if requested.replaces {
+        let named = |name: &String| requested.changes.iter().any(|(it, _)| it == name);
         values.retain(|name, _| named(name));
         changed.extend(before.keys().filter(|it| !named(it)).map(|it| (it, None)));
     }
     match scope {
-        Scope::Broker => judge_broker(draft.image(), resource, &changed)?,
-        _ => judge(draft.image(), at, scope, &resource.name, &values)?,
+        Scope::Broker => validate_broker(draft.image(), resource, &changed)?,
+        _ => validate_resource(draft.image(), ctx, scope, &resource.name, &values)?,
     }
     let always = scope == Scope::Broker;
     changed.retain(|(name, value)| always || before.get(*name) != value.as_ref());
@@ -154,14 +160,14 @@ fn split(list: &str) -> Vec<&str> {
 }
 
 /// Whether a resource may have these values, and is there.
-fn judge(
+fn validate_resource(
     image: &Image,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     scope: Scope,
     name: &str,
     values: &BTreeMap<String, String>,
 ) -> Result<(), ApiError> {
-    let statics = &at.view.statics;
+    let statics = &ctx.view.statics;
     if name.is_empty() {
         let why = match scope {
             Scope::ClientMetrics => "Subscription name can't be empty",
@@ -170,18 +176,18 @@ fn judge(
         };
         return Err((ErrorCode::InvalidRequest, why.to_owned()));
     }
-    let judged = match scope {
+    let result = match scope {
         Scope::Group => check_group(values, statics),
         Scope::ClientMetrics => check_client_metrics(values),
         Scope::Topic | Scope::Broker => {
             check_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, why))?;
             check_topic(&Layers {
                 topic: Some(values),
-                ..image.layers(None, at.view.node, statics)
+                ..image.layers(None, ctx.view.node, statics)
             })
         }
     };
-    judged.map_err(|bad| refusal(scope, &bad))?;
+    result.map_err(|bad| config_error(scope, &bad))?;
     if scope == Scope::Topic && image.topic_named(name).is_none() {
         let why = format!("The topic '{name}' does not exist.");
         return Err((ErrorCode::UnknownTopicOrPartition, why));
@@ -190,7 +196,7 @@ fn judge(
 }
 
 /// Whether these may be changed for a broker, or for all of them, while they run.
-fn judge_broker(
+fn validate_broker(
     image: &Image,
     resource: &Resource,
     changed: &[(&String, Option<String>)],
@@ -213,15 +219,15 @@ fn judge_broker(
             return Err((ErrorCode::InvalidConfig, why.to_owned()));
         }
         if let Some(value) = value {
-            let judged = check_broker(name, value, for_all);
-            judged.map_err(|bad| refusal(Scope::Broker, &bad))?;
+            let result = check_broker(name, value, for_all);
+            result.map_err(|bad| config_error(Scope::Broker, &bad))?;
         }
     }
     Ok(())
 }
 
 /// Kafka's codes: a broker judges its own configs before the controller does.
-fn refusal(scope: Scope, bad: &BadConfig) -> ApiError {
+fn config_error(scope: Scope, bad: &BadConfig) -> ApiError {
     let code = match (scope, bad) {
         (Scope::Broker, _)
         | (Scope::ClientMetrics, BadConfig::Unknown(..) | BadConfig::Conflict(_)) => {

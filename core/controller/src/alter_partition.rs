@@ -1,7 +1,7 @@
 //! AlterPartition: a leader removes lagging replicas from the ISR and adds those that have caught
 //! up (KIP-497).
 //!
-//! - M1: a replica cannot join if its broker is fenced, shutting down or has a different epoch than
+//! - A replica cannot join if its broker is fenced, shutting down or has a different epoch than
 //!   the leader reports, or if the replica is lost. It could otherwise lead without all records
 //!   (KIP-841, KIP-903). A leader that is shutting down may still add a successor, and then gives
 //!   up leadership.
@@ -12,44 +12,44 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::draft::Draft;
-use crate::election::{Rules, change};
+use crate::election::{ElectionRules, change};
 use crate::membership::{is_online, registered, rules};
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, IsrChange, IsrState, internal_topics};
 
 /// What became of each partition.
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: NodeId,
     epoch: i64,
     partitions: Vec<IsrChange>,
 ) -> Result<Vec<IsrState>, ApiError> {
     registered(draft.image(), broker, epoch)?;
-    let states = partitions.into_iter().map(|wanted| {
-        let state = alter(draft, at, broker, &wanted);
-        let partition = draft.image().partition(wanted.topic_id, wanted.index);
-        IsrState::new(&wanted, state.map(|()| partition.cloned()))
+    let states = partitions.into_iter().map(|requested| {
+        let state = alter(draft, ctx, broker, &requested);
+        let partition = draft.image().partition(requested.topic_id, requested.index);
+        IsrState::new(&requested, state.map(|()| partition.cloned()))
     });
     Ok(states.collect())
 }
 
 fn alter(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: NodeId,
-    wanted: &IsrChange,
+    requested: &IsrChange,
 ) -> Result<(), ErrorCode> {
     let image = draft.image().clone();
-    let topic = image.topic(wanted.topic_id);
+    let topic = image.topic(requested.topic_id);
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
-    let partition = image.partition(topic.id, wanted.index);
+    let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    judge(&image, partition, broker, wanted, at.view.switch)?;
-    let isr: Vec<NodeId> = wanted.isr.iter().map(|(node, _)| *node).collect();
-    let rules = Rules {
+    validate(&image, partition, broker, requested, ctx.view.switch)?;
+    let isr: Vec<NodeId> = requested.isr.iter().map(|(node, _)| *node).collect();
+    let rules = ElectionRules {
         may_lead: &|node| is_online(&image, partition, node),
-        ..rules(&image, at, topic)
+        ..rules(&image, ctx, topic)
     };
     let recovered = partition.recovery_state == RecoveryState::Recovering;
     let mut record = change(partition, &isr, &rules);
@@ -59,72 +59,72 @@ fn alter(
     }
     if let Some(record) = record {
         // It ended a move in which the leader was on its way out: that is done, but the ISR is another leader's now.
-        let moved_on =
+        let has_new_leader =
             ![broker.0, PartitionChangeRecord::default().leader].contains(&record.leader);
         draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
             topic_id: topic.id,
-            partition_id: wanted.index,
+            partition_id: requested.index,
             ..record
         }));
-        internal_topics::raise_min_isr(draft, at, topic, partition);
-        if moved_on {
+        internal_topics::raise_min_isr(draft, ctx, topic, partition);
+        if has_new_leader {
             return Err(ErrorCode::NewLeaderElected);
         }
     }
     Ok(())
 }
 
-fn judge(
+fn validate(
     image: &Image,
     partition: &Partition,
     broker: NodeId,
-    wanted: &IsrChange,
+    requested: &IsrChange,
     switch: Switch,
 ) -> Result<(), ErrorCode> {
     // Who knows more than this controller has heard of another one.
-    if wanted.leader_epoch > partition.leader_epoch
-        || wanted.partition_epoch > partition.partition_epoch
+    if requested.leader_epoch > partition.leader_epoch
+        || requested.partition_epoch > partition.partition_epoch
     {
         return Err(ErrorCode::NotController);
     }
-    if wanted.leader_epoch < partition.leader_epoch {
+    if requested.leader_epoch < partition.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
     if partition.leader != broker {
         return Err(ErrorCode::InvalidRequest);
     }
-    if wanted.partition_epoch < partition.partition_epoch {
+    if requested.partition_epoch < partition.partition_epoch {
         plant!(switch, "outdated-isr-accepted" => return Ok(()));
         return Err(ErrorCode::InvalidUpdateVersion);
     }
-    let members = || wanted.isr.iter().map(|(node, _)| node);
+    let members = || requested.isr.iter().map(|(node, _)| node);
     if !members().any(|node| *node == broker)
         || !members().all(|node| partition.replicas.contains(node))
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    let fits = |(node, epoch): &(NodeId, i64)| {
+    let is_eligible = |(node, epoch): &(NodeId, i64)| {
         let known = image.broker(*node);
-        let leads_on = *node == broker && known.is_some_and(|it| !it.fenced);
+        let is_unfenced_leader = *node == broker && known.is_some_and(|it| !it.fenced);
         let same_epoch = known.is_some_and(|it| *epoch < 0 || it.epoch == *epoch);
         plant!(switch, "stale-broker-epoch-joins-isr" => let same_epoch = true);
-        (leads_on || is_online(image, partition, *node)) && same_epoch
+        (is_unfenced_leader || is_online(image, partition, *node)) && same_epoch
     };
-    match wanted.isr.iter().all(fits) {
+    match requested.isr.iter().all(is_eligible) {
         true => Ok(()),
-        false => Err(ErrorCode::IneligibleReplica), // M1
+        false => Err(ErrorCode::IneligibleReplica),
     }
 }
 
 impl IsrState {
     fn new(
-        wanted: &IsrChange,
+        requested: &IsrChange,
         state: Result<Option<std::sync::Arc<Partition>>, ErrorCode>,
     ) -> IsrState {
         let partition = state.as_ref().ok().cloned().flatten();
         IsrState {
-            topic_id: wanted.topic_id,
-            index: wanted.index,
+            topic_id: requested.topic_id,
+            index: requested.index,
             error: state.err(),
             leader: partition.as_ref().map_or(NodeId(-1), |it| it.leader),
             leader_epoch: partition

@@ -7,32 +7,32 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::draft::Draft;
-use crate::election::{Rules, change_to};
+use crate::election::{ElectionRules, change_to};
 use crate::membership::{is_online, rules};
-use crate::placement::judge_replicas;
+use crate::placement::validate_replicas;
 use crate::reassignment::{Assignment, without};
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, Reassignment};
 
 /// What became of each.
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     partitions: &[Reassignment],
     factor_may_change: bool,
 ) -> Vec<Result<(), ApiError>> {
     let each = partitions.iter();
-    each.map(|wanted| reassign(draft, at, wanted, factor_may_change))
+    each.map(|requested| reassign(draft, ctx, requested, factor_may_change))
         .collect()
 }
 
 fn reassign(
     draft: &mut Draft,
-    at: &At<'_>,
-    wanted: &Reassignment,
+    ctx: &DecisionContext<'_>,
+    requested: &Reassignment,
     factor_may_change: bool,
 ) -> Result<(), ApiError> {
-    let Reassignment { topic, index, .. } = wanted;
+    let Reassignment { topic, index, .. } = requested;
     let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
     let image = draft.image().clone();
     let found = image.topic_named(topic);
@@ -40,14 +40,14 @@ fn reassign(
     let partition = image.partition(found.id, *index);
     let partition =
         partition.ok_or_else(|| unknown(format!("Unable to find partition {topic}:{index}.")))?;
-    let rules = Rules {
+    let rules = ElectionRules {
         may_lead: &|node| is_online(&image, partition, node),
-        ..rules(&image, at, found)
+        ..rules(&image, ctx, found)
     };
-    let (assignment, isr) = match &wanted.replicas {
+    let (assignment, isr) = match &requested.replicas {
         None => cancel(found, *index, partition, &rules)?,
         Some(target) => {
-            let target = judge_replicas(&image, target, None)?;
+            let target = validate_replicas(&image, target, None)?;
             let now = partition.replicas.len() - partition.removing.len();
             if !factor_may_change && now != target.len() {
                 let to = target.len();
@@ -73,9 +73,9 @@ fn cancel(
     topic: &Topic,
     index: i32,
     partition: &Partition,
-    rules: &Rules<'_>,
+    rules: &ElectionRules<'_>,
 ) -> Result<(Assignment, Vec<NodeId>), ApiError> {
-    if !Assignment::of(partition).moves() {
+    if !Assignment::of(partition).is_reassigning() {
         let why = "No partition reassignment is in progress.";
         return Err((ErrorCode::NoReassignmentInProgress, why.to_owned()));
     }

@@ -8,11 +8,11 @@ use ottla_protocol::Uuid;
 use crate::ApiError;
 use crate::draft::Draft;
 use crate::membership::{lose, place, registered};
-use crate::view::At;
+use crate::view::DecisionContext;
 
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: NodeId,
     epoch: i64,
     partitions: &[(Uuid, i32, Uuid)],
@@ -20,9 +20,9 @@ pub(crate) fn decide(
     let broker = registered(draft.image(), broker, epoch)?;
     for (topic, index, dir) in partitions {
         if broker.dirs.contains(dir) {
-            place(draft, at, &broker, (*topic, *index), *dir);
+            place(draft, ctx, &broker, (*topic, *index), *dir);
         } else if *dir == Partition::LOST {
-            lose(draft, at, &broker, (*topic, *index));
+            lose(draft, ctx, &broker, (*topic, *index));
         }
     }
     Ok(())

@@ -18,48 +18,48 @@ use ottla_protocol::messages::{
 use crate::ApiError;
 use crate::draft::Draft;
 use crate::features::{ELR_VERSION, unreadable};
-use crate::view::At;
+use crate::view::DecisionContext;
 
 /// Whether the cluster was fresh.
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     in_transaction: bool,
     records: Result<Vec<Bytes>, String>,
 ) -> Result<bool, ApiError> {
-    let refused = |why: String| (ErrorCode::UnsupportedVersion, why);
+    let error = |why: String| (ErrorCode::UnsupportedVersion, why);
     if let Some(why) = unreadable(draft.image().features()) {
-        return Err(refused(why));
+        return Err(error(why));
     }
     let image = draft.image();
     let is_fresh = image.feature(METADATA_VERSION) == 0;
     if is_fresh && (image.brokers().next().is_some() || image.topic_count() > 0) {
-        let why = "the metadata has brokers or topics but no metadata.version";
-        return Err(refused(why.to_owned()));
+        let why = "the metadata log has brokers or topics but no metadata.version record; restore the metadata directory from a backup";
+        return Err(error(why.to_owned()));
     }
     let values = match records {
         Err(why) if is_fresh => {
             let why = format!(
-                "the cluster cannot begin: {why}; restore that file, or remove it to begin without users"
+                "cannot bootstrap the cluster: {why}; restore that file, or delete it to start without its SCRAM credentials"
             );
-            return Err(refused(why));
+            return Err(error(why));
         }
         records => records.unwrap_or_default(),
     };
     let first = is_fresh.then(|| first_records(&values)).transpose();
-    let first = first.map_err(refused)?;
+    let first = first.map_err(error)?;
     if in_transaction {
-        let reason = Some("its controller has changed".into());
+        let reason = Some("the active controller changed".into());
         let abort = AbortTransactionRecord { reason };
         draft.push(MetadataRecord::AbortTransaction(abort));
     }
     if let Some(first) = first {
-        begin(draft, at, first);
+        begin(draft, ctx, first);
     }
     Ok(is_fresh)
 }
 
-fn begin(draft: &mut Draft, at: &At<'_>, first: Vec<MetadataRecord<'_>>) {
+fn begin(draft: &mut Draft, ctx: &DecisionContext<'_>, first: Vec<MetadataRecord<'_>>) {
     let level = |name: &str| {
         let mut levels = first.iter().filter_map(|record| match record {
             MetadataRecord::FeatureLevel(it) if it.name == name => Some(it.feature_level),
@@ -82,7 +82,7 @@ fn begin(draft: &mut Draft, at: &At<'_>, first: Vec<MetadataRecord<'_>>) {
             resource_type: resource_type::BROKER,
             resource_name: "".into(),
             name: "min.insync.replicas".into(),
-            value: at.view.statics.text("min.insync.replicas").map(Into::into),
+            value: ctx.view.statics.text("min.insync.replicas").map(Into::into),
         }));
     }
     if atomic {
@@ -94,20 +94,24 @@ fn begin(draft: &mut Draft, at: &At<'_>, first: Vec<MetadataRecord<'_>>) {
 fn first_records(values: &[Bytes]) -> Result<Vec<MetadataRecord<'_>>, String> {
     let records = values.iter().map(|value| MetadataRecord::decode(value));
     let records: Result<Vec<MetadataRecord<'_>>, _> = records.collect();
-    let records = records.map_err(|why| format!("a fresh cluster's records are damaged: {why}"))?;
+    let records = records.map_err(|why| format!("the bootstrap records are corrupt: {why}"))?;
     let mut levels = Vec::new();
     for record in &records {
         match record {
             MetadataRecord::FeatureLevel(it) => levels.push((&*it.name, it.feature_level)),
             MetadataRecord::UserScramCredential(_) => {}
-            odd => return Err(format!("a fresh cluster does not begin with {odd:?}")),
+            other => {
+                return Err(format!(
+                    "the bootstrap records may contain only feature levels and SCRAM credentials, not {other:?}"
+                ));
+            }
         }
     }
     if !levels
         .iter()
         .any(|(name, level)| *name == METADATA_VERSION && *level > 0)
     {
-        return Err("a fresh cluster needs a metadata.version".to_owned());
+        return Err("the bootstrap records do not set metadata.version".to_owned());
     }
     match unreadable(levels.into_iter()) {
         Some(why) => Err(why),
@@ -125,8 +129,8 @@ fn feature(name: &str, feature_level: i16) -> MetadataRecord<'_> {
 
 /// The features of a fresh cluster as the values of records, for its `bootstrap.checkpoint`.
 pub fn feature_values(features: &[(&str, i16)]) -> Vec<Bytes> {
-    let fold = ottla_metadata::ImageBuilder::new();
-    let mut draft = Draft::new(&fold, Offset(0));
+    let builder = ottla_metadata::ImageBuilder::new();
+    let mut draft = Draft::new(&builder, Offset(0));
     for (name, level) in features.iter().filter(|(_, level)| *level > 0) {
         draft.push(feature(name, *level));
     }

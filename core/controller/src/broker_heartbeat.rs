@@ -8,33 +8,33 @@ use ottla_protocol::messages::{BrokerRegistrationChangeRecord, MetadataRecord};
 use crate::draft::Draft;
 use crate::membership::{fence, hand_over, leave, registered, unfence};
 use crate::soft::ControllerSoftState;
-use crate::view::{At, Deadlines};
+use crate::view::{Deadlines, DecisionContext};
 use crate::{ApiError, Heartbeat, HeartbeatReply};
 
 /// What the broker is now.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
-    at: &At<'_>,
-    beat: &Heartbeat,
+    ctx: &DecisionContext<'_>,
+    heartbeat: &Heartbeat,
     timers: &mut Deadlines,
 ) -> Result<HeartbeatReply, ApiError> {
-    let broker = registered(draft.image(), beat.broker, beat.epoch)?;
-    soft.sessions.touch(broker.id, at, timers);
-    soft.sessions.applied(broker.id, beat.metadata_offset);
-    let caught_up = beat.metadata_offset.0 >= broker.epoch;
+    let broker = registered(draft.image(), heartbeat.broker, heartbeat.epoch)?;
+    soft.sessions.touch(broker.id, ctx, timers);
+    soft.sessions.applied(broker.id, heartbeat.metadata_offset);
+    let caught_up = heartbeat.metadata_offset.0 >= broker.epoch;
     let mut should_shut_down = false;
     if broker.fenced {
-        should_shut_down = beat.want_shutdown;
-        let wants_to_be = !beat.want_fence && !beat.want_shutdown;
+        should_shut_down = heartbeat.want_shutdown;
+        let wants_unfence = !heartbeat.want_fence && !heartbeat.want_shutdown;
         // One that was about to stop does so; it comes back by registering.
-        if caught_up && wants_to_be && !broker.in_controlled_shutdown {
-            unfence(draft, at, &broker);
+        if caught_up && wants_unfence && !broker.in_controlled_shutdown {
+            unfence(draft, ctx, &broker);
         }
-    } else if beat.want_shutdown {
-        should_shut_down = shut_down(draft, soft, at, &broker);
-    } else if beat.want_fence {
-        leave(draft, at, broker.id, false);
+    } else if heartbeat.want_shutdown {
+        should_shut_down = shut_down(draft, soft, ctx, &broker);
+    } else if heartbeat.want_fence {
+        leave(draft, ctx, broker.id, false);
         fence(draft, broker.id, broker.epoch);
         // Its process may be gone: who waits for it hears of it again, or waits in vain.
         soft.sessions.forget(broker.id);
@@ -51,11 +51,16 @@ pub(crate) fn decide(
 }
 
 /// A session has ended.
-pub(crate) fn expire(draft: &mut Draft, soft: &mut ControllerSoftState, at: &At<'_>, node: NodeId) {
+pub(crate) fn expire(
+    draft: &mut Draft,
+    soft: &mut ControllerSoftState,
+    ctx: &DecisionContext<'_>,
+    node: NodeId,
+) {
     soft.sessions.forget(node);
     let broker = draft.image().broker(node).cloned();
     if let Some(broker) = broker.filter(|broker| !broker.fenced) {
-        leave(draft, at, node, false);
+        leave(draft, ctx, node, false);
         fence(draft, node, broker.epoch);
     }
 }
@@ -64,11 +69,11 @@ pub(crate) fn expire(draft: &mut Draft, soft: &mut ControllerSoftState, at: &At<
 fn shut_down(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: &Broker,
 ) -> bool {
-    let begins = !broker.in_controlled_shutdown;
-    if begins {
+    let is_starting = !broker.in_controlled_shutdown;
+    if is_starting {
         let change = BrokerRegistrationChangeRecord {
             broker_id: broker.id.0,
             broker_epoch: broker.epoch,
@@ -77,8 +82,8 @@ fn shut_down(
         };
         draft.push(MetadataRecord::BrokerRegistrationChange(change));
     }
-    if begins || leads(draft, broker.id) {
-        hand_over(draft, soft, at, broker.id);
+    if is_starting || leads(draft, broker.id) {
+        hand_over(draft, soft, ctx, broker.id);
         if !leads(draft, broker.id) {
             soft.sessions.leaves(broker.id, draft.image().offset);
         }
@@ -94,16 +99,16 @@ fn shut_down(
         return false;
     }
     // When all of them stop, there may be no other controller that lets them go.
-    if at.is_own(broker.id) && all_stop(draft) {
+    if ctx.is_own(broker.id) && is_cluster_stopping(draft) {
         return false;
     }
-    leave(draft, at, broker.id, false);
+    leave(draft, ctx, broker.id, false);
     fence(draft, broker.id, broker.epoch);
     true
 }
 
 /// Whether every broker has stopped or is about to, and not only one is left.
-fn all_stop(draft: &Draft) -> bool {
+fn is_cluster_stopping(draft: &Draft) -> bool {
     let mut brokers = draft.image().brokers();
     let left = draft.image().brokers().filter(|it| !it.fenced);
     brokers.all(|it| it.in_controlled_shutdown) && left.count() > 1

@@ -6,7 +6,7 @@ use ottla_metadata::{Image, Partition};
 use crate::features::ELR_VERSION;
 use crate::placement::is_active;
 
-/// Checks the invariants of one image (C3, C4).
+/// Checks the invariants of one image.
 pub fn check(image: &Image) {
     image.check();
     for topic in image.topics() {
@@ -18,10 +18,16 @@ pub fn check(image: &Image) {
 
 fn check_partition(image: &Image, name: &str, it: &Partition) {
     let in_replicas = |list: &[_]| list.iter().all(|node| it.replicas.contains(node));
-    assert!(in_replicas(&it.isr), "C3: {name} has a stranger in its ISR");
-    assert!(in_replicas(&it.elr), "C3: {name} has a stranger in its ELR");
+    assert!(
+        in_replicas(&it.isr),
+        "the ISR of {name} contains a broker that is not a replica"
+    );
+    assert!(
+        in_replicas(&it.elr),
+        "the ELR of {name} contains a broker that is not a replica"
+    );
     let apart = it.elr.iter().all(|node| !it.isr.contains(node));
-    assert!(apart, "C3: {name} has a replica in both ISR and ELR");
+    assert!(apart, "{name} has a replica in both ISR and ELR");
     // A leader that is about to stop goes on while nobody else has everything.
     let leads_on = |node| {
         let broker = image.broker(node);
@@ -31,19 +37,25 @@ fn check_partition(image: &Image, name: &str, it: &Partition) {
     let in_sync = it.isr.iter().all(|node| may_lead(*node));
     // Without ELR the last one stays, for nobody else may lead.
     let kept = image.feature(ELR_VERSION) == 0 && it.isr.len() == 1 && !it.has_leader();
-    assert!(in_sync || kept, "C4: {name} has a fenced broker in its ISR");
+    assert!(in_sync || kept, "{name} has a fenced broker in its ISR");
     if it.has_leader() {
         assert!(
             it.isr.contains(&it.leader),
-            "C3: {name}'s leader is not in its ISR"
+            "the leader of {name} is not in the ISR"
         );
-        assert!(may_lead(it.leader), "C4: {name}'s leader is not active");
+        assert!(
+            may_lead(it.leader),
+            "the leader of {name} is not an active broker"
+        );
     }
 }
 
-/// Checks the invariants between an image and a later one (C3, C6).
+/// Checks the invariants between an image and a later one.
 pub fn check_step(before: &Image, after: &Image) {
-    assert!(after.next_producer_id() >= before.next_producer_id(), "C6");
+    assert!(
+        after.next_producer_id() >= before.next_producer_id(),
+        "the next producer id decreased"
+    );
     for topic in before.topics() {
         for (index, was) in topic.partitions.iter().enumerate() {
             let Some(is) = after.partition(topic.id, index as i32) else {
@@ -52,21 +64,21 @@ pub fn check_step(before: &Image, after: &Image) {
             let name = &topic.name;
             assert!(
                 is.leader_epoch >= was.leader_epoch,
-                "C3: {name}-{index} leader epoch"
+                "the leader epoch of {name}-{index} decreased"
             );
             assert!(
                 is.partition_epoch >= was.partition_epoch,
-                "C3: {name}-{index} partition epoch"
+                "the partition epoch of {name}-{index} decreased"
             );
             let same_term = is.leader_epoch == was.leader_epoch;
             assert!(
                 !same_term || is.leader == was.leader,
-                "C3: {name}-{index} has two leaders in one epoch"
+                "{name}-{index} has two leaders in one epoch"
             );
             let unchanged = is.partition_epoch == was.partition_epoch;
             assert!(
                 !unchanged || is == was,
-                "C3: {name}-{index} changed in one partition epoch"
+                "{name}-{index} changed without a new partition epoch"
             );
         }
     }

@@ -11,9 +11,9 @@ use ottla_metadata::{Image, ImageBuilder, ReplayError};
 use ottla_protocol::ErrorCode;
 
 use crate::draft::Draft;
-use crate::sessions::Sessions;
+use crate::sessions::BrokerSessions;
 use crate::soft::ControllerSoftState;
-use crate::view::{At, ControllerView, Deadlines, Timer};
+use crate::view::{ControllerView, Deadlines, DecisionContext, Timer};
 use crate::{
     Request, Response, allocate_producer_ids, alter_configs, alter_partition,
     alter_partition_reassignments, assign_replicas_to_dirs, balance, bootstrap, broker_heartbeat,
@@ -24,10 +24,10 @@ use crate::{
 /// The metadata to the tail of its log, and the decisions about it.
 #[derive(Clone, Debug, Default)]
 pub struct Controller {
-    fold: ImageBuilder,
-    /// Where the next append will be (C5).
+    builder: ImageBuilder,
+    /// Where the next append will be.
     next: Offset,
-    unfit: Option<ReplayError>,
+    replay_error: Option<ReplayError>,
 }
 
 impl Controller {
@@ -37,67 +37,67 @@ impl Controller {
     }
 
     /// Creates a controller from already replayed committed records.
-    pub fn from_committed(fold: ImageBuilder) -> Controller {
-        let next = fold.image().offset.plus(1);
+    pub fn from_committed(builder: ImageBuilder) -> Controller {
+        let next = builder.image().offset.plus(1);
         Controller {
-            fold,
+            builder,
             next,
-            unfit: None,
+            replay_error: None,
         }
     }
 
     /// The metadata to the tail: not all of it need be committed.
     pub fn image(&self) -> &Image {
-        self.fold.image()
+        self.builder.image()
     }
 
     /// The first inconsistent record of the log. Such a log must not be used, and no decision is
     /// made on it.
-    pub fn unfit(&self) -> Option<&ReplayError> {
-        self.unfit.as_ref()
+    pub fn replay_error(&self) -> Option<&ReplayError> {
+        self.replay_error.as_ref()
     }
 
     fn is_ready(&self) -> bool {
-        self.unfit.is_none()
-            && !self.fold.in_transaction()
+        self.replay_error.is_none()
+            && !self.builder.in_transaction()
             && self.image().feature(METADATA_VERSION) > 0
     }
 
-    fn answer(
+    fn handle(
         &self,
         draft: &mut Draft,
         soft: &mut ControllerSoftState,
-        at: &At<'_>,
+        ctx: &DecisionContext<'_>,
         request: Request,
         timers: &mut Deadlines,
     ) -> Response {
         match request {
             Request::Bootstrap { records } => {
-                let open = self.fold.in_transaction();
-                Response::Bootstrap(bootstrap::decide(draft, at, open, records))
+                let open = self.builder.in_transaction();
+                Response::Bootstrap(bootstrap::decide(draft, ctx, open, records))
             }
             _ if !self.is_ready() => Response::Refused((
                 ErrorCode::NotController,
-                "the controller has not begun yet".to_owned(),
+                "The controller is not active yet. Retry the request.".to_owned(),
             )),
             Request::RegisterController(node) => {
                 Response::RegisterController(register_controller::decide(draft, &node))
             }
             Request::RegisterBroker(broker) => {
-                let epoch = register_broker::decide(draft, soft, at, &broker, timers);
+                let epoch = register_broker::decide(draft, soft, ctx, &broker, timers);
                 Response::RegisterBroker(epoch)
             }
             Request::BrokerHeartbeat(beat) => {
-                let answer = broker_heartbeat::decide(draft, soft, at, &beat, timers);
-                Response::BrokerHeartbeat(answer)
+                let reply = broker_heartbeat::decide(draft, soft, ctx, &beat, timers);
+                Response::BrokerHeartbeat(reply)
             }
-            request if request.is_administrators() => self.change(draft, soft, at, request),
+            request if request.is_admin() => self.handle_admin(draft, soft, ctx, request),
             Request::FailDirectories {
                 broker,
                 epoch,
                 dirs,
             } => {
-                let failed = fail_directories::decide(draft, at, broker, epoch, &dirs);
+                let failed = fail_directories::decide(draft, ctx, broker, epoch, &dirs);
                 Response::FailDirectories(failed)
             }
             Request::AssignReplicasToDirs {
@@ -105,7 +105,8 @@ impl Controller {
                 epoch,
                 partitions,
             } => {
-                let placed = assign_replicas_to_dirs::decide(draft, at, broker, epoch, &partitions);
+                let placed =
+                    assign_replicas_to_dirs::decide(draft, ctx, broker, epoch, &partitions);
                 Response::AssignReplicasToDirs(placed)
             }
             Request::AlterPartition {
@@ -113,31 +114,31 @@ impl Controller {
                 epoch,
                 partitions,
             } => {
-                let altered = alter_partition::decide(draft, at, broker, epoch, partitions);
+                let altered = alter_partition::decide(draft, ctx, broker, epoch, partitions);
                 Response::AlterPartition(altered)
             }
             Request::AllocateProducerIds { broker, epoch } => {
-                let leased = allocate_producer_ids::decide(draft, at, broker, epoch);
+                let leased = allocate_producer_ids::decide(draft, ctx, broker, epoch);
                 Response::AllocateProducerIds(leased)
             }
-            other => unreachable!("{other:?} is an administrator's"),
+            other => unreachable!("{other:?} is an admin request"),
         }
     }
 
     /// What administrators change. What they only want validated is decided like the real thing, on a draft that nobody appends.
-    fn change(
+    fn handle_admin(
         &self,
         draft: &mut Draft,
         soft: &mut ControllerSoftState,
-        at: &At<'_>,
+        ctx: &DecisionContext<'_>,
         request: Request,
     ) -> Response {
-        let mut only = Draft::new(&self.fold, self.next);
+        let mut scratch = Draft::new(&self.builder, self.next);
         let validate_only = request.validate_only();
-        let draft = if validate_only { &mut only } else { draft };
+        let draft = if validate_only { &mut scratch } else { draft };
         match request {
             Request::CreateTopics { topics, .. } => {
-                let mut results = create_topics::decide(draft, soft, at, topics);
+                let mut results = create_topics::decide(draft, soft, ctx, topics);
                 let created = results.iter_mut().filter_map(|(_, it)| it.as_mut().ok());
                 for created in created.filter(|_| validate_only) {
                     created.id = ottla_protocol::Uuid::ZERO;
@@ -148,18 +149,18 @@ impl Controller {
                 Response::DeleteTopics(delete_topics::decide(draft, topics))
             }
             Request::CreatePartitions { topics, .. } => {
-                let results = create_partitions::decide(draft, soft, at, &topics);
+                let results = create_partitions::decide(draft, soft, ctx, &topics);
                 Response::CreatePartitions(results)
             }
             Request::AlterConfigs { resources, .. } => {
-                let results = alter_configs::decide(draft, at, &resources);
+                let results = alter_configs::decide(draft, ctx, &resources);
                 results.map_or_else(Response::Refused, Response::AlterConfigs)
             }
             Request::ElectLeaders {
                 election,
                 partitions,
             } => {
-                let elected = elect_leaders::decide(draft, at, election, partitions);
+                let elected = elect_leaders::decide(draft, ctx, election, partitions);
                 Response::ElectLeaders(elected)
             }
             Request::AlterPartitionReassignments {
@@ -168,14 +169,14 @@ impl Controller {
             } => {
                 let moved = alter_partition_reassignments::decide(
                     draft,
-                    at,
+                    ctx,
                     &partitions,
                     factor_may_change,
                 );
                 Response::AlterPartitionReassignments(moved)
             }
             Request::UnregisterBroker(node) => {
-                Response::UnregisterBroker(unregister_broker::decide(draft, soft, at, node))
+                Response::UnregisterBroker(unregister_broker::decide(draft, soft, ctx, node))
             }
             Request::UpdateFeatures {
                 updates,
@@ -183,10 +184,10 @@ impl Controller {
                 quorum,
                 ..
             } => {
-                let updated = update_features::decide(draft, at, &updates, kraft_version, &quorum);
+                let updated = update_features::decide(draft, ctx, &updates, kraft_version, &quorum);
                 Response::UpdateFeatures(updated)
             }
-            other => unreachable!("{other:?} is a node's"),
+            other => unreachable!("{other:?} is not an admin request"),
         }
     }
 }
@@ -204,20 +205,20 @@ impl Replicated for Controller {
     fn begin(&self, now: Now, view: &ControllerView) -> (ControllerSoftState, Deadlines) {
         // Each leader term draws from a stream of its own: the log has grown since the last one began.
         let rng = view.rng.child(self.next.0 as u64);
-        let mut sessions = Sessions::default();
+        let mut sessions = BrokerSessions::default();
         let mut deadlines = Vec::new();
         // Whoever was here yesterday is taken to be here still, until its session says otherwise.
         for broker in self.image().brokers().filter(|it| !it.fenced) {
             plant!(view.switch, "new-controller-expects-nobody" => break);
-            sessions.touch(broker.id, &At { now, view }, &mut deadlines);
+            sessions.touch(broker.id, &DecisionContext { now, view }, &mut deadlines);
         }
         let mut soft = ControllerSoftState {
             rng,
             sessions,
-            balances: false,
+            balances_leaders: false,
         };
         if self.image().brokers().any(|broker| broker.id != view.node) {
-            balance::begin(&mut soft, &At { now, view }, &mut deadlines);
+            balance::begin(&mut soft, &DecisionContext { now, view }, &mut deadlines);
         }
         (soft, deadlines)
     }
@@ -231,50 +232,50 @@ impl Replicated for Controller {
         _: &mut impl Emit,
     ) -> Decision<Controller> {
         let mut decision = Decision::default();
-        let at = At { now, view };
-        let mut draft = Draft::new(&self.fold, self.next);
+        let ctx = DecisionContext { now, view };
+        let mut draft = Draft::new(&self.builder, self.next);
         // The first request may end a transaction, or be one.
-        let most = match cause {
+        let max = match cause {
             Cause::Request(_, Request::Bootstrap { .. }) => usize::MAX,
             _ => limits::BATCH_BYTES.of(view.switch),
         };
         match cause {
             Cause::Request(ticket, request) => {
-                let response = self.answer(&mut draft, soft, &at, request, &mut decision.timers);
+                let response = self.handle(&mut draft, soft, &ctx, request, &mut decision.timers);
                 decision
                     .replies
                     .push((ticket, response, Release::WithRecords));
             }
             Cause::Expired(Timer::Session(node)) => {
                 if self.is_ready() {
-                    broker_heartbeat::expire(&mut draft, soft, &at, node);
+                    broker_heartbeat::expire(&mut draft, soft, &ctx, node);
                 }
             }
             Cause::Expired(Timer::Elect(election)) => {
                 if self.is_ready() {
-                    balance::decide(&mut draft, &at, election, &mut decision.timers);
+                    balance::decide(&mut draft, &ctx, election, &mut decision.timers);
                 }
             }
             Cause::Returned(never) => match never {},
             Cause::Computed(never) => match never {},
             Cause::ViewChanged => {}
         }
-        (decision.records, decision.atomic) = draft.into_append(most);
+        (decision.records, decision.atomic) = draft.into_append(max);
         decision
     }
 
     fn replay(&mut self, offset: Offset, entry: Entry<&Bytes>) {
-        if self.unfit.is_some() {
+        if self.replay_error.is_some() {
             return;
         }
         let applied = match entry {
-            Entry::Record { record, .. } => self.fold.apply(offset, LeaderEpoch::NONE, record),
+            Entry::Record { record, .. } => self.builder.apply(offset, LeaderEpoch::NONE, record),
             Entry::Marker { .. } => Err(ReplayError {
                 offset,
-                why: "it ends a transaction of a producer".to_owned(),
+                why: "the metadata log must not contain transaction markers".to_owned(),
             }),
         };
-        self.unfit = applied.err();
+        self.replay_error = applied.err();
         self.next = offset.plus(1);
     }
 

@@ -11,27 +11,27 @@ use ottla_protocol::messages::MetadataRecord;
 
 use crate::draft::Draft;
 use crate::internal_topics::is_internal;
-use crate::placement::{judge, new_partition, spread};
+use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, NewPartitions, limits};
 
 /// What became of each.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     topics: &[NewPartitions],
 ) -> Vec<(String, Result<(), ApiError>)> {
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in topics {
-        *times.entry(&topic.name).or_default() += 1;
+        *occurrences.entry(&topic.name).or_default() += 1;
     }
-    let mut room = limits::PARTITIONS_PER_REQUEST;
+    let mut remaining = limits::PARTITIONS_PER_REQUEST;
     let mut results = Vec::new();
     for topic in topics {
-        let result = match times.remove(topic.name.as_str()) {
-            Some(1) => add(draft, &mut soft.rng, at, topic, &mut room),
+        let result = match occurrences.remove(topic.name.as_str()) {
+            Some(1) => add(draft, &mut soft.rng, ctx, topic, &mut remaining),
             Some(_) => Err((
                 ErrorCode::InvalidRequest,
                 "Duplicate topic name.".to_owned(),
@@ -46,37 +46,37 @@ pub(crate) fn decide(
 fn add(
     draft: &mut Draft,
     rng: &mut Rng,
-    at: &At<'_>,
-    wanted: &NewPartitions,
-    room: &mut usize,
+    ctx: &DecisionContext<'_>,
+    requested: &NewPartitions,
+    remaining: &mut usize,
 ) -> Result<(), ApiError> {
-    let name = &wanted.name;
+    let name = &requested.name;
     let Some(topic) = draft.image().topic_named(name).cloned() else {
         let why = "This server does not host this topic-partition.";
         return Err((ErrorCode::UnknownTopicOrPartition, why.to_owned()));
     };
-    let more = how_many(&topic, wanted.count)?;
+    let more = added_count(&topic, requested.count)?;
     if is_internal(name) {
         let why = format!(
             "Cannot add partitions to internal topic {name}: keys map to partitions by count, so existing state would be lost."
         );
         return Err((ErrorCode::PolicyViolation, why));
     }
-    if more > *room {
-        let most = limits::PARTITIONS_PER_REQUEST;
-        let why = format!("a request creates at most {most} partitions");
+    if more > *remaining {
+        let max = limits::PARTITIONS_PER_REQUEST;
+        let why = format!("A request may create at most {max} partitions.");
         return Err((ErrorCode::PolicyViolation, why));
     }
     let first = topic.partitions.len() as i32;
     let factor = topic.partitions.first().map_or(1, |it| it.replicas.len());
-    let placed = match &wanted.assignments {
+    let placed = match &requested.assignments {
         None => spread(
             draft.image(),
             &topic.partitions,
             more,
             factor as i16,
             rng,
-            at.view.switch,
+            ctx.view.switch,
         )?,
         Some(given) if given.len() != more => {
             let why = format!(
@@ -87,7 +87,7 @@ fn add(
         }
         Some(given) => {
             let numbered = (first..).zip(given.iter().cloned());
-            judge(
+            validate_assignments(
                 draft.image(),
                 first,
                 Some(factor),
@@ -95,7 +95,7 @@ fn add(
             )?
         }
     };
-    *room -= placed.len();
+    *remaining -= placed.len();
     for (index, replicas) in (first..).zip(&placed) {
         let record = new_partition(draft.image(), topic.id, index, replicas);
         draft.push(MetadataRecord::Partition(record));
@@ -104,14 +104,16 @@ fn add(
 }
 
 /// By how many partitions a topic is to grow.
-fn how_many(topic: &Topic, wanted: i32) -> Result<usize, ApiError> {
+fn added_count(topic: &Topic, requested: i32) -> Result<usize, ApiError> {
     let name = &topic.name;
-    let there = topic.partitions.len();
-    let why = match usize::try_from(wanted) {
-        Ok(wanted) if wanted > there => return Ok(wanted - there),
-        Ok(wanted) if wanted == there => format!("Topic already has {there} partition(s)."),
+    let existing = topic.partitions.len();
+    let why = match usize::try_from(requested) {
+        Ok(requested) if requested > existing => return Ok(requested - existing),
+        Ok(requested) if requested == existing => {
+            format!("Topic already has {existing} partition(s).")
+        }
         _ => format!(
-            "The topic {name} currently has {there} partition(s); {wanted} would not be an increase."
+            "The topic {name} currently has {existing} partition(s); {requested} would not be an increase."
         ),
     };
     Err((ErrorCode::InvalidPartitions, why))

@@ -14,10 +14,10 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
-use crate::placement::{judge, new_partition, spread};
+use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
 use crate::topic_name::check_topic_name;
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, CreatedTopic, NewTopic, internal_topics, limits};
 
 /// The log that keeps the metadata; its directory is beside those of the topics.
@@ -27,24 +27,24 @@ const CLUSTER_METADATA: &str = "__cluster_metadata";
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     mut topics: Vec<NewTopic>,
 ) -> Vec<(String, Result<CreatedTopic, ApiError>)> {
     for topic in &mut topics {
-        internal_topics::choose_replication(draft.image(), at, topic);
+        internal_topics::choose_replication(draft.image(), ctx, topic);
     }
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &topics {
-        *times.entry(&topic.name).or_default() += 1;
+        *occurrences.entry(&topic.name).or_default() += 1;
     }
-    let mut room = limits::PARTITIONS_PER_REQUEST;
+    let mut remaining = limits::PARTITIONS_PER_REQUEST;
     let mut results = Vec::new();
     for topic in &topics {
-        let result = match times.remove(topic.name.as_str()) {
-            Some(1) => create(draft, &mut soft.rng, at, topic, &mut room),
+        let result = match occurrences.remove(topic.name.as_str()) {
+            Some(1) => create(draft, &mut soft.rng, ctx, topic, &mut remaining),
             Some(_) => Err((
                 ErrorCode::InvalidRequest,
-                "the request names this topic more than once".to_owned(),
+                "Duplicate topic in the request.".to_owned(),
             )),
             None => continue,
         };
@@ -56,21 +56,21 @@ pub(crate) fn decide(
 fn create(
     draft: &mut Draft,
     rng: &mut Rng,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     topic: &NewTopic,
-    room: &mut usize,
+    remaining: &mut usize,
 ) -> Result<CreatedTopic, ApiError> {
     check_name(draft.image(), &topic.name)?;
     let invalid = |bad: BadConfig| (ErrorCode::InvalidConfig, bad.to_string());
     let configs = given(&topic.configs).map_err(invalid)?;
-    let view = at.view;
+    let view = ctx.view;
     let layers = Layers {
         topic: Some(&configs),
         ..draft.image().layers(None, view.node, &view.statics)
     };
     check_topic(&layers).map_err(invalid)?;
-    let placed = place(draft.image(), rng, at, topic, *room)?;
-    *room -= placed.len();
+    let placed = place(draft.image(), rng, ctx, topic, *remaining)?;
+    *remaining -= placed.len();
     let created = CreatedTopic {
         id: unused_id(draft.image(), rng),
         partitions: placed.len() as i32,
@@ -84,7 +84,7 @@ fn create(
     for config in &topic.configs {
         let name = &config.0;
         let value = configs.get(name);
-        plant!(at.view.switch, "config-stored-unnormalized" => let value = config.1.as_ref());
+        plant!(ctx.view.switch, "config-stored-unnormalized" => let value = config.1.as_ref());
         draft.push(MetadataRecord::Config(ConfigRecord {
             resource_type: resource_type::TOPIC,
             resource_name: topic.name.as_str().into(),
@@ -107,7 +107,7 @@ fn create(
 fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     check_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, why))?;
     if name == CLUSTER_METADATA {
-        let why = format!("{name} is the cluster's own log");
+        let why = format!("Cannot create topic {name}: the name is reserved for the metadata log.");
         return Err((ErrorCode::InvalidRequest, why));
     }
     if image.topic_named(name).is_some() {
@@ -116,7 +116,7 @@ fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     }
     if let Some(other) = image.colliding_topic(name) {
         let why = format!(
-            "topic {name} would be taken for {other} in metrics, where '.' and '_' are the same"
+            "Topic '{name}' collides with existing topic '{other}': metric names do not distinguish '.' from '_'. Choose another name."
         );
         return Err((ErrorCode::InvalidTopicException, why));
     }
@@ -127,14 +127,14 @@ fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
 fn place(
     image: &Image,
     rng: &mut Rng,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     topic: &NewTopic,
-    room: usize,
+    remaining: usize,
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let too_many = (
         ErrorCode::PolicyViolation,
         format!(
-            "a request creates at most {} partitions",
+            "A request may create at most {} partitions.",
             limits::PARTITIONS_PER_REQUEST
         ),
     );
@@ -149,12 +149,12 @@ fn place(
             );
             return Err((ErrorCode::InvalidRequest, why));
         }
-        if topic.assignments.len() > room {
+        if topic.assignments.len() > remaining {
             return Err(too_many);
         }
-        return judge(image, 0, None, &topic.assignments);
+        return validate_assignments(image, 0, None, &topic.assignments);
     }
-    let statics = &at.view.statics;
+    let statics = &ctx.view.statics;
     let partitions = match topic.partitions {
         -1 => i32::try_from(statics.integer("num.partitions")).unwrap_or(i32::MAX),
         given if given > 0 => given,
@@ -171,10 +171,17 @@ fn place(
             return Err((ErrorCode::InvalidReplicationFactor, why.to_owned()));
         }
     };
-    if partitions as usize > room {
+    if partitions as usize > remaining {
         return Err(too_many);
     }
-    spread(image, &[], partitions as usize, factor, rng, at.view.switch)
+    spread(
+        image,
+        &[],
+        partitions as usize,
+        factor,
+        rng,
+        ctx.view.switch,
+    )
 }
 
 fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {

@@ -11,27 +11,27 @@ use crate::{ApiError, DeletedTopic};
 
 /// What became of each.
 pub(crate) fn decide(draft: &mut Draft, topics: Vec<(Option<String>, Uuid)>) -> Vec<DeletedTopic> {
-    let mut asked = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+    let mut requested = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for topic in &topics {
-        if !asked.insert(topic.clone()) {
-            twice.insert(topic.clone());
+        if !requested.insert(topic.clone()) {
+            duplicates.insert(topic.clone());
         }
     }
     let mut results = Vec::new();
     for topic in topics {
-        if !asked.remove(&topic) {
+        if !requested.remove(&topic) {
             continue;
         }
-        let is_twice = twice.contains(&topic);
+        let is_duplicate = duplicates.contains(&topic);
         let (name, id) = topic;
-        match find(draft, name.as_deref(), id, is_twice) {
+        match find(draft, name.as_deref(), id, is_duplicate) {
             Ok((name, topic_id)) => {
                 let removed = RemoveTopicRecord { topic_id };
                 draft.push(MetadataRecord::RemoveTopic(removed));
                 results.push((Some(name), topic_id, Ok(())));
             }
-            Err(refusal) => results.push((name, id, Err(refusal))),
+            Err(error) => results.push((name, id, Err(error))),
         }
     }
     results
@@ -41,23 +41,23 @@ fn find(
     draft: &Draft,
     name: Option<&str>,
     id: Uuid,
-    is_twice: bool,
+    is_duplicate: bool,
 ) -> Result<(String, Uuid), ApiError> {
     let invalid = |why: &str| Err((ErrorCode::InvalidRequest, why.to_owned()));
-    if is_twice {
-        return invalid("the request names this topic more than once");
+    if is_duplicate {
+        return invalid("Duplicate topic in the request.");
     }
     let image = draft.image();
     let (found, code) = match (name, id.is_zero()) {
         (Some(name), true) => (image.topic_named(name), ErrorCode::UnknownTopicOrPartition),
         (None, false) => (image.topic(id), ErrorCode::UnknownTopicId),
         (Some(_), false) => {
-            return invalid("a topic is named by its name or by its id, not by both");
+            return invalid("Specify either a topic name or a topic id, not both.");
         }
-        (None, true) => return invalid("a topic is named by its name or by its id"),
+        (None, true) => return invalid("Specify a topic name or a topic id."),
     };
     match found {
         Some(topic) => Ok((topic.name.to_string(), topic.id)),
-        None => Err((code, "there is no such topic".to_owned())),
+        None => Err((code, "The topic does not exist.".to_owned())),
     }
 }

@@ -1,6 +1,6 @@
 //! Records on their way into a decision, and the image as it will be with them.
 //!
-//! F1: every record was applied to the draft's image before it is handed out (C2).
+//! Every record was applied to the draft's image before it is handed out.
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
@@ -10,16 +10,16 @@ use ottla_protocol::messages::{BeginTransactionRecord, EndTransactionRecord, Met
 
 /// What is about to be decided.
 pub(crate) struct Draft {
-    fold: ImageBuilder,
+    builder: ImageBuilder,
     first: Offset,
     records: Vec<Bytes>,
 }
 
 impl Draft {
     /// Nothing yet; the first record will be appended at `first`.
-    pub(crate) fn new(fold: &ImageBuilder, first: Offset) -> Draft {
+    pub(crate) fn new(builder: &ImageBuilder, first: Offset) -> Draft {
         Draft {
-            fold: fold.clone(),
+            builder: builder.clone(),
             first,
             records: Vec::new(),
         }
@@ -27,7 +27,7 @@ impl Draft {
 
     /// The image with everything that is in the draft.
     pub(crate) fn image(&self) -> &Image {
-        self.fold.image()
+        self.builder.image()
     }
 
     /// Where the first record of this decision will be.
@@ -42,8 +42,11 @@ impl Draft {
             return;
         };
         let offset = self.first.plus(self.records.len() as i64);
-        let applied = self.fold.apply(offset, LeaderEpoch::NONE, &value);
-        assert!(applied.is_ok(), "F1: {applied:?}");
+        let applied = self.builder.apply(offset, LeaderEpoch::NONE, &value);
+        assert!(
+            applied.is_ok(),
+            "the controller generated an inconsistent record: {applied:?}"
+        );
         self.records.push(value);
     }
 
@@ -52,14 +55,14 @@ impl Draft {
     }
 
     /// C1: the records, and whether they must be one batch. More than `most` bytes are a transaction instead, if the cluster's level knows of any.
-    pub(crate) fn into_append(self, most: usize) -> (Vec<Bytes>, bool) {
+    pub(crate) fn into_append(self, max: usize) -> (Vec<Bytes>, bool) {
         let level = self.image().feature(METADATA_VERSION);
         let size: usize = self.records.iter().map(Bytes::len).sum();
-        if size <= most || self.records.len() < 2 || level < levels::TRANSACTIONS {
+        if size <= max || self.records.len() < 2 || level < levels::TRANSACTIONS {
             return (self.records, true);
         }
         let begin = BeginTransactionRecord {
-            name: Some("more than a batch".into()),
+            name: Some("Oversized metadata change".into()),
         };
         let begin = levels::value(MetadataRecord::BeginTransaction(begin), level);
         let end = MetadataRecord::EndTransaction(EndTransactionRecord {});

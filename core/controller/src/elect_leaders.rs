@@ -6,15 +6,15 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::draft::Draft;
-use crate::election::{Rules, change};
+use crate::election::{ElectionRules, change};
 use crate::membership::{is_online, rules};
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, ElectionResult, ElectionType};
 
 /// What became of each partition; of all of them (`None`), only where something was to be done.
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     election: ElectionType,
     partitions: Option<Vec<(String, i32)>>,
 ) -> Vec<ElectionResult> {
@@ -29,7 +29,7 @@ pub(crate) fn decide(
     });
     let mut results = Vec::new();
     for (topic, index) in partitions {
-        let result = elect(draft, at, election, &topic, index);
+        let result = elect(draft, ctx, election, &topic, index);
         let idle = matches!(result, Err((ErrorCode::ElectionNotNeeded, _)));
         if !(of_all && idle) {
             results.push((topic, index, result));
@@ -41,7 +41,7 @@ pub(crate) fn decide(
 /// Another leader for one partition, or why not.
 pub(crate) fn elect(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     election: ElectionType,
     name: &str,
     index: i32,
@@ -65,10 +65,10 @@ pub(crate) fn elect(
             (partition.leader != preferred, can.then_some(record))
         }
         ElectionType::Unclean => {
-            let rules = Rules {
+            let rules = ElectionRules {
                 unclean: true,
                 may_lead: &may_lead,
-                ..rules(&image, at, topic)
+                ..rules(&image, ctx, topic)
             };
             let record = change(partition, &partition.isr, &rules);
             (!partition.has_leader(), record.filter(|it| it.leader >= 0))

@@ -8,12 +8,13 @@
 //! | empty | empty | one replica, active | that one, unclean: the partition is RECOVERING |
 //! | | | | any active replica where unclean election is allowed, unclean; else none |
 //!
-//! - L1: nothing is committed while the ISR is below min ISR. A replica that leaves it then has all
-//!   committed records, and stays eligible (ELR) unless it shut down uncleanly.
-//! - L2: without ELR, the last replica never leaves the ISR.
-//! - L3: if all replicas shut down uncleanly, the last leader may lead again, because it was in
-//!   sync to the end.
-//! - L4: removing a replica starts a new leader epoch, so its earlier promises no longer count.
+//! - ELR completeness: nothing is committed while the ISR is below min ISR. A replica that leaves
+//!   it then has all committed records, and stays eligible (ELR) unless it shut down uncleanly.
+//! - Last replica: without ELR, the last replica never leaves the ISR.
+//! - Last known leader: if all replicas shut down uncleanly, the last leader may lead again,
+//!   because it was in sync to the end.
+//! - Replica removal: removing a replica starts a new leader epoch, so its earlier promises no
+//!   longer count.
 
 use ottla_machine::{NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
@@ -24,7 +25,7 @@ use crate::placement::directory;
 use crate::reassignment::Assignment;
 
 /// What holds for the partition.
-pub(crate) struct Rules<'a> {
+pub(crate) struct ElectionRules<'a> {
     /// Nothing is committed with fewer replicas in sync.
     pub(crate) min_isr: usize,
     /// Whether the cluster keeps eligible leader replicas.
@@ -41,7 +42,7 @@ pub(crate) struct Rules<'a> {
     pub(crate) switch: Switch,
 }
 
-impl Rules<'_> {
+impl ElectionRules<'_> {
     /// Whether a broker is about to stop, and still here.
     fn is_leaving(&self, node: NodeId) -> bool {
         let broker = self.image.broker(node);
@@ -53,10 +54,10 @@ impl Rules<'_> {
 pub(crate) fn change(
     partition: &Partition,
     isr: &[NodeId],
-    rules: &Rules<'_>,
+    rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
-    let moves = !(partition.adding.is_empty() && partition.removing.is_empty());
-    let completed = moves.then(|| Assignment::of(partition).completed(isr, rules.min_isr));
+    let is_reassigning = !(partition.adding.is_empty() && partition.removing.is_empty());
+    let completed = is_reassigning.then(|| Assignment::of(partition).completed(isr, rules.min_isr));
     match completed.flatten() {
         Some((assignment, isr)) => assign(partition, Some(assignment), &isr, rules),
         None => assign(partition, None, isr, rules),
@@ -68,7 +69,7 @@ pub(crate) fn change_to(
     partition: &Partition,
     assignment: Assignment,
     isr: &[NodeId],
-    rules: &Rules<'_>,
+    rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
     match assignment.completed(isr, rules.min_isr) {
         Some((assignment, isr)) => assign(partition, Some(assignment), &isr, rules),
@@ -81,7 +82,7 @@ fn assign(
     partition: &Partition,
     assignment: Option<Assignment>,
     isr: &[NodeId],
-    rules: &Rules<'_>,
+    rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
     let replicas = assignment.as_ref().map(|it| &it.replicas);
     let replicas = replicas.unwrap_or(&partition.replicas);
@@ -89,9 +90,9 @@ fn assign(
     let settled = adding.map_or(partition.replication_factor(), |adding| {
         replicas.len() - adding
     });
-    let mut next = Next {
+    let mut next = NextState {
         replicas,
-        enough: rules.min_isr.min(settled),
+        min_isr: rules.min_isr.min(settled),
         isr: isr.to_vec(),
         leader: partition.leader,
         elected_uncleanly: false,
@@ -101,9 +102,9 @@ fn assign(
     let elr = next.eligible(partition, rules);
     let last_known = next.last_known(partition, rules);
     if next.isr.is_empty() && !rules.elr {
-        next.isr.clone_from(&partition.isr); // L2
+        next.isr.clone_from(&partition.isr);
     }
-    // L4
+
     let leaves = partition.replicas.iter().any(|it| !replicas.contains(it));
     let mut record = PartitionChangeRecord {
         isr: changed(&partition.isr, &next.isr),
@@ -134,8 +135,8 @@ fn assign(
 /// Who stays keeps his directory.
 fn directories(partition: &Partition, replicas: &[NodeId], image: &Image) -> Vec<Uuid> {
     let known = |node: &NodeId| {
-        let seat = partition.replicas.iter().position(|it| it == node)?;
-        partition.directories.get(seat).copied()
+        let position = partition.replicas.iter().position(|it| it == node)?;
+        partition.directories.get(position).copied()
     };
     let each = replicas.iter();
     each.map(|node| known(node).unwrap_or_else(|| directory(image, *node)))
@@ -146,10 +147,10 @@ fn changed(from: &[NodeId], to: &[NodeId]) -> Option<Vec<i32>> {
     (from != to).then(|| to.iter().map(|node| node.0).collect())
 }
 
-struct Next<'a> {
+struct NextState<'a> {
     replicas: &'a [NodeId],
     /// With fewer of them in sync nothing is committed.
-    enough: usize,
+    min_isr: usize,
     isr: Vec<NodeId>,
     leader: NodeId,
     /// The new leader may lack what was committed: nobody is eligible for having it.
@@ -157,9 +158,9 @@ struct Next<'a> {
     recovery_state: RecoveryState,
 }
 
-impl Next<'_> {
-    fn elect(&mut self, partition: &Partition, rules: &Rules<'_>) {
-        let elr = self.still_have_all(partition, rules);
+impl NextState<'_> {
+    fn elect(&mut self, partition: &Partition, rules: &ElectionRules<'_>) {
+        let elr = self.complete_replicas(partition, rules);
         let eligible = |node: &NodeId| {
             let in_elr = self.isr.is_empty() && elr.contains(node);
             (self.isr.contains(node) || in_elr) && (rules.may_lead)(*node)
@@ -207,8 +208,8 @@ impl Next<'_> {
         }
     }
 
-    /// Who is not in the ISR, but has everything committed (L1).
-    fn still_have_all(&self, partition: &Partition, rules: &Rules<'_>) -> Vec<NodeId> {
+    /// Who is not in the ISR, but has everything committed.
+    fn complete_replicas(&self, partition: &Partition, rules: &ElectionRules<'_>) -> Vec<NodeId> {
         if !rules.elr {
             return Vec::new();
         }
@@ -221,17 +222,17 @@ impl Next<'_> {
     }
 
     /// The ELR after the change.
-    fn eligible(&self, partition: &Partition, rules: &Rules<'_>) -> Vec<NodeId> {
-        let meets_min_isr = self.isr.len() >= self.enough;
+    fn eligible(&self, partition: &Partition, rules: &ElectionRules<'_>) -> Vec<NodeId> {
+        let meets_min_isr = self.isr.len() >= self.min_isr;
         plant!(rules.switch, "eligible-kept-while-enough-are-in-sync" => let meets_min_isr = meets_min_isr && partition.elr.is_empty());
         match self.elected_uncleanly || meets_min_isr {
             true => Vec::new(),
-            false => self.still_have_all(partition, rules),
+            false => self.complete_replicas(partition, rules),
         }
     }
 
     /// L3: who led last, until somebody leads again.
-    fn last_known(&self, partition: &Partition, rules: &Rules<'_>) -> Vec<NodeId> {
+    fn last_known(&self, partition: &Partition, rules: &ElectionRules<'_>) -> Vec<NodeId> {
         if !rules.elr || self.leader != Partition::NO_LEADER {
             Vec::new()
         } else if partition.has_leader() && self.isr.is_empty() {

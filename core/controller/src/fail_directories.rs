@@ -8,11 +8,11 @@ use ottla_protocol::messages::{BrokerRegistrationChangeRecord, MetadataRecord};
 use crate::ApiError;
 use crate::draft::Draft;
 use crate::membership::{fence, leave, leave_failed, registered};
-use crate::view::At;
+use crate::view::DecisionContext;
 
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: NodeId,
     epoch: i64,
     failed: &[Uuid],
@@ -24,7 +24,7 @@ pub(crate) fn decide(
         return Ok(());
     }
     if left.is_empty() {
-        leave(draft, at, broker.id, false);
+        leave(draft, ctx, broker.id, false);
         fence(draft, broker.id, broker.epoch);
         return Ok(());
     }
@@ -35,6 +35,6 @@ pub(crate) fn decide(
         ..BrokerRegistrationChangeRecord::default()
     };
     draft.push(MetadataRecord::BrokerRegistrationChange(change));
-    leave_failed(draft, at, broker.id);
+    leave_failed(draft, ctx, broker.id);
     Ok(())
 }

@@ -45,10 +45,10 @@ pub(crate) fn unreadable<'a>(mut features: impl Iterator<Item = (&'a str, i16)>)
         let range = READABLE_FEATURES.iter().find(|range| range.0 == name);
         match range {
             None => Some(format!(
-                "the cluster was finalized at {name} {level}, a feature that is not known here"
+                "the cluster has finalized {name} at level {level}, but this release does not support that feature; upgrade Ottla"
             )),
             Some((_, low, high)) if level < *low || level > *high => Some(format!(
-                "the cluster was finalized at {name} {level}, and this release reads {low} to {high}: use the newest release of Ottla, or have the one that served it last lower the level (kafka-features.sh downgrade)"
+                "the cluster has finalized {name} at level {level}, but this release supports levels {low} to {high}; upgrade Ottla, or change the level with kafka-features.sh on the release that last ran the cluster"
             )),
             Some(_) => None,
         }

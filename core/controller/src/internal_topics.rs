@@ -10,7 +10,7 @@ use ottla_metadata::{Image, Partition, Resource, Topic};
 
 use crate::draft::Draft;
 use crate::reassignment::{Assignment, without};
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, NewTopic, Reassignment, alter_configs, alter_partition_reassignments};
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -107,18 +107,18 @@ impl InternalTopic {
 }
 
 /// Chooses the replication factor of an internal topic whose request leaves it to the controller.
-pub(crate) fn choose_replication(image: &Image, at: &At<'_>, request: &mut NewTopic) {
+pub(crate) fn choose_replication(image: &Image, ctx: &DecisionContext<'_>, request: &mut NewTopic) {
     let Some(topic) = TOPICS.into_iter().find(|it| it.name == request.name) else {
         return;
     };
     if !request.assignments.is_empty() {
         return;
     }
-    plant!(at.view.switch, "internal-topic-under-replicated" => request.replication_factor = topic.replicas(&at.view.statics.for_cluster_size(1)));
+    plant!(ctx.view.switch, "internal-topic-under-replicated" => request.replication_factor = topic.replicas(&ctx.view.statics.for_cluster_size(1)));
     if request.replication_factor != AUTOMATIC {
         return;
     }
-    let statics = at.view.statics.for_cluster_size(image.brokers().count());
+    let statics = ctx.view.statics.for_cluster_size(image.brokers().count());
     request.replication_factor = topic.replicas(&statics);
     if topic.name == TRANSACTION_STATE.name {
         // The broker derived a minimum ISR of 1 from its own, possibly lower, broker count.
@@ -132,14 +132,18 @@ pub(crate) fn choose_replication(image: &Image, at: &At<'_>, request: &mut NewTo
 
 /// Adds a newly registered broker to the internal partitions that had too few brokers to choose
 /// from. A partition that is missing from an older broker was limited on purpose and is left alone.
-pub(crate) fn extend_to(draft: &mut Draft, at: &At<'_>, new: NodeId) -> Result<(), ApiError> {
-    plant!(at.view.switch, "internal-topic-under-replicated" => return Ok(()));
+pub(crate) fn extend_to(
+    draft: &mut Draft,
+    ctx: &DecisionContext<'_>,
+    new: NodeId,
+) -> Result<(), ApiError> {
+    plant!(ctx.view.switch, "internal-topic-under-replicated" => return Ok(()));
     let image = draft.image();
     let older = image.brokers().map(|broker| broker.id);
     let older: Vec<NodeId> = older.filter(|id| *id != new).collect();
     let automatic = TOPICS
         .into_iter()
-        .filter(|it| at.view.statics.explicit(it.replication_factor).is_none());
+        .filter(|it| ctx.view.statics.explicit(it.replication_factor).is_none());
     let mut reassignments = Vec::new();
     for topic in automatic.filter_map(|it| image.topic_named(it.name)) {
         for (index, partition) in (0..).zip(&topic.partitions) {
@@ -159,14 +163,19 @@ pub(crate) fn extend_to(draft: &mut Draft, at: &At<'_>, new: NodeId) -> Result<(
             }
         }
     }
-    let results = alter_partition_reassignments::decide(draft, at, &reassignments, true);
+    let results = alter_partition_reassignments::decide(draft, ctx, &reassignments, true);
     results.into_iter().collect()
 }
 
 /// Raises the minimum ISR of `__transaction_state` when its last partition has reached three
 /// replicas. Raising it earlier would block transactions until the new replicas catch up.
 /// `before` is a partition of `topic` as it was before the latest ISR change.
-pub(crate) fn raise_min_isr(draft: &mut Draft, at: &At<'_>, topic: &Topic, before: &Partition) {
+pub(crate) fn raise_min_isr(
+    draft: &mut Draft,
+    ctx: &DecisionContext<'_>,
+    topic: &Topic,
+    before: &Partition,
+) {
     let was_growing = !before.adding.is_empty()
         && before.replicas.len() - before.adding.len() < INTERNAL_TOPIC_REPLICAS;
     if topic.name.as_ref() != TRANSACTION_STATE.name || !was_growing {
@@ -175,12 +184,13 @@ pub(crate) fn raise_min_isr(draft: &mut Draft, at: &At<'_>, topic: &Topic, befor
     let image = draft.image();
     let has_grown = image.topic(topic.id).is_some_and(|topic| {
         let mut partitions = topic.partitions.iter();
-        partitions
-            .all(|it| it.replicas.len() >= INTERNAL_TOPIC_REPLICAS && !Assignment::of(it).moves())
+        partitions.all(|it| {
+            it.replicas.len() >= INTERNAL_TOPIC_REPLICAS && !Assignment::of(it).is_reassigning()
+        })
     });
-    let statics = at.view.statics.for_cluster_size(INTERNAL_TOPIC_REPLICAS);
+    let statics = ctx.view.statics.for_cluster_size(INTERNAL_TOPIC_REPLICAS);
     let min_isr = statics.integer(TRANSACTION_MIN_ISR);
-    let layers = image.layers(Some(&topic.name), at.view.node, &statics);
+    let layers = image.layers(Some(&topic.name), ctx.view.node, &statics);
     if !has_grown || layers.integer(MIN_ISR) >= min_isr {
         return;
     }

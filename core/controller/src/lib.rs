@@ -16,16 +16,18 @@
 //! | active, leaving | its session ends, or it registers a new incarnation | fenced; as above |
 //! | leaving | heartbeat, leads nothing, others have seen it | fenced; it may stop |
 //!
-//! - C1: records with one effect form one batch, or one transaction if they exceed a batch.
-//! - C2: decisions are consistent: every record is applied to a draft image before it is emitted.
-//! - C3: the leader is in the ISR. The ISR and ELR are disjoint subsets of the replicas. The leader
-//!   changes only in a new leader epoch, and neither epoch of a partition decreases ([`check`],
-//!   [`check_step`]).
-//! - C4: a fenced broker leads nothing and is in no ISR. A broker that is shutting down is in an
-//!   ISR only as its leader and sole member.
-//! - C5: a broker epoch is the offset of the first record of the append that registered the broker.
-//!   A request with another epoch is stale.
-//! - C6: no producer id is leased twice.
+//! - Atomic changes: records with one effect form one batch, or one transaction if they exceed a
+//!   batch.
+//! - Consistent records: decisions are consistent: every record is applied to a draft image before
+//!   it is emitted.
+//! - Valid partitions: the leader is in the ISR. The ISR and ELR are disjoint subsets of the
+//!   replicas. The leader changes only in a new leader epoch, and neither epoch of a partition
+//!   decreases ([`check`], [`check_step`]).
+//! - Fenced brokers: a fenced broker leads nothing and is in no ISR. A broker that is shutting down
+//!   is in an ISR only as its leader and sole member.
+//! - Broker epochs: a broker epoch is the offset of the first record of the append that registered
+//!   the broker. A request with another epoch is stale.
+//! - Unique producer ids: no producer id is leased twice.
 #![forbid(unsafe_code)]
 
 mod allocate_producer_ids;

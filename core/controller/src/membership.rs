@@ -9,27 +9,27 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::ApiError;
 use crate::draft::Draft;
-use crate::election::{Rules, change};
+use crate::election::{ElectionRules, change};
 use crate::features::ELR_VERSION;
 use crate::placement::UNASSIGNED;
 use crate::reassignment::without;
 use crate::soft::ControllerSoftState;
-use crate::view::At;
+use crate::view::DecisionContext;
 
-/// The broker of this number, if the request comes from its present life (C5).
+/// The broker of this number, if the request comes from its present life.
 pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Broker, ApiError> {
     match image.broker(node) {
         Some(broker) if broker.epoch == epoch => Ok(Broker::clone(broker)),
         Some(broker) => Err((
             ErrorCode::StaleBrokerEpoch,
             format!(
-                "broker {node} is registered in epoch {}, not {epoch}",
+                "Stale broker epoch {epoch}: broker {node} is registered with epoch {}.",
                 broker.epoch
             ),
         )),
         None => Err((
             ErrorCode::StaleBrokerEpoch,
-            format!("broker {node} is not registered"),
+            format!("Broker {node} is not registered."),
         )),
     }
 }
@@ -46,7 +46,7 @@ pub(crate) fn fence(draft: &mut Draft, node: NodeId, epoch: i64) {
 }
 
 /// It is active from now on: what has no leader may have one.
-pub(crate) fn unfence(draft: &mut Draft, at: &At<'_>, broker: &Broker) {
+pub(crate) fn unfence(draft: &mut Draft, ctx: &DecisionContext<'_>, broker: &Broker) {
     let active = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
@@ -61,15 +61,15 @@ pub(crate) fn unfence(draft: &mut Draft, at: &At<'_>, broker: &Broker) {
         ..BrokerRegistrationChangeRecord::default()
     };
     draft.push(MetadataRecord::BrokerRegistrationChange(cordoned));
-    each_partition(draft, at, None, |partition, rules| {
+    each_partition(draft, ctx, None, |partition, rules| {
         let has_leader = partition.has_leader();
-        plant!(at.view.switch, "leaderless-although-a-replica-is-back" => let has_leader = true);
+        plant!(ctx.view.switch, "leaderless-although-a-replica-is-back" => let has_leader = true);
         let mut record = match has_leader {
             true => None,
             false => change(partition, &partition.isr, rules),
         };
-        let moves = record.as_ref().is_some_and(|it| it.directories.is_some());
-        if !moves && let Some(directories) = own_directories(partition, broker) {
+        let is_reassigning = record.as_ref().is_some_and(|it| it.directories.is_some());
+        if !is_reassigning && let Some(directories) = own_directories(partition, broker) {
             let record = record.get_or_insert_default();
             record.directories = Some(directories);
         }
@@ -78,10 +78,10 @@ pub(crate) fn unfence(draft: &mut Draft, at: &At<'_>, broker: &Broker) {
 }
 
 /// It leads nothing and is in no ISR from now on; when it was stopped uncleanly, in no ELR either.
-pub(crate) fn leave(draft: &mut Draft, at: &At<'_>, node: NodeId, uncleanly: bool) {
+pub(crate) fn leave(draft: &mut Draft, ctx: &DecisionContext<'_>, node: NodeId, uncleanly: bool) {
     let unclean = uncleanly.then_some(node);
-    each_partition(draft, at, unclean, |partition, rules| {
-        let concerned = partition.isr.contains(&node)
+    each_partition(draft, ctx, unclean, |partition, rules| {
+        let is_affected = partition.isr.contains(&node)
             || partition.leader == node
             || (uncleanly && partition.elr.contains(&node));
         let isr: Vec<NodeId> = partition
@@ -90,31 +90,38 @@ pub(crate) fn leave(draft: &mut Draft, at: &At<'_>, node: NodeId, uncleanly: boo
             .copied()
             .filter(|member| *member != node)
             .collect();
-        let rules = Rules {
+        let rules = ElectionRules {
             may_lead: &|other| other != node && (rules.may_lead)(other),
             ..*rules
         };
-        concerned.then(|| change(partition, &isr, &rules)).flatten()
+        is_affected
+            .then(|| change(partition, &isr, &rules))
+            .flatten()
     });
 }
 
 /// It is about to stop: it is in no ISR from now on, and others lead. Where nobody else has everything, but somebody is there who can come to have it, it goes
 /// on leading until then. (Apache Kafka leaves such a partition without a leader until the node is back.)
-pub(crate) fn hand_over(draft: &mut Draft, soft: &ControllerSoftState, at: &At<'_>, node: NodeId) {
+pub(crate) fn hand_over(
+    draft: &mut Draft,
+    soft: &ControllerSoftState,
+    ctx: &DecisionContext<'_>,
+    node: NodeId,
+) {
     let image = draft.image().clone();
-    let comes = |other: &NodeId| {
+    let may_catch_up = |other: &NodeId| {
         let broker = image.broker(*other);
         let stays = broker.is_some_and(|it| !it.in_controlled_shutdown);
         *other != node && stays && soft.sessions.has(*other)
     };
-    each_partition(draft, at, None, |partition, rules| {
+    each_partition(draft, ctx, None, |partition, rules| {
         if !partition.isr.contains(&node) && partition.leader != node {
             return None;
         }
         let others = without(&partition.isr, &[node]);
-        let is_awaited = partition.replicas.iter().any(comes);
+        let is_awaited = partition.replicas.iter().any(may_catch_up);
         // While it is there nobody has to lead who lacks records.
-        let clean = Rules {
+        let clean = ElectionRules {
             unclean: rules.unclean && !is_awaited,
             ..*rules
         };
@@ -124,13 +131,13 @@ pub(crate) fn hand_over(draft: &mut Draft, soft: &ControllerSoftState, at: &At<'
 }
 
 /// What lies in a directory that it has no more, it does not lead and does not keep in sync from now on.
-pub(crate) fn leave_failed(draft: &mut Draft, at: &At<'_>, node: NodeId) {
+pub(crate) fn leave_failed(draft: &mut Draft, ctx: &DecisionContext<'_>, node: NodeId) {
     let image = draft.image().clone();
-    each_partition(draft, at, None, |partition, rules| {
-        let concerned = partition.isr.contains(&node) && !is_online(&image, partition, node);
+    each_partition(draft, ctx, None, |partition, rules| {
+        let is_affected = partition.isr.contains(&node) && !is_online(&image, partition, node);
         let others = partition.isr.iter().filter(|member| **member != node);
         let others: Vec<NodeId> = others.copied().collect();
-        concerned
+        is_affected
             .then(|| change(partition, &others, rules))
             .flatten()
     });
@@ -139,15 +146,15 @@ pub(crate) fn leave_failed(draft: &mut Draft, at: &At<'_>, node: NodeId) {
 /// Asks about every partition and writes the changes.
 fn each_partition(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     stopped_uncleanly: Option<NodeId>,
-    decide: impl Fn(&Partition, &Rules<'_>) -> Option<PartitionChangeRecord>,
+    decide: impl Fn(&Partition, &ElectionRules<'_>) -> Option<PartitionChangeRecord>,
 ) {
     let image = draft.image().clone();
     for topic in image.topics() {
-        let rules = rules(&image, at, topic);
+        let rules = rules(&image, ctx, topic);
         for (index, partition) in topic.partitions.iter().enumerate() {
-            let rules = Rules {
+            let rules = ElectionRules {
                 may_lead: &|node| is_online(&image, partition, node),
                 stopped_uncleanly,
                 ..rules
@@ -165,23 +172,27 @@ fn each_partition(
 }
 
 /// What holds for the partitions of a topic.
-pub(crate) fn rules<'a>(image: &'a Image, at: &At<'_>, topic: &Topic) -> Rules<'a> {
-    let layers = image.layers(Some(&topic.name), at.view.node, &at.view.statics);
+pub(crate) fn rules<'a>(
+    image: &'a Image,
+    ctx: &DecisionContext<'_>,
+    topic: &Topic,
+) -> ElectionRules<'a> {
+    let layers = image.layers(Some(&topic.name), ctx.view.node, &ctx.view.statics);
     let unclean = layers.is("unclean.leader.election.enable");
-    plant!(at.view.switch, "any-replica-elected" => let unclean = true);
-    Rules {
+    plant!(ctx.view.switch, "any-replica-elected" => let unclean = true);
+    ElectionRules {
         min_isr: usize::try_from(layers.integer("min.insync.replicas")).unwrap_or(1),
         elr: image.feature(ELR_VERSION) > 0,
         unclean,
         may_lead: &|_| false,
         stopped_uncleanly: None,
         image,
-        switch: at.view.switch,
+        switch: ctx.view.switch,
     }
 }
 
 /// Where a replica is that was never placed.
-const NOWHERE: [Uuid; 2] = [Uuid::ZERO, UNASSIGNED];
+const NO_DIRECTORY: [Uuid; 2] = [Uuid::ZERO, UNASSIGNED];
 
 /// Whether a broker is active and has the directory in which its replica lies.
 pub(crate) fn is_online(image: &Image, partition: &Partition, node: NodeId) -> bool {
@@ -192,7 +203,7 @@ pub(crate) fn is_online(image: &Image, partition: &Partition, node: NodeId) -> b
 /// A replica lies in this directory of the broker: where it was believed lost, it may lead now.
 pub(crate) fn place(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: &Broker,
     (topic_id, partition_id): (Uuid, i32),
     dir: Uuid,
@@ -211,9 +222,9 @@ pub(crate) fn place(
         directories: directories.clone(),
         ..Partition::clone(partition)
     };
-    let rules = Rules {
+    let rules = ElectionRules {
         may_lead: &|node| is_online(&image, &placed, node),
-        ..rules(&image, at, topic)
+        ..rules(&image, ctx, topic)
     };
     let elected = match placed.has_leader() {
         true => None,
@@ -231,7 +242,7 @@ pub(crate) fn place(
 /// A replica is gone, or cannot be used: it is neither in sync nor eligible, whatever it had promised, until it was copied again.
 pub(crate) fn lose(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: &Broker,
     (topic_id, partition_id): (Uuid, i32),
 ) {
@@ -243,10 +254,10 @@ pub(crate) fn lose(
         return;
     };
     let counts = partition.isr.contains(&broker.id) || partition.elr.contains(&broker.id);
-    let rules = Rules {
+    let rules = ElectionRules {
         may_lead: &|node| node != broker.id && is_online(&image, partition, node),
         stopped_uncleanly: Some(broker.id),
-        ..rules(&image, at, topic)
+        ..rules(&image, ctx, topic)
     };
     let others = partition.isr.iter().filter(|member| **member != broker.id);
     let others: Vec<NodeId> = others.copied().collect();
@@ -272,11 +283,11 @@ pub(crate) fn lose(
 
 /// The directories of a partition whose replica on a node lies in `dir`; `None` when they say so already, or it has none there.
 fn moved(partition: &Partition, node: NodeId, dir: Uuid) -> Option<Vec<Uuid>> {
-    let mut seats = partition.replicas.iter();
-    let seat = seats.position(|replica| *replica == node)?;
-    let recorded = *partition.directories.get(seat)?;
+    let mut replicas = partition.replicas.iter();
+    let position = replicas.position(|replica| *replica == node)?;
+    let recorded = *partition.directories.get(position)?;
     let mut directories = partition.directories.clone();
-    directories[seat] = dir;
+    directories[position] = dir;
     (recorded != dir).then_some(directories)
 }
 
@@ -285,11 +296,11 @@ fn own_directories(partition: &Partition, broker: &Broker) -> Option<Vec<Uuid>> 
     let [only] = broker.dirs.as_slice() else {
         return None;
     };
-    let mut seats = partition.replicas.iter();
-    let seat = seats.position(|replica| *replica == broker.id)?;
-    let recorded = partition.directories.get(seat)?;
+    let mut replicas = partition.replicas.iter();
+    let position = replicas.position(|replica| *replica == broker.id)?;
+    let recorded = partition.directories.get(position)?;
     // What lies in another one stays: an empty one would be made of it.
-    NOWHERE
+    NO_DIRECTORY
         .contains(recorded)
         .then(|| moved(partition, broker.id, *only))?
 }

@@ -118,7 +118,7 @@ pub enum Request {
 
 impl Request {
     /// Whether it comes from an administrator, by way of a broker, and not from a node itself.
-    pub(crate) fn is_administrators(&self) -> bool {
+    pub(crate) fn is_admin(&self) -> bool {
         matches!(
             self,
             Request::CreateTopics { .. }
@@ -137,7 +137,7 @@ impl Request {
         match self {
             Request::CreateTopics { validate_only, .. } => !validate_only,
             Request::Bootstrap { .. } => false,
-            other => !other.is_administrators(),
+            other => !other.is_admin(),
         }
     }
 
@@ -402,19 +402,20 @@ pub struct CreatedTopic {
 pub type DeletedTopic = (Option<String>, Uuid, Result<(), ApiError>);
 
 /// The client error for a rejected append to the metadata log.
-pub fn refusal(refused: AppendRejection) -> ApiError {
-    match refused {
+pub fn refusal(rejection: AppendRejection) -> ApiError {
+    match rejection {
         AppendRejection::NotLeader => (
             ErrorCode::NotController,
-            "this node is not the controller any more".to_owned(),
+            "This node is no longer the active controller.".to_owned(),
         ),
         AppendRejection::TooLarge => (
             ErrorCode::PolicyViolation,
-            "the request makes more metadata than fits one batch; split it".to_owned(),
+            "The metadata records of this request do not fit in one batch. Split the request."
+                .to_owned(),
         ),
         AppendRejection::Full => (
             ErrorCode::KafkaStorageError,
-            "the metadata log has no room".to_owned(),
+            "Cannot append to the metadata log: its disk or its queue is full.".to_owned(),
         ),
     }
 }

@@ -1,10 +1,13 @@
 //! Assigns the replicas of new partitions to brokers.
 //!
-//! X1: a partition never has two replicas on one broker, and its first replica is an active broker.
-//! X2: a partition spans as many racks as its replication factor allows. Brokers without a rack
-//!     count as one rack.
-//! X3: a fenced broker gets a replica only to satisfy X2, or when no active broker is left.
-//! X4: each new partition is led by an active broker that leads the fewest partitions of the topic.
+//! - Distinct replicas: a partition never has two replicas on one broker, and its first replica is
+//!   an active broker.
+//! - Rack spread: a partition spans as many racks as its replication factor allows. Brokers without
+//!   a rack count as one rack.
+//! - Active brokers first: a fenced broker gets a replica only to reach another rack, or when no
+//!   active broker is left.
+//! - Leader balance: each new partition is led by an active broker that leads the fewest partitions
+//!   of the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,19 +29,19 @@ pub(crate) fn spread(
     rng: &mut Rng,
     switch: Switch,
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
-    let refused = |why: String| {
+    let error = |why: String| {
         let why = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
         Err((ErrorCode::InvalidReplicationFactor, why))
     };
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
     let registered = image.brokers().count();
     if replicas > registered {
-        return refused(format!(
+        return error(format!(
             "The target replication factor of {replicas} cannot be reached because only {registered} broker(s) are registered."
         ));
     }
     if !image.brokers().any(|broker| broker.is_active()) {
-        return refused("All brokers are currently fenced or in controlled shutdown.".to_owned());
+        return error("All brokers are currently fenced or in controlled shutdown.".to_owned());
     }
     let mut placer = Placer::new(image, rng, switch);
     for partition in existing {
@@ -106,7 +109,7 @@ impl<'a> Placer<'a> {
         let leader = (turn..turn + self.active.len())
             .map(|at| at % self.active.len())
             .min_by_key(|at| self.leaders.get(&self.active[*at].id))
-            .expect("X1: the caller checked that a broker is active");
+            .expect("the caller checked that a broker is active");
         let candidates = rotated(&self.active, leader).chain(rotated(&self.fenced, turn));
         let mut candidates: Vec<&Broker> = candidates.collect();
         let mut chosen = vec![candidates.remove(0)];
@@ -142,24 +145,24 @@ fn rotated<'a>(brokers: &[&'a Broker], shift: usize) -> impl Iterator<Item = &'a
 }
 
 /// The client's own placement, judged: partitions from `first` on, of the given replication factor or all of the same.
-pub(crate) fn judge(
+pub(crate) fn validate_assignments(
     image: &Image,
     first: i32,
     factor: Option<usize>,
     assignments: &[(i32, Vec<i32>)],
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
-    let refused = |why: String| Err((ErrorCode::InvalidReplicaAssignment, why));
+    let error = |why: String| Err((ErrorCode::InvalidReplicaAssignment, why));
     let mut placed: BTreeMap<i32, Vec<NodeId>> = BTreeMap::new();
     let mut factor = factor;
     for (index, replicas) in assignments {
         if placed.contains_key(index) {
             let why = format!("Found multiple manual partition assignments for partition {index}");
-            return refused(why);
+            return error(why);
         }
-        let nodes = judge_replicas(image, replicas, factor)?;
+        let nodes = validate_replicas(image, replicas, factor)?;
         factor = Some(nodes.len());
         if !nodes.iter().any(|node| is_active(image, *node)) {
-            return refused(format!(
+            return error(format!(
                 "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled shutdown."
             ));
         }
@@ -170,37 +173,37 @@ pub(crate) fn judge(
         .copied()
         .eq(first..first + placed.len() as i32)
     {
-        return refused("partitions should be a consecutive 0-based integer sequence".to_owned());
+        return error("partitions should be a consecutive 0-based integer sequence".to_owned());
     }
     Ok(placed.into_values().collect())
 }
 
 /// The replicas that a client wants for one partition.
-pub(crate) fn judge_replicas(
+pub(crate) fn validate_replicas(
     image: &Image,
     replicas: &[i32],
     factor: Option<usize>,
 ) -> Result<Vec<NodeId>, ApiError> {
-    let refused = |why: String| {
+    let error = |why: String| {
         let why = format!("The manual partition assignment includes {why}");
         Err((ErrorCode::InvalidReplicaAssignment, why))
     };
     if replicas.is_empty() {
-        return refused("an empty replica list.".to_owned());
+        return error("an empty replica list.".to_owned());
     }
     let nodes: Vec<NodeId> = replicas.iter().copied().map(NodeId).collect();
     let mut seen = BTreeSet::new();
     for node in &nodes {
         if image.broker(*node).is_none() {
             let why = format!("broker {node}, but no such broker is registered.");
-            return refused(why);
+            return error(why);
         }
         if !seen.insert(*node) {
-            return refused(format!("the broker {node} more than once."));
+            return error(format!("the broker {node} more than once."));
         }
     }
     match factor.filter(|factor| *factor != nodes.len()) {
-        Some(factor) => refused(format!(
+        Some(factor) => error(format!(
             "a partition with {} replica(s), but this is not consistent with previous partitions, which have {factor} replica(s).",
             nodes.len()
         )),

@@ -7,9 +7,9 @@
 //! | moving | an ISR with all adding replicas | stable: the new ones, in a new leader epoch |
 //! | moving | it is cancelled | stable: the original replicas |
 //!
-//! - V1: a replica is removed only if a remaining replica is in sync. If the replication factor
-//!   decreases, all remaining replicas must be (KAFKA-19975).
-//! - V2: completing a reassignment never takes a partition below `min.insync.replicas`. Kafka
+//! - Safe removal: a replica is removed only if a remaining replica is in sync. If the replication
+//!   factor decreases, all remaining replicas must be (KAFKA-19975).
+//! - Min ISR: completing a reassignment never takes a partition below `min.insync.replicas`. Kafka
 //!   completes it anyway, and then rejects the partition's producers.
 
 use ottla_machine::NodeId;
@@ -62,7 +62,7 @@ impl Assignment {
     }
 
     /// Whether it moves.
-    pub(crate) fn moves(&self) -> bool {
+    pub(crate) fn is_reassigning(&self) -> bool {
         !(self.adding.is_empty() && self.removing.is_empty())
     }
 
@@ -75,17 +75,18 @@ impl Assignment {
         let in_sync = without(isr, &self.removing);
         let replicas = without(&self.replicas, &self.removing);
         let has = |nodes: &[NodeId]| nodes.iter().all(|node| in_sync.contains(node));
-        let loses_copies = self.adding.len() < self.removing.len();
-        let outlived =
-            !in_sync.is_empty() && has(&self.adding) && (!loses_copies || has(&replicas)); // V1
-        let enough = in_sync.len() == isr.len() || in_sync.len() >= min_isr.min(replicas.len()); // V2
-        (self.moves() && outlived && enough).then(|| {
-            let at_rest = Assignment {
+        let shrinks = self.adding.len() < self.removing.len();
+        let is_replicated =
+            !in_sync.is_empty() && has(&self.adding) && (!shrinks || has(&replicas));
+        let keeps_min_isr =
+            in_sync.len() == isr.len() || in_sync.len() >= min_isr.min(replicas.len());
+        (self.is_reassigning() && is_replicated && keeps_min_isr).then(|| {
+            let completed = Assignment {
                 replicas,
                 adding: Vec::new(),
                 removing: Vec::new(),
             };
-            (at_rest, in_sync)
+            (completed, in_sync)
         })
     }
 }
@@ -121,11 +122,11 @@ mod tests {
         };
         let moving = Assignment::towards(&partition, &nodes(to));
         let completed = moving.completed(&nodes(isr), min_isr);
-        completed.map(|(at_rest, _)| at_rest.replicas)
+        completed.map(|(completed, _)| completed.replicas)
     }
 
     #[test]
-    fn a_move_ends_when_who_comes_in_is_in_sync() {
+    fn reassignment_completes_when_adding_replicas_are_in_sync() {
         assert_eq!(ends(&[1, 2], &[3, 1], &[1, 2], 1), None);
         assert_eq!(ends(&[1, 2], &[3, 1], &[2, 3], 1), Some(nodes(&[3, 1])));
         assert_eq!(
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_go_on_when_a_move_ends() {
+    fn reassignment_completes_only_at_min_isr() {
         assert_eq!(ends(&[1, 2, 3], &[1, 2, 4], &[3, 4], 2), None);
         assert_eq!(
             ends(&[1, 2, 3], &[1, 2, 4], &[1, 3, 4], 2),

@@ -16,14 +16,14 @@ use crate::draft::Draft;
 use crate::features::unsupported;
 use crate::membership::{fence, leave};
 use crate::soft::ControllerSoftState;
-use crate::view::{At, Deadlines};
+use crate::view::{Deadlines, DecisionContext};
 use crate::{ApiError, Registration, internal_topics};
 
 /// The broker's epoch.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     broker: &Registration,
     timers: &mut Deadlines,
 ) -> Result<i64, ApiError> {
@@ -33,10 +33,10 @@ pub(crate) fn decide(
     if let Some(old) = draft.image().broker(broker.id).cloned() {
         if old.incarnation == broker.incarnation {
             // Its answer was lost: it is registered already.
-            soft.sessions.touch(broker.id, at, timers);
+            soft.sessions.touch(broker.id, ctx, timers);
             return Ok(old.epoch);
         }
-        retire(draft, soft, at, &old, broker)?;
+        retire(draft, soft, ctx, &old, broker)?;
     }
     let epoch = draft.first_offset().0;
     let registered = Broker {
@@ -54,12 +54,12 @@ pub(crate) fn decide(
     };
     draft.push(MetadataRecord::RegisterBroker(registered.record()));
     if is_new {
-        internal_topics::extend_to(draft, at, broker.id)?;
+        internal_topics::extend_to(draft, ctx, broker.id)?;
     }
     soft.sessions.forget(broker.id);
-    soft.sessions.touch(broker.id, at, timers);
-    if !at.is_own(broker.id) {
-        balance::begin(soft, at, timers);
+    soft.sessions.touch(broker.id, ctx, timers);
+    if !ctx.is_own(broker.id) {
+        balance::begin(soft, ctx, timers);
     }
     Ok(epoch)
 }
@@ -68,18 +68,26 @@ fn check_dirs(draft: &Draft, broker: &Registration) -> Result<(), ApiError> {
     let invalid = |why: String| Err((ErrorCode::InvalidRegistration, why));
     let dirs = &broker.dirs;
     if dirs.is_empty() {
-        return invalid(format!("broker {} has no log directory", broker.id));
+        return invalid(format!(
+            "Broker {} registered without a log directory.",
+            broker.id
+        ));
     }
     for (index, dir) in dirs.iter().enumerate() {
         if dir.is_reserved() || dirs[..index].contains(dir) {
-            return invalid(format!("{dir} is no directory of its own"));
+            return invalid(format!(
+                "Log directory id {dir} is reserved or listed twice."
+            ));
         }
         let mut others = draft
             .image()
             .brokers()
             .filter(|other| other.id != broker.id);
         if let Some(other) = others.find(|other| other.dirs.contains(dir)) {
-            let why = format!("directory {dir} is registered by broker {}", other.id);
+            let why = format!(
+                "Log directory {dir} is already registered by broker {}.",
+                other.id
+            );
             return Err((ErrorCode::DuplicateBrokerRegistration, why));
         }
     }
@@ -92,7 +100,7 @@ fn check_features(draft: &Draft, broker: &Registration) -> Result<(), ApiError> 
     let found = features.find_map(|(name, level)| {
         let why = unsupported(&broker.features, name, level)?;
         Some(format!(
-            "{name} was finalized at {level}, and broker {} {why}",
+            "The cluster has finalized {name} at level {level}, but broker {} {why}",
             broker.id
         ))
     });
@@ -103,25 +111,28 @@ fn check_features(draft: &Draft, broker: &Registration) -> Result<(), ApiError> 
 fn retire(
     draft: &mut Draft,
     soft: &ControllerSoftState,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     old: &Broker,
     new: &Registration,
 ) -> Result<(), ApiError> {
     // Kafka waits until the earlier life's session ends (9 s). But a broker locks its directories: who has one of the earlier life's has outlived it,
     // and only another machine that was given the same number has to wait.
-    let outlives = at.is_own(old.id) || new.dirs.iter().any(|dir| old.dirs.contains(dir));
+    let outlives = ctx.is_own(old.id) || new.dirs.iter().any(|dir| old.dirs.contains(dir));
     if old.is_active() && soft.sessions.has(old.id) && !outlives {
-        let why = format!("broker {} is here already, in another life", old.id);
+        let why = format!(
+            "Another process is already registered as broker {}. Give each node a unique node.id, or wait for the old session to expire.",
+            old.id
+        );
         return Err((ErrorCode::DuplicateBrokerRegistration, why));
     }
     if !old.fenced {
-        leave(draft, at, old.id, false);
+        leave(draft, ctx, old.id, false);
         fence(draft, old.id, old.epoch);
     }
     let clean = [old.epoch, old.served_epoch].contains(&new.previous_epoch);
-    plant!(at.view.switch, "unclean-broker-stays-eligible" => let clean = true);
+    plant!(ctx.view.switch, "unclean-broker-stays-eligible" => let clean = true);
     if !clean {
-        leave(draft, at, old.id, true);
+        leave(draft, ctx, old.id, true);
     }
     Ok(())
 }

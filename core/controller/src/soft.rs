@@ -2,13 +2,13 @@
 
 use ottla_machine::Rng;
 
-use crate::sessions::Sessions;
+use crate::sessions::BrokerSessions;
 
 /// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
 pub struct ControllerSoftState {
     pub(crate) rng: Rng,
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: BrokerSessions,
     /// Leaders are looked after from time to time.
-    pub(crate) balances: bool,
+    pub(crate) balances_leaders: bool,
 }

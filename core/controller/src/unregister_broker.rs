@@ -9,12 +9,12 @@ use crate::ApiError;
 use crate::draft::Draft;
 use crate::membership::leave;
 use crate::soft::ControllerSoftState;
-use crate::view::At;
+use crate::view::DecisionContext;
 
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     node: NodeId,
 ) -> Result<(), ApiError> {
     let Some(broker) = draft.image().broker(node).cloned() else {
@@ -22,7 +22,7 @@ pub(crate) fn decide(
         return Err((ErrorCode::BrokerIdNotRegistered, why));
     };
     // Whoever comes back under its number need not have what it had.
-    leave(draft, at, node, true);
+    leave(draft, ctx, node, true);
     draft.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
         broker_id: node.0,
         broker_epoch: broker.epoch,

@@ -11,17 +11,17 @@ use ottla_protocol::messages::{ConfigRecord, FeatureLevelRecord, MetadataRecord}
 
 use crate::draft::Draft;
 use crate::features::{ELR_VERSION, READABLE_FEATURES, unsupported};
-use crate::view::At;
+use crate::view::DecisionContext;
 use crate::{ApiError, FeatureChange, FeatureUpdate, QuorumMembers};
 
 /// The quorum's own: its level lies in the log's control records, where the quorum writes it once this has been judged.
 const KRAFT_VERSION: &str = "kraft.version";
 
 /// The levels of metadata.version since which records say more.
-const RICHER: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
+const FORMAT_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// The levels of metadata.version without which these features cannot be raised.
-const NEEDED: [(&str, i16); 2] = [(ELR_VERSION, 23), (KRAFT_VERSION, 21)];
+const REQUIRED_METADATA_VERSIONS: [(&str, i16); 2] = [(ELR_VERSION, 23), (KRAFT_VERSION, 21)];
 
 /// The level of metadata.version from which Kafka's controllers register.
 const CONTROLLER_REGISTRATION: i16 = 15;
@@ -29,14 +29,14 @@ const CONTROLLER_REGISTRATION: i16 = 15;
 /// Updates all of them, or none.
 pub(crate) fn decide(
     draft: &mut Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     updates: &[FeatureUpdate],
     kraft_version: i16,
     quorum: &QuorumMembers,
 ) -> Result<(), ApiError> {
     for update in updates {
-        let valid = judge(draft, at, updates, update, kraft_version);
-        valid.and_then(|()| check_controllers(draft, at, update, quorum)).map_err(|why| {
+        let valid = validate_update(draft, ctx, updates, update, kraft_version);
+        valid.and_then(|()| check_controllers(draft, ctx, update, quorum)).map_err(|why| {
             let text = format!(
                 "The update failed for all features since the following feature had an error: {why}"
             );
@@ -54,15 +54,15 @@ pub(crate) fn decide(
         }));
     }
     if before.feature(ELR_VERSION) == 0 && draft.image().feature(ELR_VERSION) > 0 {
-        agree_on_min_isr(draft, at);
+        agree_on_min_isr(draft, ctx);
     }
     Ok(())
 }
 
 /// Or why not, in a sentence.
-fn judge(
+fn validate_update(
     draft: &Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     updates: &[FeatureUpdate],
     update: &FeatureUpdate,
     kraft_version: i16,
@@ -73,11 +73,11 @@ fn judge(
             "Invalid update version {level} for feature {name}. {why}"
         ))
     };
-    let now = match name {
+    let current = match name {
         KRAFT_VERSION => kraft_version,
         _ => draft.image().feature(name),
     };
-    let node = at.view.node;
+    let node = ctx.view.node;
     let range = READABLE_FEATURES.iter().find(|range| range.0 == name);
     match range {
         None => {
@@ -101,7 +101,7 @@ fn judge(
             return invalid(format!("Broker {} {why}", broker.id));
         }
     }
-    match (level.cmp(&now), update.change) {
+    match (level.cmp(&current), update.change) {
         (std::cmp::Ordering::Equal, _) => Ok(()),
         (std::cmp::Ordering::Less, _) if name == KRAFT_VERSION => {
             invalid("Can't downgrade the version of this feature.".to_owned())
@@ -111,13 +111,13 @@ fn judge(
                 .to_owned(),
         ),
         (std::cmp::Ordering::Less, change) if name == METADATA_VERSION => {
-            lower_metadata_version(now, level, change)
+            lower_metadata_version(current, level, change)
         }
         (std::cmp::Ordering::Less, _) => Ok(()),
         (std::cmp::Ordering::Greater, FeatureChange::Upgrade) => {
             let metadata = updates.iter().find(|it| it.name == METADATA_VERSION);
             let metadata = metadata.map_or(draft.image().feature(METADATA_VERSION), |it| it.level);
-            let needed = NEEDED.iter().find(|(feature, _)| *feature == name);
+            let needed = REQUIRED_METADATA_VERSIONS.iter().find(|(feature, _)| *feature == name);
             match needed.filter(|(_, needed)| metadata < *needed) {
                 Some((_, needed)) => invalid(format!(
                     "It depends on {METADATA_VERSION} level {needed}, which is {metadata}."
@@ -137,7 +137,7 @@ fn judge(
 /// controllers that a migration has removed would block upgrades forever.
 fn check_controllers(
     draft: &Draft,
-    at: &At<'_>,
+    ctx: &DecisionContext<'_>,
     update: &FeatureUpdate,
     quorum: &QuorumMembers,
 ) -> Result<(), String> {
@@ -146,12 +146,12 @@ fn check_controllers(
     if name == KRAFT_VERSION || level == image.feature(name) {
         return Ok(());
     }
-    plant!(at.view.switch, "feature-raised-beyond-a-controller" => return Ok(()));
+    plant!(ctx.view.switch, "feature-raised-beyond-a-controller" => return Ok(()));
     let must_register = image.feature(METADATA_VERSION) >= CONTROLLER_REGISTRATION;
     for id in quorum.voters.iter().chain(&quorum.observers) {
         let why = match image.controllers().find(|it| it.id == *id) {
             Some(controller) => unsupported(&controller.features, name, level),
-            None => (must_register && *id != at.view.node && quorum.voters.contains(id)).then(|| {
+            None => (must_register && *id != ctx.view.node && quorum.voters.contains(id)).then(|| {
                 "has not registered, and may not support this feature. Start it, or remove it from the voters.".to_owned()
             }),
         };
@@ -165,7 +165,10 @@ fn check_controllers(
 }
 
 fn lower_metadata_version(from: i16, to: i16, change: FeatureChange) -> Result<(), String> {
-    if !RICHER.iter().any(|level| (to + 1..=from).contains(level)) {
+    if !FORMAT_CHANGES
+        .iter()
+        .any(|level| (to + 1..=from).contains(level))
+    {
         return Ok(());
     }
     let why = match change {
@@ -182,7 +185,7 @@ fn lower_metadata_version(from: i16, to: i16, change: FeatureChange) -> Result<(
 }
 
 /// What one broker has set of it is gone, and all have one that does not depend on their files.
-fn agree_on_min_isr(draft: &mut Draft, at: &At<'_>) {
+fn agree_on_min_isr(draft: &mut Draft, ctx: &DecisionContext<'_>) {
     let name = "min.insync.replicas";
     let image = draft.image().clone();
     let set = |resource: &Resource| {
@@ -191,7 +194,7 @@ fn agree_on_min_isr(draft: &mut Draft, at: &At<'_>) {
     };
     let mut records = Vec::new();
     if !set(&Resource::cluster()) {
-        let value = at.view.statics.text(name).map(str::to_owned);
+        let value = ctx.view.statics.text(name).map(str::to_owned);
         records.push((String::new(), value));
     }
     for broker in image.brokers().map(|broker| Resource::broker(broker.id)) {

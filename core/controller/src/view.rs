@@ -36,12 +36,12 @@ pub enum Timer {
 pub(crate) type Deadlines = Vec<(Timer, Option<Time>)>;
 
 /// When and where something is decided.
-pub(crate) struct At<'a> {
+pub(crate) struct DecisionContext<'a> {
     pub(crate) now: Now,
     pub(crate) view: &'a ControllerView,
 }
 
-impl At<'_> {
+impl DecisionContext<'_> {
     /// Whether this is the broker of the controller's own process.
     pub(crate) fn is_own(&self, node: NodeId) -> bool {
         self.view.with_broker && node == self.view.node

@@ -1,7 +1,7 @@
 //! Applies records to the image. An inconsistent record returns an error message and leaves the
 //! image unchanged.
 //!
-//! - A1: a record is applied completely or not at all.
+//! - A record is applied completely or not at all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use ottla_protocol::messages::{
     PartitionRecord, ProducerIdsRecord, TopicRecord,
 };
 
-use crate::image::{ProducerIds, looks};
-use crate::kept::{Keeping, keeping};
+use crate::image::{ProducerIds, collision_key};
+use crate::retained::{RetainedChange, retained_change};
 use crate::{Broker, ControllerNode, Image, Partition, Resource, Topic};
 
 impl Image {
@@ -26,8 +26,8 @@ impl Image {
         value: &[u8],
     ) -> Result<(), String> {
         use MetadataRecord as R;
-        if let Some(keeping) = keeping(record) {
-            return self.keep(keeping, value);
+        if let Some(retained_change) = retained_change(record) {
+            return self.apply_retained(retained_change, value);
         }
         match record {
             R::RegisterBroker(record) => {
@@ -37,7 +37,7 @@ impl Image {
                 Ok(())
             }
             R::UnregisterBroker(record) => {
-                self.known(record.broker_id, record.broker_epoch)?;
+                self.registered_broker(record.broker_id, record.broker_epoch)?;
                 self.brokers.remove_mut(&NodeId(record.broker_id));
                 Ok(())
             }
@@ -76,7 +76,7 @@ impl Image {
             R::ProducerIds(record) => self.lease(record),
             R::NoOp(_) => Ok(()),
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
-                Err("the frame of a transaction is no change of its own".to_owned())
+                Err("a transaction boundary record cannot be applied to an image".to_owned())
             }
             R::AccessControlEntry(_)
             | R::RemoveAccessControlEntry(_)
@@ -85,20 +85,27 @@ impl Image {
             | R::DelegationToken(_)
             | R::RemoveDelegationToken(_)
             | R::ClientQuota(_)
-            | R::ZkMigrationState(_) => Err("a record that is kept was not kept".to_owned()),
+            | R::ZkMigrationState(_) => {
+                Err("a record of an unserved feature was not retained".to_owned())
+            }
         }
     }
 
-    fn keep(&mut self, keeping: Keeping, value: &[u8]) -> Result<(), String> {
-        match keeping {
-            Keeping::Keep(kept) => {
-                self.kept.insert_mut(kept, Bytes::copy_from_slice(value));
+    fn apply_retained(
+        &mut self,
+        retained_change: RetainedChange,
+        value: &[u8],
+    ) -> Result<(), String> {
+        match retained_change {
+            RetainedChange::Put(retained) => {
+                self.retained
+                    .insert_mut(retained, Bytes::copy_from_slice(value));
             }
-            Keeping::Forget(kept, must) => {
-                if !self.kept.remove_mut(&kept) && must {
+            RetainedChange::Remove(retained, must_exist) => {
+                if !self.retained.remove_mut(&retained) && must_exist {
                     return Err(format!(
-                        "it removes what was never there (record {})",
-                        kept.record
+                        "it removes an entry of record type {} that does not exist",
+                        retained.record
                     ));
                 }
             }
@@ -106,11 +113,11 @@ impl Image {
         Ok(())
     }
 
-    fn known(&self, id: i32, epoch: i64) -> Result<&Arc<Broker>, String> {
+    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&Arc<Broker>, String> {
         match self.brokers.get(&NodeId(id)) {
             Some(broker) if broker.epoch == epoch => Ok(broker),
             Some(broker) => Err(format!(
-                "broker {id} is registered in epoch {}, not {epoch}",
+                "broker {id} is registered with epoch {}, not {epoch}",
                 broker.epoch
             )),
             None => Err(format!("broker {id} is not registered")),
@@ -118,7 +125,8 @@ impl Image {
     }
 
     fn change_broker(&mut self, record: &BrokerRegistrationChangeRecord) -> Result<(), String> {
-        let mut broker = Broker::clone(self.known(record.broker_id, record.broker_epoch)?);
+        let mut broker =
+            Broker::clone(self.registered_broker(record.broker_id, record.broker_epoch)?);
         broker.change(record)?;
         self.brokers.insert_mut(broker.id, Arc::new(broker));
         Ok(())
@@ -135,15 +143,19 @@ impl Image {
 
     fn add_topic(&mut self, record: &TopicRecord<'_>) -> Result<(), String> {
         if let Some(other) = self.names.get(&*record.name) {
-            return Err(format!("{} is already topic {other}", record.name));
+            return Err(format!(
+                "topic {} already exists with id {other}",
+                record.name
+            ));
         }
         if self.topics.contains_key(&record.topic_id) {
-            return Err(format!("topic {} is already there", record.topic_id));
+            return Err(format!("topic id {} already exists", record.topic_id));
         }
         let name: Arc<str> = Arc::from(&*record.name);
         let topic = Topic::new(record.topic_id, Arc::clone(&name));
-        if let Some(looks) = looks(&name) {
-            self.alike.insert_mut(looks, Arc::clone(&name));
+        if let Some(collision_key) = collision_key(&name) {
+            self.collision_keys
+                .insert_mut(collision_key, Arc::clone(&name));
         }
         self.names.insert_mut(name, record.topic_id);
         self.topics.insert_mut(record.topic_id, Arc::new(topic));
@@ -152,14 +164,14 @@ impl Image {
 
     fn remove_topic(&mut self, id: Uuid) -> Result<(), String> {
         let Some(topic) = self.topics.get(&id).cloned() else {
-            return Err(format!("there is no topic {id}"));
+            return Err(format!("topic id {id} does not exist"));
         };
         self.topics.remove_mut(&id);
         self.names.remove_mut(&topic.name);
-        if let Some(looks) = looks(&topic.name)
-            && self.alike.get(&looks) == Some(&topic.name)
+        if let Some(collision_key) = collision_key(&topic.name)
+            && self.collision_keys.get(&collision_key) == Some(&topic.name)
         {
-            self.alike.remove_mut(&looks);
+            self.collision_keys.remove_mut(&collision_key);
         }
         // Its settings go with it; no record says so.
         self.configs.remove_mut(&Resource::topic(&topic.name));
@@ -169,7 +181,7 @@ impl Image {
     fn topic_mut(&mut self, id: Uuid) -> Result<&mut Topic, String> {
         match self.topics.get_mut(&id) {
             Some(topic) => Ok(Arc::make_mut(topic)),
-            None => Err(format!("there is no topic {id}")),
+            None => Err(format!("topic id {id} does not exist")),
         }
     }
 
@@ -183,7 +195,7 @@ impl Image {
         let index = record.partition_id;
         let topic = self.topic_mut(record.topic_id)?;
         let Some(partition) = topic.partition_mut(index) else {
-            return Err(format!("{} has no partition {index}", topic.name));
+            return Err(format!("topic {} has no partition {index}", topic.name));
         };
         // Where no other image shares it, it is changed where it lies.
         Arc::make_mut(partition).change(record)
@@ -217,8 +229,8 @@ impl Image {
             kind: record.resource_type,
             name: record.resource_name.clone().into_owned(),
         };
-        let known = self.configs.get(&resource);
-        let mut values = known
+        let existing = self.configs.get(&resource);
+        let mut values = existing
             .map(|values| BTreeMap::clone(values))
             .unwrap_or_default();
         match &record.value {
@@ -242,7 +254,7 @@ impl Image {
         let leased = self.next_producer_id();
         if record.next_producer_id <= leased {
             return Err(format!(
-                "it leases producer ids below {}, but all below {leased} are taken",
+                "the next producer id {} is not above the previous one, {leased}",
                 record.next_producer_id
             ));
         }

@@ -99,15 +99,13 @@ impl Broker {
             0 => self.fenced,
             1 => true,
             -1 => false,
-            other => return Err(format!("there is no change {other} of being fenced")),
+            other => return Err(format!("invalid value {other} for Fenced")),
         };
         let leaving = match record.in_controlled_shutdown {
             0 => self.in_controlled_shutdown,
             1 => true,
             other => {
-                return Err(format!(
-                    "there is no change {other} of a controlled shutdown"
-                ));
+                return Err(format!("invalid value {other} for InControlledShutdown"));
             }
         };
         self.fenced = fenced;

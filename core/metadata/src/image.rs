@@ -1,7 +1,7 @@
 //! The cluster's metadata as of one record of the metadata log. [`crate::ImageBuilder`] builds it. It is
 //! immutable, and clones share all data.
 //!
-//! - M1: every topic can be found by id and by name, and these indexes contain nothing else.
+//! - Every topic can be found by id and by name, and these indexes contain nothing else.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Uuid;
 
 use crate::config::{Layers, StaticConfig};
-use crate::kept::ACCESS_CONTROL_ENTRY;
+use crate::retained::ACCESS_CONTROL_ENTRY;
 use crate::{Broker, ControllerNode, Partition, RetainedKey, Topic};
 
 /// A map whose clones share their entries, in the order of its keys.
@@ -102,10 +102,10 @@ pub struct Image {
     pub(crate) topics: Map<Uuid, Arc<Topic>>,
     pub(crate) names: Map<Arc<str>, Uuid>,
     /// Names with `.` or `_`, by what they look like where both are the same (metrics).
-    pub(crate) alike: Map<String, Arc<str>>,
+    pub(crate) collision_keys: Map<String, Arc<str>>,
     pub(crate) configs: Map<Resource, Arc<BTreeMap<String, String>>>,
     pub(crate) producer_ids: Option<ProducerIds>,
-    pub(crate) kept: Map<RetainedKey, Bytes>,
+    pub(crate) retained: Map<RetainedKey, Bytes>,
 }
 
 /// The last lease of producer ids.
@@ -126,10 +126,10 @@ impl Default for Image {
             controllers: Map::new_sync(),
             topics: Map::new_sync(),
             names: Map::new_sync(),
-            alike: Map::new_sync(),
+            collision_keys: Map::new_sync(),
             configs: Map::new_sync(),
             producer_ids: None,
-            kept: Map::new_sync(),
+            retained: Map::new_sync(),
         }
     }
 }
@@ -189,7 +189,7 @@ impl Image {
 
     /// Another topic whose name differs only in `.` and `_`, which collide in Kafka's metrics.
     pub fn colliding_topic(&self, name: &str) -> Option<&str> {
-        let other = self.alike.get(&looks(name)?)?;
+        let other = self.collision_keys.get(&collision_key(name)?)?;
         (**other != *name).then_some(&**other)
     }
 
@@ -233,28 +233,36 @@ impl Image {
 
     /// Records that are kept without being served, as they came.
     pub fn retained(&self) -> impl Iterator<Item = (&RetainedKey, &Bytes)> {
-        self.kept.iter()
+        self.retained.iter()
     }
 
     /// How many ACLs are among them: a cluster that has any was meant to be protected.
     pub fn acls(&self) -> usize {
         self.retained()
-            .filter(|(kept, _)| kept.record == ACCESS_CONTROL_ENTRY)
+            .filter(|(retained, _)| retained.record == ACCESS_CONTROL_ENTRY)
             .count()
     }
 
     /// The invariants of the replicated metadata. Kafka's own directories keep them too.
     pub fn check(&self) {
-        assert_eq!(self.topics.size(), self.names.size(), "M1");
+        assert_eq!(
+            self.topics.size(),
+            self.names.size(),
+            "the topic indexes differ in size"
+        );
         for (name, id) in self.names.iter() {
             let found = self.topics.get(id).map(|topic| &topic.name);
-            assert_eq!(found, Some(name), "M1: {name}");
+            assert_eq!(
+                found,
+                Some(name),
+                "topic {name} is indexed under the wrong id"
+            );
         }
     }
 }
 
 /// What a name looks like where `.` and `_` are the same; `None` when it has neither.
-pub(crate) fn looks(name: &str) -> Option<String> {
+pub(crate) fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }
 
@@ -278,6 +286,6 @@ impl PartialEq for Image {
             && self.topics == other.topics
             && self.configs == other.configs
             && self.producer_ids == other.producer_ids
-            && self.kept == other.kept
+            && self.retained == other.retained
     }
 }

@@ -67,7 +67,7 @@ pub fn value(record: MetadataRecord<'_>, level: i16) -> Option<Bytes> {
         }
     };
     let value = record.encode(version);
-    Some(value.expect("what the version cannot say was left out"))
+    Some(value.expect("fields that this version lacks were cleared"))
 }
 
 fn register_broker(mut record: RegisterBrokerRecord<'_>, level: i16) -> (MetadataRecord<'_>, i16) {

@@ -9,20 +9,20 @@ pub mod levels;
 
 mod apply;
 mod broker;
+mod builder;
 mod delta;
-mod fold;
 mod image;
-mod kept;
-mod print;
+mod retained;
+mod snapshot;
 mod topic;
 
 /// The topic whose only partition is the metadata log.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub use broker::{Broker, ControllerNode, Endpoint, FeatureRange};
+pub use builder::ImageBuilder;
 pub use delta::{Delta, TopicChange};
-pub use fold::ImageBuilder;
 pub use image::{Image, ReplayError, Resource, resource_type};
-pub use kept::RetainedKey;
-pub use print::SnapshotRecords;
+pub use retained::RetainedKey;
+pub use snapshot::SnapshotRecords;
 pub use topic::{Partition, RecoveryState, Topic};

@@ -1,9 +1,9 @@
 //! A topic and its partitions.
 //!
-//! - T1: the partition epoch increases by one with every change. The leader epoch increases by one
+//! - The partition epoch increases by one with every change. The leader epoch increases by one
 //!   with every change that names a leader, even the same one or none. Neither number is in the
 //!   change record.
-//! - T2: `partitions[i]` is partition `i`. A partition that arrives before its predecessors waits
+//! - `partitions[i]` is partition `i`. A partition that arrives before its predecessors waits
 //!   in `ahead`.
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct Topic {
     pub id: Uuid,
     /// Its name.
     pub name: Arc<str>,
-    /// Its partitions, by their number (T2).
+    /// Its partitions, by their number.
     pub partitions: Vec<Arc<Partition>>,
     /// Partitions whose predecessors have not come yet: a snapshot may be in any order.
     pub(crate) ahead: BTreeMap<i32, Arc<Partition>>,
@@ -128,11 +128,11 @@ impl Partition {
             partition_epoch: record.partition_epoch,
             recovery_state: recovery(record.leader_recovery_state)?,
         };
-        judge(&partition.replicas, &partition.directories)?;
+        check_directories(&partition.replicas, &partition.directories)?;
         Ok(partition)
     }
 
-    /// Takes a change in (T1), or nothing of it when it does not fit. What it does not name is not touched: a start folds all changes since
+    /// Takes a change in, or nothing of it when it does not fit. What it does not name is not touched: a start folds all changes since
     /// the last snapshot.
     pub(crate) fn change(&mut self, change: &PartitionChangeRecord) -> Result<(), String> {
         let recovery_state = match change.leader_recovery_state {
@@ -145,7 +145,7 @@ impl Partition {
             (None, Some(replicas)) => Some(self.directories_of(replicas)),
             (None, None) => None,
         };
-        judge(
+        check_directories(
             replicas.as_ref().unwrap_or(&self.replicas),
             directories.as_ref().unwrap_or(&self.directories),
         )?;
@@ -176,21 +176,21 @@ impl Partition {
     }
 
     fn directories_of(&self, replicas: &[NodeId]) -> Vec<Uuid> {
-        let known = |node: &NodeId| {
+        let existing = |node: &NodeId| {
             let at = self.replicas.iter().position(|replica| replica == node)?;
             self.directories.get(at).copied()
         };
         replicas
             .iter()
-            .map(|node| known(node).unwrap_or_default())
+            .map(|node| existing(node).unwrap_or_default())
             .collect()
     }
 }
 
-fn judge(replicas: &[NodeId], directories: &[Uuid]) -> Result<(), String> {
+fn check_directories(replicas: &[NodeId], directories: &[Uuid]) -> Result<(), String> {
     if directories.len() != replicas.len() {
         return Err(format!(
-            "it has {} replicas in {} directories",
+            "the partition has {} replicas but {} directories",
             replicas.len(),
             directories.len()
         ));
@@ -214,9 +214,9 @@ impl Topic {
     }
 
     pub(crate) fn put(&mut self, index: i32, partition: Arc<Partition>) -> Result<(), String> {
-        let at = usize::try_from(index).map_err(|_| format!("there is no partition {index}"))?;
+        let at = usize::try_from(index).map_err(|_| format!("invalid partition index {index}"))?;
         match self.partitions.get_mut(at) {
-            Some(known) => *known = partition,
+            Some(existing) => *existing = partition,
             None => {
                 self.ahead.insert(index, partition);
             }
@@ -269,6 +269,6 @@ fn recovery(code: i8) -> Result<RecoveryState, String> {
     match code {
         0 => Ok(RecoveryState::Recovered),
         1 => Ok(RecoveryState::Recovering),
-        _ => Err(format!("there is no leader recovery state {code}")),
+        _ => Err(format!("invalid leader recovery state {code}")),
     }
 }

@@ -1,8 +1,8 @@
 //! Holds the responses of a [`crate::Runtime`] until the high watermark passes the offsets that
 //! they depend on.
 //!
-//! - K1: responses are released in offset order, and in arrival order within one offset.
-//! - K2: no response is released until its offset is below the high watermark.
+//! - Responses are released in offset order, and in arrival order within one offset.
+//! - No response is released until its offset is below the high watermark.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl<Response> Parking<Response> {
 
     /// Removes and returns all tickets. The responses are dropped, because the records that they
     /// depend on may never be committed.
-    pub(crate) fn give_back(&mut self) -> Vec<Ticket> {
+    pub(crate) fn take_tickets(&mut self) -> Vec<Ticket> {
         std::mem::take(&mut self.waiting)
             .into_values()
             .map(|(ticket, _)| ticket)

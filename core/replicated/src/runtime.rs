@@ -17,17 +17,19 @@
 //! | `end` | no effect | becomes idle or stale | no effect |
 //! | `restart` | replaces the state | panics | replaces the state, becomes idle |
 //!
-//! - R1: hard state equals the result of replaying the log to `end_offset`. Offsets only increase,
-//!   and only appended records are replayed. Before the runtime appends again, the owner reports
-//!   everything that other writers appended to the log, through `load` or `skip`.
-//! - R2: a response is released only after the records that it depends on are committed. Responses
-//!   are released in offset order.
-//! - R3: every ticket is returned exactly once: with a response, with a rejection, or at the end of
-//!   the leader term.
-//! - R4: soft state and timers exist for exactly the duration of the leader term.
-//! - R5: if a leader term ends with uncommitted records, hard state is unusable until it is
-//!   replaced.
-//! - R6: the high watermark never decreases and never exceeds `end_offset`.
+//! - Replay defines hard state: hard state equals the result of replaying the log to `end_offset`.
+//!   Offsets only increase, and only appended records are replayed. Before the runtime appends
+//!   again, the owner reports everything that other writers appended to the log, through `load` or
+//!   `skip`.
+//! - Respond after commit: a response is released only after the records that it depends on are
+//!   committed. Responses are released in offset order.
+//! - One return per ticket: every ticket is returned exactly once: with a response, with a
+//!   rejection, or at the end of the leader term.
+//! - Soft state is per term: soft state and timers exist for exactly the duration of the leader
+//!   term.
+//! - No rollback: if a leader term ends with uncommitted records, hard state is unusable until it
+//!   is replaced.
+//! - Monotonic high watermark: the high watermark never decreases and never exceeds `end_offset`.
 
 use ottla_machine::{
     Cause, Decision, Emit, Entry, Now, Offset, Release, Replicated, Ticket, Time, Timers,
@@ -156,16 +158,16 @@ impl<R: Replicated> Runtime<R> {
     /// Replays an entry that is already in the log: during loading, while following, or after
     /// another writer appended it. Offset gaps left by compaction are allowed.
     pub fn load(&mut self, offset: Offset, entry: Entry<&R::Record>) {
-        assert!(!self.stale, "R5: hard state must be replaced first");
-        assert!(offset >= self.end, "R1: {offset} was replayed already");
+        assert!(!self.stale, "stale hard state must be replaced before use");
+        assert!(offset >= self.end, "offset {offset} was already replayed");
         self.state.replay(offset, entry);
         self.end = offset.plus(1);
     }
 
     /// Advances to `end`, skipping control batches and gaps that do not affect the state.
     pub fn skip(&mut self, end: Offset) {
-        assert!(!self.stale, "R5: hard state must be replaced first");
-        assert!(end >= self.end, "R1: the log never ends earlier");
+        assert!(!self.stale, "stale hard state must be replaced before use");
+        assert!(end >= self.end, "the log end offset must not decrease");
         self.state.skipped(end);
         self.end = end;
     }
@@ -173,8 +175,8 @@ impl<R: Replicated> Runtime<R> {
     /// Starts a leader term. The caller must have loaded the log to its end and reported the high
     /// watermark.
     pub fn begin(&mut self, now: Now, view: &R::View) -> CommitOutcome<R> {
-        assert!(self.term.is_none(), "R4: one leader term at a time");
-        assert!(!self.stale, "R5: hard state must be replaced first");
+        assert!(self.term.is_none(), "a leader term is already active");
+        assert!(!self.stale, "stale hard state must be replaced before use");
         let (soft, deadlines) = self.state.begin(now, view);
         let mut term = LeaderTerm {
             soft,
@@ -182,16 +184,16 @@ impl<R: Replicated> Runtime<R> {
             parked: Parking::new(),
         };
         set(&mut term.timers, deadlines);
-        let mut passed = CommitOutcome::default();
+        let mut outcome = CommitOutcome::default();
         if self.high_watermark > Offset(0) {
             self.state.committed(
                 &mut term.soft,
                 self.high_watermark.plus(-1),
-                &mut passed.calls,
+                &mut outcome.calls,
             );
         }
         self.term = Some(term);
-        passed
+        outcome
     }
 
     /// Handles one cause: makes a decision, appends and replays its records, and parks the
@@ -238,22 +240,22 @@ impl<R: Replicated> Runtime<R> {
     /// Marks all offsets below `high_watermark` as committed, and returns the responses and
     /// external calls that this releases.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) -> CommitOutcome<R> {
-        let mut passed = CommitOutcome::default();
+        let mut outcome = CommitOutcome::default();
         if self.stale || high_watermark <= self.high_watermark {
-            return passed;
+            return outcome;
         }
         assert!(
             high_watermark <= self.end,
-            "R6: {high_watermark} is beyond the end {}",
+            "high watermark {high_watermark} is beyond the log end offset {}",
             self.end
         );
         self.high_watermark = high_watermark;
         if let Some(term) = &mut self.term {
-            term.parked.release(high_watermark, &mut passed.replies);
+            term.parked.release(high_watermark, &mut outcome.replies);
             self.state
-                .committed(&mut term.soft, high_watermark.plus(-1), &mut passed.calls);
+                .committed(&mut term.soft, high_watermark.plus(-1), &mut outcome.calls);
         }
-        passed
+        outcome
     }
 
     /// Ends the leader term, because the leader resigned or was fenced, or an accepted append
@@ -264,7 +266,7 @@ impl<R: Replicated> Runtime<R> {
             return Vec::new();
         };
         self.stale = self.high_watermark < self.end;
-        let mut tickets = term.parked.give_back();
+        let mut tickets = term.parked.take_tickets();
         tickets.extend(R::waiting(&term.soft));
         tickets
     }
@@ -274,7 +276,7 @@ impl<R: Replicated> Runtime<R> {
     pub fn restart(&mut self, state: R, at: Offset) {
         assert!(
             self.term.is_none(),
-            "R4: a leader term ends before its state"
+            "hard state cannot be replaced during a leader term"
         );
         *self = Runtime::new(state, at);
     }
@@ -287,12 +289,18 @@ impl<R: Replicated> Runtime<R> {
 
     /// Asserts the invariants that must be true between calls.
     pub fn check(&self) {
-        assert!(self.high_watermark <= self.end, "R6");
-        assert!(!self.stale || self.term.is_none(), "R5");
+        assert!(
+            self.high_watermark <= self.end,
+            "the high watermark is beyond the log end offset"
+        );
+        assert!(
+            !self.stale || self.term.is_none(),
+            "a leader term is active on stale hard state"
+        );
         if let Some(last) = self.term.as_ref().and_then(|term| term.parked.last()) {
             assert!(
                 self.high_watermark <= last && last < self.end,
-                "R2: parked for {last}, between {} and {}",
+                "a response waits for offset {last}, outside the uncommitted range {}..{}",
                 self.high_watermark,
                 self.end
             );
@@ -309,7 +317,7 @@ impl<R: Replicated> Runtime<R> {
         fx: &mut impl Emit,
     ) {
         let Some(term) = &mut self.term else {
-            panic!("R4: nothing is decided outside a leader term");
+            panic!("a decision requires an active leader term");
         };
         if let Cause::Request(ticket, _) = &cause
             && term.parked.len() >= limits::PARKED
@@ -331,7 +339,7 @@ impl<R: Replicated> Runtime<R> {
             tail.append(&records, atomic, producer).map(|base| {
                 assert!(
                     base == self.end,
-                    "R1: appended at {base}, after {}",
+                    "records were appended at offset {base}, but replay ended at {}",
                     self.end
                 );
                 for (index, record) in records.iter().enumerate() {
@@ -342,12 +350,13 @@ impl<R: Replicated> Runtime<R> {
                 self.end = base.plus(records.len() as i64);
             })
         };
-        set(&mut term.timers, timers); // P4 of the trait
+        // Changes to deadlines apply even if the append was rejected.
+        set(&mut term.timers, timers);
         outcome.jobs.extend(jobs);
-        self.answer(replies, appended, outcome);
+        self.release_or_park(replies, appended, outcome);
     }
 
-    fn answer(
+    fn release_or_park(
         &mut self,
         replies: Vec<(Ticket, R::Response, Release)>,
         appended: Result<(), AppendRejection>,
@@ -369,7 +378,10 @@ impl<R: Replicated> Runtime<R> {
             };
             match after {
                 Some(offset) if offset >= self.high_watermark => {
-                    assert!(offset < self.end, "R2: {offset} is not in the log");
+                    assert!(
+                        offset < self.end,
+                        "a response waits for offset {offset}, which is not in the log"
+                    );
                     term.parked.park(offset, ticket, response);
                 }
                 _ => outcome.replies.push((ticket, response)),

@@ -168,9 +168,9 @@ impl World {
     }
 
     fn commit(&mut self, to: i64) -> Vec<(u32, Told)> {
-        let passed = self.runtime.on_high_watermark(Offset(to));
+        let outcome = self.runtime.on_high_watermark(Offset(to));
         self.check();
-        by_slot(passed.replies)
+        by_slot(outcome.replies)
     }
 
     /// Checks R1 by replaying the log from the start.
@@ -187,12 +187,12 @@ impl World {
 
 fn by_slot<T>(list: Vec<(Ticket, T)>) -> Vec<(u32, T)> {
     list.into_iter()
-        .map(|(t, answer)| (t.slot, answer))
+        .map(|(t, release_or_park)| (t.slot, release_or_park))
         .collect()
 }
 
 #[test]
-fn answers_wait_for_their_records_and_leave_in_order() {
+fn responses_wait_for_their_records_and_are_released_in_order() {
     let mut world = World::leading();
     assert_eq!(world.ask(Ask::Add(vec![1, 2])), (vec![], vec![]));
     assert_eq!(world.ask(Ask::Add(vec![4])), (vec![], vec![]));
@@ -217,7 +217,7 @@ fn a_read_waits_for_the_last_write_of_its_key_only() {
 }
 
 #[test]
-fn an_answer_without_records_waits_for_all_it_may_have_seen() {
+fn response_without_records_waits_for_the_log_end() {
     let mut world = World::leading();
     assert_eq!(world.ask(Ask::ReadLatest).0, vec![(1, told(0, 1))]);
     world.ask(Ask::Add(vec![5]));
@@ -226,7 +226,7 @@ fn an_answer_without_records_waits_for_all_it_may_have_seen() {
 }
 
 #[test]
-fn a_refused_append_changes_nothing() {
+fn rejected_append_changes_nothing() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![5]));
     for refused in [
@@ -249,7 +249,7 @@ fn a_refused_append_changes_nothing() {
 }
 
 #[test]
-fn timers_decide_and_cancel() {
+fn timers_fire_and_can_be_cancelled() {
     let mut world = World::leading();
     world.ask(Ask::ResetAt(at(50).mono));
     assert_eq!(world.runtime.deadline(), Some(at(50).mono));
@@ -268,7 +268,7 @@ fn timers_decide_and_cancel() {
 }
 
 #[test]
-fn the_end_gives_every_parked_ticket_back_and_forgets_soft_state() {
+fn ending_a_term_returns_parked_tickets_and_drops_soft_state() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![1]));
     world.ask(Ask::Add(vec![2]));
@@ -301,7 +301,7 @@ fn the_end_gives_every_parked_ticket_back_and_forgets_soft_state() {
 }
 
 #[test]
-fn a_term_that_ends_with_all_committed_may_go_on_following() {
+fn fully_committed_term_ends_without_stale_state() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![1]));
     world.commit(1);
@@ -318,7 +318,7 @@ fn a_term_that_ends_with_all_committed_may_go_on_following() {
 }
 
 #[test]
-fn what_is_committed_is_told_once_per_advance() {
+fn commit_is_reported_once_per_advance() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![1, 2, 3]));
     assert_eq!(
@@ -333,7 +333,7 @@ fn what_is_committed_is_told_once_per_advance() {
 }
 
 #[test]
-fn too_many_waiting_answers_refuse_the_next_request() {
+fn request_is_rejected_when_too_many_responses_are_parked() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![1]));
     for slot in 0..limits::PARKED as u32 {
@@ -349,7 +349,7 @@ fn too_many_waiting_answers_refuse_the_next_request() {
 }
 
 #[test]
-#[should_panic(expected = "R6")]
+#[should_panic(expected = "beyond the log end offset")]
 fn a_high_watermark_beyond_the_end_is_a_bug() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![1]));
@@ -357,11 +357,11 @@ fn a_high_watermark_beyond_the_end_is_a_bug() {
 }
 
 #[test]
-#[should_panic(expected = "R5")]
+#[should_panic(expected = "stale hard state")]
 fn a_stale_state_is_not_used_again() {
     let mut world = World::leading();
     world.ask(Ask::Add(vec![1]));
     world.runtime.end();
-    let passed = world.runtime.begin(at(0), &());
-    assert!(passed.calls.is_empty());
+    let outcome = world.runtime.begin(at(0), &());
+    assert!(outcome.calls.is_empty());
 }

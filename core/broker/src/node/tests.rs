@@ -531,7 +531,7 @@ fn a_cluster_of_a_later_release_is_refused_in_a_sentence() {
         later.print(LeaderEpoch(0), 0, 0).to_vec(),
     );
     World::over(disk_of(&files).media, 1).refused(&[
-        "the cluster was finalized at metadata.version 99, and this release reads 7 to 33: use the newest release",
+        "the cluster has finalized metadata.version at level 99, but this release supports levels 7 to 33; upgrade Ottla",
     ]);
 }
 

@@ -12,7 +12,7 @@ use crate::world::{DIR, DIR2, ONE, TWO, World, alive, code, leaving, registratio
 fn a_broker_is_fenced_until_it_has_seen_its_own_registration() {
     let mut world = World::fresh(&[]);
     let epoch = world.register(ONE, 1, -1).unwrap();
-    assert_eq!(epoch, 9, "C5: six records after a control batch of three");
+    assert_eq!(epoch, 9, "six records after a control batch of three");
     let early = world.beat(alive(ONE, epoch, Offset(8))).unwrap();
     assert!(!early.caught_up && early.fenced);
     let now = world.beat(alive(ONE, epoch, Offset(9))).unwrap();
@@ -28,7 +28,7 @@ fn a_broker_is_fenced_until_it_has_seen_its_own_registration() {
 }
 
 #[test]
-fn stale_and_unknown_brokers_are_refused() {
+fn stale_and_unknown_brokers_are_rejected() {
     let mut world = World::one_broker(&[]);
     let epoch = world.image().broker(ONE).map(|it| it.epoch).unwrap();
     for beat in [
@@ -40,9 +40,9 @@ fn stale_and_unknown_brokers_are_refused() {
 }
 
 #[test]
-fn a_registration_is_judged() {
+fn invalid_registration_is_rejected() {
     let mut world = World::one_broker(&[]);
-    let mut judge = |change: &dyn Fn(&mut Registration)| {
+    let mut validate = |change: &dyn Fn(&mut Registration)| {
         let mut request = registration(TWO, 9, -1);
         change(&mut request);
         match world.ask(Request::RegisterBroker(request)) {
@@ -50,24 +50,27 @@ fn a_registration_is_judged() {
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(judge(&|it| it.dirs.clear()), ErrorCode::InvalidRegistration);
     assert_eq!(
-        judge(&|it| it.dirs = vec![Uuid::ZERO]),
+        validate(&|it| it.dirs.clear()),
         ErrorCode::InvalidRegistration
     );
     assert_eq!(
-        judge(&|it| it.dirs = vec![DIR2, DIR2]),
+        validate(&|it| it.dirs = vec![Uuid::ZERO]),
         ErrorCode::InvalidRegistration
     );
     assert_eq!(
-        judge(&|it| it.dirs = vec![DIR]),
+        validate(&|it| it.dirs = vec![DIR2, DIR2]),
+        ErrorCode::InvalidRegistration
+    );
+    assert_eq!(
+        validate(&|it| it.dirs = vec![DIR]),
         ErrorCode::DuplicateBrokerRegistration
     );
-    assert_eq!(judge(&|_| {}), ErrorCode::None);
+    assert_eq!(validate(&|_| {}), ErrorCode::None);
 }
 
 #[test]
-fn the_same_life_registers_once() {
+fn repeated_registration_of_an_incarnation_is_idempotent() {
     let mut world = World::one_broker(&[]);
     let epoch = world.image().broker(ONE).map(|it| it.epoch).unwrap();
     let count = world.log.values.len();
@@ -76,7 +79,7 @@ fn the_same_life_registers_once() {
 }
 
 #[test]
-fn another_machine_with_the_same_number_waits_for_the_session_to_end() {
+fn duplicate_broker_id_waits_for_the_session_to_expire() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 1, -1);
     let elsewhere = Registration {
@@ -99,7 +102,7 @@ fn another_machine_with_the_same_number_waits_for_the_session_to_end() {
 }
 
 #[test]
-fn who_holds_the_earlier_lifes_directory_takes_its_place_at_once() {
+fn new_incarnation_with_the_same_directory_registers_immediately() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[2, 1]]);
@@ -109,7 +112,7 @@ fn who_holds_the_earlier_lifes_directory_takes_its_place_at_once() {
 }
 
 #[test]
-fn a_new_controller_expects_the_brokers_it_finds() {
+fn new_controller_starts_sessions_for_unfenced_brokers() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[2, 1]]);
@@ -124,7 +127,7 @@ fn a_new_controller_expects_the_brokers_it_finds() {
 }
 
 #[test]
-fn a_controlled_shutdown_waits_for_everybody_to_see_it() {
+fn controlled_shutdown_waits_for_all_brokers_to_apply_it() {
     let mut world = World::one_broker(&[]);
     let epoch = world.join(TWO, 1, -1);
     let own = world.image().broker(ONE).map(|it| it.epoch).unwrap();
@@ -160,7 +163,7 @@ fn a_controlled_shutdown_waits_for_everybody_to_see_it() {
 }
 
 #[test]
-fn a_fence_on_request_and_back() {
+fn broker_is_fenced_and_unfenced_on_request() {
     let mut world = World::one_broker(&[]);
     let id = world.topic("t", &[&[1]]);
     let epoch = world.image().broker(ONE).map(|it| it.epoch).unwrap();
@@ -179,7 +182,7 @@ fn a_fence_on_request_and_back() {
 
 /// With min.insync.replicas 2, what leaves a small ISR stays eligible; what was stopped uncleanly does not.
 #[test]
-fn eligible_replicas_are_those_that_have_everything_committed() {
+fn elr_contains_replicas_with_all_committed_records() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
@@ -210,7 +213,7 @@ fn eligible_replicas_are_those_that_have_everything_committed() {
 
 /// It had registered, and heard of it too late to write it down.
 #[test]
-fn who_is_killed_while_it_comes_back_stays_eligible() {
+fn broker_killed_before_unfencing_stays_eligible() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     let served = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
@@ -231,7 +234,7 @@ fn who_is_killed_while_it_comes_back_stays_eligible() {
 }
 
 #[test]
-fn what_fits_no_batch_is_a_transaction() {
+fn oversized_decision_becomes_a_metadata_transaction() {
     let mut world = World::one_broker(&[]);
     for topic in 0..10 {
         let topic = NewTopic {
@@ -252,7 +255,7 @@ fn what_fits_no_batch_is_a_transaction() {
 }
 
 #[test]
-fn after_an_unclean_stop_of_all_only_the_last_leader_may_lead() {
+fn only_last_leader_is_elected_after_unclean_shutdown_of_all_replicas() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
@@ -328,7 +331,7 @@ fn without_elr_the_last_replica_stays_in_sync() {
 }
 
 #[test]
-fn a_replica_in_another_directory_stays_there() {
+fn replica_keeps_its_assigned_directory() {
     let mut world = World::one_broker(&[]);
     let id = world.topic("t", &[&[1]]);
     let epoch = world.image().broker(ONE).map(|it| it.epoch).unwrap();
@@ -358,7 +361,7 @@ fn a_replica_in_another_directory_stays_there() {
 }
 
 #[test]
-fn a_failed_directory_takes_only_its_partitions_along() {
+fn failed_directory_affects_only_its_partitions() {
     let mut world = World::fresh(&[]);
     let both = |life, epoch| ottla_controller::Registration {
         dirs: vec![DIR, DIR2],
@@ -409,7 +412,7 @@ fn a_failed_directory_takes_only_its_partitions_along() {
 }
 
 #[test]
-fn a_controller_is_written_once_per_life() {
+fn controller_registers_once_per_incarnation() {
     let mut world = World::fresh(&[]);
     world.turn_page();
     let node = ControllerNode {

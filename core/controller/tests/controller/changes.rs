@@ -50,7 +50,7 @@ fn named(kind: i8, name: &str) -> Resource {
 }
 
 #[test]
-fn a_resource_is_changed_as_a_whole_or_not_at_all() {
+fn configs_of_a_resource_change_atomically() {
     let mut world = World::one_broker(&[]);
     world.topic("a", &[&[1]]);
     world.topic("b", &[&[1]]);
@@ -83,7 +83,11 @@ fn a_resource_is_changed_as_a_whole_or_not_at_all() {
     );
     let kinds: Vec<u16> = world.written().iter().map(MetadataRecord::key).collect();
     assert_eq!(kinds, [4, 4, 28], "two configs, and the ELR is cleared");
-    assert_eq!(world.log.batches, [3], "C1");
+    assert_eq!(
+        world.log.batches,
+        [3],
+        "a decision is one batch or one transaction"
+    );
     assert_eq!(world.image().config(&Resource::topic("a")), None);
     // What is so already is not written again.
     world.turn_page();
@@ -92,7 +96,7 @@ fn a_resource_is_changed_as_a_whole_or_not_at_all() {
 }
 
 #[test]
-fn lists_grow_and_shrink_from_what_holds() {
+fn append_and_subtract_start_from_the_current_value() {
     let mut world = World::one_broker(&[]);
     world.topic("t", &[&[1]]);
     let topic = Resource::topic("t");
@@ -117,7 +121,7 @@ fn lists_grow_and_shrink_from_what_holds() {
 }
 
 #[test]
-fn what_a_replacement_leaves_out_goes_back_to_its_default() {
+fn replacement_resets_omitted_configs() {
     let mut world = World::one_broker(&[]);
     world.topic("t", &[&[1]]);
     let topic = Resource::topic("t");
@@ -139,7 +143,7 @@ fn what_a_replacement_leaves_out_goes_back_to_its_default() {
 }
 
 #[test]
-fn what_is_only_validated_changes_nothing() {
+fn validate_only_changes_nothing() {
     let mut world = World::one_broker(&[]);
     world.topic("t", &[&[1]]);
     world.turn_page();
@@ -219,7 +223,7 @@ fn brokers_groups_and_client_metrics_have_configs_too() {
 }
 
 #[test]
-fn a_request_changes_so_many_configs() {
+fn config_changes_per_request_are_limited() {
     let mut world = World::one_broker(&[]);
     let group = |index| named(resource_type::GROUP, &format!("g{index}"));
     let interval = [("share.auto.offset.reset", set("latest"))];
@@ -260,7 +264,7 @@ fn add(world: &mut World, topics: Vec<NewPartitions>) -> Vec<(String, ErrorCode)
 }
 
 #[test]
-fn partitions_are_added_behind_those_that_are_there() {
+fn new_partitions_follow_existing_ones() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[1, 2], &[2, 1]]);
@@ -291,7 +295,7 @@ fn partitions_are_added_behind_those_that_are_there() {
 }
 
 #[test]
-fn answers_to_bad_numbers_of_partitions() {
+fn invalid_partition_counts_are_rejected() {
     use ErrorCode::{InvalidPartitions, InvalidReplicaAssignment, PolicyViolation};
     let mut world = World::one_broker(&[]);
     world.topic("t", &[&[1], &[1]]);

@@ -31,7 +31,7 @@ fn elect(
 }
 
 #[test]
-fn a_preferred_leader_that_is_back_leads_again() {
+fn preferred_election_restores_a_returned_leader() {
     use ElectionType::{Preferred, Unclean};
     let mut world = World::one_broker(&[]);
     let epoch = world.join(TWO, 2, -1);
@@ -91,7 +91,7 @@ fn a_preferred_leader_in_sync_takes_over() {
 }
 
 #[test]
-fn after_a_rolling_restart_the_load_is_spread_again() {
+fn leaders_are_rebalanced_after_a_rolling_restart() {
     let mut world = World::one_broker(&[("leader.imbalance.check.interval.seconds", "60")]);
     let three = NodeId(3);
     let mut epochs = [world.join(TWO, 2, -1), world.join(three, 3, -1)];
@@ -143,7 +143,7 @@ fn after_a_rolling_restart_the_load_is_spread_again() {
 }
 
 #[test]
-fn a_topic_that_may_elect_uncleanly_by_now_gets_a_leader() {
+fn enabling_unclean_election_gives_an_offline_partition_a_leader() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[2, 1]]);

@@ -42,7 +42,7 @@ fn update_among(
 }
 
 #[test]
-fn levels_go_up_and_down() {
+fn features_are_upgraded_and_downgraded() {
     use FeatureChange::{SafeDowngrade, UnsafeDowngrade, Upgrade};
     let mut world = World::one_broker(&[]);
     for (name, level, change, said) in [
@@ -89,7 +89,7 @@ fn levels_go_up_and_down() {
 
 /// Its level is written by the quorum: here it is only judged.
 #[test]
-fn the_quorums_own_version_needs_metadata_that_knows_of_it() {
+fn kraft_version_depends_on_metadata_version() {
     let mut world = World::one_broker(&[]);
     world.turn_page();
     let mut raise = |beside: Option<i16>| {
@@ -157,7 +157,7 @@ fn level_must_be_supported_by_every_controller_in_the_quorum() {
 }
 
 #[test]
-fn all_are_updated_or_none() {
+fn feature_updates_are_atomic() {
     let mut world = World::one_broker(&[]);
     world.turn_page();
     let down = FeatureChange::SafeDowngrade;
@@ -170,7 +170,7 @@ fn all_are_updated_or_none() {
 }
 
 #[test]
-fn with_the_elr_all_brokers_agree_on_min_isr() {
+fn enabling_elr_makes_min_isr_cluster_wide() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     let name = "min.insync.replicas".to_owned();
     update(&mut world, &[(ELR, 0, FeatureChange::SafeDowngrade)]);
@@ -203,7 +203,7 @@ fn with_the_elr_all_brokers_agree_on_min_isr() {
 }
 
 #[test]
-fn no_broker_is_left_behind() {
+fn level_must_be_supported_by_every_broker() {
     let mut world = World::one_broker(&[]);
     let register = |world: &mut World, id, newest| {
         let ranges = [(METADATA, newest), (ELR, 1), ("transaction.version", 2)];

@@ -55,7 +55,7 @@ fn loaded(values: &[(i64, Bytes)], upto: i64) -> Controller {
             },
         );
     }
-    assert_eq!(runtime.state().unfit(), None);
+    assert_eq!(runtime.state().replay_error(), None);
     runtime.state().clone()
 }
 
@@ -97,7 +97,7 @@ fn nothing_to_bootstrap(world: &mut World) {
 }
 
 #[test]
-fn a_start_after_a_clean_stop_writes_what_kafka_writes() {
+fn restart_after_clean_shutdown_matches_kafka() {
     // The crashed directory is the clean one, started again: its first records are that start's.
     let (values, _) = log(CRASHED);
     let after = loaded(&values, 314);
@@ -122,11 +122,15 @@ fn a_start_after_a_clean_stop_writes_what_kafka_writes() {
     let first = expected.remove(at);
     expected.insert(0, first);
     assert_eq!(sorted(world.written()), expected);
-    assert_eq!(world.log.batches.len(), 1, "C1");
+    assert_eq!(
+        world.log.batches.len(),
+        1,
+        "a decision is one batch or one transaction"
+    );
 }
 
 #[test]
-fn a_clean_stop_writes_what_kafka_writes() {
+fn clean_shutdown_matches_kafka() {
     let (values, _) = log(CLEAN);
     let mut world = World::over(loaded(&values, 298), 298, &[]);
     nothing_to_bootstrap(&mut world);
@@ -141,7 +145,7 @@ fn a_clean_stop_writes_what_kafka_writes() {
 }
 
 #[test]
-fn a_start_after_a_kill_ends_as_kafkas_does_without_its_wait() {
+fn restart_after_kill_matches_kafka_without_the_session_wait() {
     let (values, end) = log(CRASHED);
     let mut world = World::over(loaded(&values, end), end, &[]);
     nothing_to_bootstrap(&mut world);
@@ -178,7 +182,7 @@ fn a_start_after_a_kill_ends_as_kafkas_does_without_its_wait() {
 }
 
 #[test]
-fn a_marker_with_the_right_epoch_makes_the_same_start_clean() {
+fn clean_shutdown_marker_with_matching_epoch_makes_restart_clean() {
     let (values, end) = log(CRASHED);
     let mut world = World::over(loaded(&values, end), end, &[]);
     nothing_to_bootstrap(&mut world);
@@ -233,7 +237,7 @@ fn internal_topics_are_created_as_kafka_creates_them() {
 }
 
 #[test]
-fn features_of_a_directory_are_kept_and_told() {
+fn finalized_features_of_a_directory_are_preserved() {
     let (values, end) = log(CLEAN);
     let controller = loaded(&values, end);
     assert_eq!(controller.image().feature("transaction.version"), 2);

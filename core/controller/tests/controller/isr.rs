@@ -35,7 +35,7 @@ fn alter(
 }
 
 #[test]
-fn who_falls_behind_leaves_and_comes_back() {
+fn lagging_follower_leaves_and_rejoins_isr() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
@@ -52,12 +52,12 @@ fn who_falls_behind_leaves_and_comes_back() {
 }
 
 #[test]
-fn what_a_leader_wants_is_judged() {
+fn invalid_isr_proposals_are_rejected() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
     let members = [(ONE, -1), (TWO, two)];
-    let mut judge = |isr: &[(NodeId, i64)], change: &dyn Fn(&mut IsrChange)| {
+    let mut validate = |isr: &[(NodeId, i64)], change: &dyn Fn(&mut IsrChange)| {
         alter(&mut world, id, isr, change).error
     };
     type Change<'a> = &'a dyn Fn(&mut IsrChange);
@@ -72,17 +72,23 @@ fn what_a_leader_wants_is_judged() {
         ),
     ];
     for (change, code) in cases {
-        assert_eq!(judge(&members, change), Some(code));
+        assert_eq!(validate(&members, change), Some(code));
     }
     assert_eq!(
-        judge(&[(TWO, two)], &|_| {}),
+        validate(&[(TWO, two)], &|_| {}),
         Some(ErrorCode::InvalidRequest)
     );
     let stranger = [(ONE, -1), (NodeId(9), -1)];
-    assert_eq!(judge(&stranger, &|_| {}), Some(ErrorCode::InvalidRequest));
+    assert_eq!(
+        validate(&stranger, &|_| {}),
+        Some(ErrorCode::InvalidRequest)
+    );
     // In another life than the leader thinks, and when it is gone.
     let earlier = [(ONE, -1), (TWO, two - 1)];
-    assert_eq!(judge(&earlier, &|_| {}), Some(ErrorCode::IneligibleReplica));
+    assert_eq!(
+        validate(&earlier, &|_| {}),
+        Some(ErrorCode::IneligibleReplica)
+    );
     world.wait(9_000);
     let gone = alter(&mut world, id, &members, &|_| {});
     assert_eq!(gone.error, Some(ErrorCode::IneligibleReplica));
@@ -106,7 +112,7 @@ fn alone_and_leaving() -> (World, Uuid, [i64; 2]) {
 }
 
 #[test]
-fn who_stops_leads_until_somebody_else_has_everything() {
+fn stopping_leader_leads_until_a_follower_catches_up() {
     let (mut world, id, [one, two]) = alone_and_leaving();
     let both = alter(&mut world, id, &[(ONE, -1), (TWO, two)], &|_| {});
     assert_eq!(both.error, Some(ErrorCode::NewLeaderElected));
@@ -122,7 +128,7 @@ fn who_stops_leads_until_somebody_else_has_everything() {
 }
 
 #[test]
-fn when_all_stop_the_controllers_own_broker_is_the_last() {
+fn controllers_own_broker_shuts_down_last() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
     let one = world.image().broker(ONE).map(|it| it.epoch).unwrap();
@@ -137,7 +143,7 @@ fn when_all_stop_the_controllers_own_broker_is_the_last() {
 }
 
 #[test]
-fn who_stops_waits_for_nobody_who_is_gone() {
+fn stopping_leader_does_not_wait_for_dead_followers() {
     for is_killed in [false, true] {
         let (mut world, id, [one, two]) = alone_and_leaving();
         let seen = world.runtime.end_offset();

@@ -75,7 +75,7 @@ fn shape(partition: &Partition) -> [Vec<i32>; 4] {
 }
 
 #[test]
-fn a_partition_moves_once_the_new_copy_has_all() {
+fn reassignment_completes_once_the_new_replica_is_in_sync() {
     let (mut world, id) = world();
     assert_eq!(reassign(&mut world, 0, Some(&[3, 2])), Ok(()));
     let moving = world.partition(id, 0);
@@ -95,7 +95,7 @@ fn a_partition_moves_once_the_new_copy_has_all() {
 }
 
 #[test]
-fn a_move_is_taken_back_or_changed_on_the_way() {
+fn reassignment_can_be_cancelled_or_retargeted() {
     let (mut world, id) = world();
     let idle = (
         ErrorCode::NoReassignmentInProgress,
@@ -140,7 +140,7 @@ fn a_replication_factor_grows_and_shrinks() {
 }
 
 #[test]
-fn answers_to_bad_reassignments() {
+fn invalid_reassignments_are_rejected() {
     let (mut world, _) = world();
     let invalid = ErrorCode::InvalidReplicaAssignment;
     let unknown = ErrorCode::UnknownTopicOrPartition;
@@ -176,7 +176,7 @@ fn answers_to_bad_reassignments() {
 }
 
 #[test]
-fn what_only_newcomers_have_is_not_given_up() {
+fn cancellation_is_rejected_if_only_adding_replicas_are_in_sync() {
     let (mut world, id) = world();
     reassign(&mut world, 0, Some(&[3, 1, 2])).unwrap();
     reassign(&mut world, 0, None).unwrap();
@@ -211,7 +211,7 @@ fn what_only_newcomers_have_is_not_given_up() {
 }
 
 #[test]
-fn a_broker_that_is_gone_for_good_is_waited_for_no_more() {
+fn unregistered_broker_is_no_longer_awaited() {
     let (mut world, id) = world();
     let gone = |world: &mut World, node| match world.ask(Request::UnregisterBroker(node)) {
         Response::UnregisterBroker(done) => done,

@@ -61,20 +61,30 @@ fn imbalance(brokers: &[NodeId], occurrences: &[NodeId]) -> usize {
 fn check_partition(image: &Image, replicas: &[NodeId], context: &str) {
     let broker = |id: &NodeId| image.broker(*id).unwrap();
     let distinct: BTreeSet<&NodeId> = replicas.iter().collect();
-    assert_eq!(distinct.len(), replicas.len(), "X1: {context}");
-    assert!(broker(&replicas[0]).is_active(), "X1: {context}");
+    assert_eq!(
+        distinct.len(),
+        replicas.len(),
+        "distinct replicas, active leader: {context}"
+    );
+    assert!(
+        broker(&replicas[0]).is_active(),
+        "distinct replicas, active leader: {context}"
+    );
 
     let all_racks: BTreeSet<_> = image.brokers().map(|it| &it.rack).collect();
     let racks: BTreeSet<_> = replicas.iter().map(|id| &broker(id).rack).collect();
     let possible = all_racks.len().min(replicas.len());
-    assert_eq!(racks.len(), possible, "X2: {context}");
+    assert_eq!(racks.len(), possible, "rack spread: {context}");
 
     let mut spare = image.brokers().filter(|it| !replicas.contains(&it.id));
     let has_spare = spare.any(|it| it.is_active());
     for fenced in replicas.iter().map(broker).filter(|it| !it.is_active()) {
         let mut rack = image.brokers().filter(|it| it.rack == fenced.rack);
         let rack_is_down = rack.all(|it| !it.is_active());
-        assert!(rack_is_down || !has_spare, "X3: {context}");
+        assert!(
+            rack_is_down || !has_spare,
+            "active brokers first: {context}"
+        );
     }
 }
 
@@ -111,7 +121,10 @@ fn placement_spans_racks_and_balances_leaders_in_any_cluster() {
         }
         let active: Vec<NodeId> = racks.values().flatten().copied().collect();
         let leaders: Vec<NodeId> = placed.iter().map(|it| it[0]).collect();
-        assert!(imbalance(&active, &leaders) <= 1, "X4: {context}");
+        assert!(
+            imbalance(&active, &leaders) <= 1,
+            "leader balance: {context}"
+        );
         // A broker is ahead by at most one replica for each position in the replica list.
         for rack in racks.values() {
             assert!(imbalance(rack, &placed.concat()) <= replicas, "{context}");

@@ -42,7 +42,7 @@ fn feature(name: &'static str, feature_level: i16) -> MetadataRecord<'static> {
 }
 
 #[test]
-fn a_fresh_cluster_begins_as_kafkas_does() {
+fn bootstrap_records_match_kafka() {
     let mut world = World::fresh(&[("min.insync.replicas", "1")]);
     let written: Vec<String> = world
         .written()
@@ -67,7 +67,11 @@ fn a_fresh_cluster_begins_as_kafkas_does() {
         "end",
     ];
     assert_eq!(written, expected);
-    assert_eq!(world.log.batches, [6], "C1");
+    assert_eq!(
+        world.log.batches,
+        [6],
+        "a decision is one batch or one transaction"
+    );
     assert_eq!(
         world
             .image()
@@ -83,7 +87,7 @@ fn a_fresh_cluster_begins_as_kafkas_does() {
 }
 
 #[test]
-fn nothing_is_decided_before_the_beginning() {
+fn requests_are_rejected_before_bootstrap() {
     let mut world = World::over(Controller::new(), 3, &[]);
     let request = Request::AllocateProducerIds {
         broker: ONE,
@@ -105,7 +109,7 @@ fn nothing_is_decided_before_the_beginning() {
 }
 
 #[test]
-fn a_fresh_cluster_begins_with_what_its_directory_was_formatted_with() {
+fn bootstrap_uses_the_formatted_records() {
     let user = MetadataRecord::UserScramCredential(UserScramCredentialRecord {
         name: "alice".into(),
         mechanism: 1,
@@ -177,7 +181,7 @@ fn an_open_transaction_is_aborted_first() {
 }
 
 #[test]
-fn levels_that_cannot_be_read_are_refused() {
+fn unsupported_feature_levels_are_rejected() {
     for (name, level) in [
         ("metadata.version", 34),
         ("share.version", 3),
@@ -196,7 +200,7 @@ fn levels_that_cannot_be_read_are_refused() {
 }
 
 #[test]
-fn a_record_that_does_not_fit_is_told_and_nothing_is_decided() {
+fn inconsistent_record_is_reported_and_stops_decisions() {
     let mut runtime = loaded(&[feature("metadata.version", 30)]);
     let record = bytes::Bytes::from_static(b"\x01\x7f\x00\x00");
     runtime.load(
@@ -206,8 +210,11 @@ fn a_record_that_does_not_fit_is_told_and_nothing_is_decided() {
             record: &record,
         },
     );
-    let unfit = runtime.state().unfit().cloned();
-    assert_eq!(unfit.map(|unfit| unfit.offset), Some(Offset(1)));
+    let replay_error = runtime.state().replay_error().cloned();
+    assert_eq!(
+        replay_error.map(|replay_error| replay_error.offset),
+        Some(Offset(1))
+    );
     let mut world = World::over(runtime.state().clone(), 2, &[]);
     let request = Request::AllocateProducerIds {
         broker: ONE,
@@ -231,7 +238,7 @@ fn a_record_that_does_not_fit_is_told_and_nothing_is_decided() {
 }
 
 #[test]
-fn two_terms_draw_different_ids() {
+fn leader_terms_generate_different_ids() {
     let mut world = World::one_broker(&[]);
     let mut drawn = vec![world.topic("a", &[&[1]])];
     world.runtime.end();
@@ -247,7 +254,7 @@ fn two_terms_draw_different_ids() {
 }
 
 #[test]
-fn what_the_log_refuses_is_refused_to_the_client() {
+fn rejected_append_fails_the_request() {
     let mut world = World::one_broker(&[]);
     world.log.refuse = Some(AppendRejection::TooLarge);
     let request = Request::CreateTopics {
@@ -272,7 +279,7 @@ fn what_the_log_refuses_is_refused_to_the_client() {
 }
 
 #[test]
-fn the_features_of_a_fresh_cluster_are_records_too() {
+fn initial_features_are_encoded_as_records() {
     let values = feature_values(FRESH_FEATURES);
     let names: Vec<String> = values
         .iter()

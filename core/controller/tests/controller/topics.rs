@@ -48,7 +48,7 @@ fn create(world: &mut World, topic: NewTopic) -> (ErrorCode, Option<(i32, i16)>)
 }
 
 #[test]
-fn a_topic_is_its_record_its_settings_and_its_partitions() {
+fn topic_creation_writes_topic_config_and_partition_records() {
     let mut world = World::one_broker(&[]);
     world.turn_page();
     let configs = [
@@ -63,7 +63,11 @@ fn a_topic_is_its_record_its_settings_and_its_partitions() {
     let id = world.create(vec![wanted])[0].1.clone().unwrap().id;
     let kinds: Vec<u16> = world.written().iter().map(|record| record.key()).collect();
     assert_eq!(kinds, [2, 4, 4, 28, 3, 3]);
-    assert_eq!(world.log.batches, [6], "C1");
+    assert_eq!(
+        world.log.batches,
+        [6],
+        "a decision is one batch or one transaction"
+    );
     let partition = world.partition(id, 1);
     assert_eq!(partition.replicas, [ONE]);
     assert_eq!(partition.isr, [ONE]);
@@ -86,7 +90,7 @@ fn a_topic_is_its_record_its_settings_and_its_partitions() {
 }
 
 #[test]
-fn what_is_not_said_is_the_default() {
+fn omitted_topic_fields_use_defaults() {
     let mut world = World::one_broker(&[("num.partitions", "3")]);
     assert_eq!(
         create(&mut world, topic("a", -1, -1)),
@@ -104,7 +108,7 @@ fn what_is_not_said_is_the_default() {
 }
 
 #[test]
-fn answers_to_bad_topics() {
+fn invalid_topics_are_rejected() {
     let mut world = World::one_broker(&[]);
     assert_eq!(create(&mut world, topic("a.b", 1, 1)).0, ErrorCode::None);
     // As many as fit a request: what is compared pair by pair would keep everybody waiting for minutes.
@@ -195,7 +199,7 @@ fn answers_to_bad_topics() {
 }
 
 #[test]
-fn each_topic_of_a_request_is_judged_alone() {
+fn topics_of_a_request_are_validated_independently() {
     let mut world = World::one_broker(&[]);
     world.turn_page();
     let results = world.create(vec![
@@ -220,7 +224,11 @@ fn each_topic_of_a_request_is_judged_alone() {
             ("a.b", ErrorCode::InvalidTopicException),
         ]
     );
-    assert_eq!(world.log.batches, [4], "C1");
+    assert_eq!(
+        world.log.batches,
+        [4],
+        "a decision is one batch or one transaction"
+    );
     let half = limits::PARTITIONS_PER_REQUEST as i32 / 2;
     let results = world.create(vec![
         topic("x", half, 1),
@@ -235,7 +243,7 @@ fn each_topic_of_a_request_is_judged_alone() {
 }
 
 #[test]
-fn to_validate_is_to_write_nothing() {
+fn validate_only_writes_no_records() {
     let mut world = World::one_broker(&[]);
     let count = world.log.values.len();
     let topics = vec![topic("good", 4, 1), topic("bad", 0, 1)];
@@ -369,7 +377,11 @@ fn topics_are_deleted_by_name_or_by_id() {
         (a, Some("b")),
         "both are told"
     );
-    assert_eq!(world.log.batches, [3], "C1");
+    assert_eq!(
+        world.log.batches,
+        [3],
+        "a decision is one batch or one transaction"
+    );
     assert_eq!(world.image().topic_count(), 0);
     assert!(world.image().config(&Resource::topic("c")).is_none());
     let again = world.topic("a", &[&[1]]);

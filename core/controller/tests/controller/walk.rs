@@ -71,7 +71,7 @@ impl Walk {
             4 | 5 => self.come_back(node),
             _ => self.alter(node, true),
         }
-        self.judge(&before);
+        self.validate(&before);
     }
 
     /// Something is committed: only the ISR has it.
@@ -162,7 +162,7 @@ impl Walk {
         });
     }
 
-    fn judge(&mut self, before: &Partition) {
+    fn validate(&mut self, before: &Partition) {
         let now = self.partition();
         let moving = |it: &Partition| !(it.adding.is_empty() && it.removing.is_empty());
         self.moves += u32::from(moving(before) && !moving(&now));
@@ -195,7 +195,7 @@ impl Walk {
 }
 
 #[test]
-fn a_clean_leader_has_everything_that_was_committed() {
+fn cleanly_elected_leader_has_all_committed_records() {
     let (mut clean, mut unclean, mut moves) = (0, 0, 0);
     for seed in 0..100 {
         let mut walk = Walk::new(seed);

@@ -38,7 +38,10 @@ impl Tail<Bytes> for Log {
                 Ok(MetadataRecord::BeginTransaction(_))
             )
         };
-        assert!(atomic || records.first().is_some_and(is_whole), "C1");
+        assert!(
+            atomic || records.first().is_some_and(is_whole),
+            "a decision is one batch or one transaction"
+        );
         if let Some(refused) = self.refuse {
             return Err(refused);
         }
@@ -156,7 +159,7 @@ impl World {
 
     fn commit(&mut self, before: &Image) -> Vec<(Ticket, Response)> {
         let passed = self.runtime.on_high_watermark(self.runtime.end_offset());
-        assert_eq!(self.runtime.state().unfit(), None);
+        assert_eq!(self.runtime.state().replay_error(), None);
         self.runtime.check();
         check(self.image());
         check_step(before, self.image());

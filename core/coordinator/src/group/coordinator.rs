@@ -29,7 +29,7 @@ impl Replicated for Groups {
     fn begin(&self, now: Now, view: &GroupView) -> (GroupSoftState, Deadlines<Groups>) {
         let check = view.settings.offsets_retention_check_interval_ms;
         let deadlines = vec![
-            (Timer::Revival, Some(now.mono)),
+            (Timer::Restore, Some(now.mono)),
             (Timer::Expiry, Some(now.mono.after_ms(check))),
         ];
         (GroupSoftState::new(view.rng.clone()), deadlines)
@@ -50,7 +50,7 @@ impl Replicated for Groups {
             // A topic is gone: so are its commits.
             Cause::ViewChanged => {
                 soft.deletion_cursor = ScanCursor::default();
-                turn.go_on(Timer::Deletion);
+                turn.continue_next_turn(Timer::Deletion);
             }
             Cause::Returned(never) => match never {},
             Cause::Computed(never) => match never {},
@@ -114,10 +114,10 @@ fn on_timer<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, timer: T
         Timer::Member(group, member) => classic::member_expired(classic, turn, &group, &member),
         Timer::Join(group) => classic::join_expired(classic, turn, &group),
         Timer::Sync(group) => classic::sync_expired(classic, turn, &group),
-        Timer::Absent(group) => consumer::remove_members(turn, &group),
+        Timer::ConsumerSession(group) => consumer::remove_members(turn, &group),
         Timer::Expiry => offsets::expire(classic, &mut soft.expiry_cursor, turn),
-        Timer::Deletion => offsets::forget_deleted(classic, &mut soft.deletion_cursor, turn),
-        Timer::Revival => restore::restore_slice(classic, &mut soft.restore_cursor, turn),
-        Timer::List(ticket) => list::list_on(classic, &mut soft.listings, turn, ticket),
+        Timer::Deletion => offsets::remove_deleted_topics(classic, &mut soft.deletion_cursor, turn),
+        Timer::Restore => restore::restore_slice(classic, &mut soft.restore_cursor, turn),
+        Timer::List(ticket) => list::continue_listing(classic, &mut soft.listings, turn, ticket),
     }
 }

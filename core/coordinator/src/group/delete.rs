@@ -27,14 +27,14 @@ pub(super) fn delete<E: Emit>(
     if deleted.is_ok() {
         classic.by_id.remove(group);
         if let Some(stored) = turn.stored(group) {
-            forget(turn, group, stored);
+            write_tombstones(turn, group, stored);
         }
     }
-    turn.answer_gone(group, ticket, Response::Deleted(deleted));
+    turn.respond_to_deletion(group, ticket, Response::Deleted(deleted));
 }
 
-fn forget<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGroup) {
-    for (topic, partition) in turn.hard.committed_of(group) {
+fn write_tombstones<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGroup) {
+    for (topic, partition) in turn.hard.committed_partitions(group) {
         plant!(turn.fx, "deleted-group-keeps-its-offsets" => break);
         turn.append(Record::Commit {
             group: Arc::clone(group),
@@ -45,7 +45,7 @@ fn forget<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGrou
     }
     modern::write_tombstones(turn, group, stored, |_| true);
     // Also of a group that had commits alone: Apache Kafka has made a group of them, which it forgets by this record.
-    if stored.metadata.is_some() || stored.kept.is_none() {
+    if stored.metadata.is_some() || stored.modern.is_none() {
         turn.append(Record::Group {
             group: Arc::clone(group),
             metadata: None,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_machine::{Emit, Ticket};
 
-use super::classic::{ClassicGroups, Membership};
+use super::classic::{ClassicGroup, ClassicGroups};
 use super::messages::{
     ClassicGroupDescription, ClassicGroupState, DescribeError, DescribedMember, Response,
 };
@@ -20,16 +20,16 @@ pub(super) fn describe<E: Emit>(
     ticket: Ticket,
     group: &Arc<str>,
 ) {
-    let foreign = turn.stored(group).is_some_and(StoredGroup::is_modern);
-    let described = look(classic, turn, group).map(Box::new);
-    let described = described.ok_or(match foreign {
+    let is_modern = turn.stored(group).is_some_and(StoredGroup::is_modern);
+    let described = description(classic, turn, group).map(Box::new);
+    let described = described.ok_or(match is_modern {
         true => DescribeError::OtherKind,
         false => DescribeError::NotFound,
     });
-    turn.answer_of(group, ticket, Response::Described(described));
+    turn.respond_after_group(group, ticket, Response::Described(described));
 }
 
-fn look<E>(
+fn description<E>(
     classic: &ClassicGroups,
     turn: &Turn<'_, E>,
     group: &str,
@@ -40,14 +40,14 @@ fn look<E>(
     }
     let state = state_of(classic, turn, group)?;
     let metadata = stored.and_then(|it| it.metadata.as_deref());
-    let membership = classic.by_id.get(group);
+    let live = classic.by_id.get(group);
     let none = ClassicGroupDescription {
         state,
         protocol_type: Arc::default(),
         protocol: Arc::default(),
         members: Vec::new(),
     };
-    Some(match (state, membership) {
+    Some(match (state, live) {
         // The log says all there is to say.
         (ClassicGroupState::Stable | ClassicGroupState::Empty, _) => {
             let Some(metadata) = metadata else {
@@ -74,9 +74,9 @@ fn look<E>(
             }
         }
         (_, None) => none,
-        (_, Some(membership)) => ClassicGroupDescription {
-            protocol_type: Arc::clone(&membership.protocol_type),
-            members: membership
+        (_, Some(live)) => ClassicGroupDescription {
+            protocol_type: Arc::clone(&live.protocol_type),
+            members: live
                 .members
                 .iter()
                 .map(|(id, member)| DescribedMember {
@@ -85,7 +85,7 @@ fn look<E>(
                     client_id: Arc::clone(&member.client_id),
                     client_host: Arc::clone(&member.client_host),
                     metadata: Default::default(),
-                    assignment: assigned_before(metadata, membership, state, id),
+                    assignment: assigned_before(metadata, live, state, id),
                 })
                 .collect(),
             ..none
@@ -97,13 +97,13 @@ fn look<E>(
 /// far takes it away.
 fn assigned_before(
     metadata: Option<&ClassicGroupMetadata>,
-    membership: &Membership,
+    live: &ClassicGroup,
     state: ClassicGroupState,
     id: &str,
 ) -> Bytes {
     let before = match state {
-        ClassicGroupState::CompletingRebalance => membership.generation - 1,
-        _ => membership.generation,
+        ClassicGroupState::CompletingRebalance => live.generation - 1,
+        _ => live.generation,
     };
     let metadata = metadata.filter(|it| it.generation == before);
     let member = metadata.and_then(|it| it.members.iter().find(|member| &*member.id == id));

@@ -11,16 +11,16 @@ use std::sync::Arc;
 use ottla_machine::{Offset, ProducerId};
 
 use super::record::Record;
-use super::stored::{self, StoredGroup, Topics};
+use super::stored::{self, OffsetsByTopic, StoredGroup};
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Groups {
     groups: BTreeMap<Arc<str>, StoredGroup>,
     /// What open transactions have committed, by producer and group.
-    pending: BTreeMap<ProducerId, BTreeMap<Arc<str>, Topics>>,
+    pending: BTreeMap<ProducerId, BTreeMap<Arc<str>, OffsetsByTopic>>,
     /// Where the last record is that left nothing of its group.
-    gone: Option<Offset>,
+    last_removal: Option<Offset>,
 }
 
 impl Groups {
@@ -48,15 +48,15 @@ impl Groups {
     }
 
     /// Of which partitions it has commits, those of open transactions included.
-    pub(super) fn committed_of(&self, group: &str) -> BTreeSet<(Arc<str>, i32)> {
+    pub(super) fn committed_partitions(&self, group: &str) -> BTreeSet<(Arc<str>, i32)> {
         let stored = self.group(group).map(|stored| &stored.topics);
         let pending = self.pending.values().filter_map(|groups| groups.get(group));
         let topics = stored.into_iter().chain(pending).flatten();
-        let places = topics.flat_map(|(topic, partitions)| {
+        let partitions = topics.flat_map(|(topic, partitions)| {
             let partitions = partitions.keys();
             partitions.map(|partition| (Arc::clone(topic), *partition))
         });
-        places.collect()
+        partitions.collect()
     }
 
     /// Whether an open transaction has committed an offset of this group.
@@ -66,8 +66,8 @@ impl Groups {
             .any(|groups| groups.contains_key(group))
     }
 
-    pub(super) fn last_gone(&self) -> Option<Offset> {
-        self.gone
+    pub(super) fn last_removal(&self) -> Option<Offset> {
+        self.last_removal
     }
 
     fn entry(&mut self, group: &Arc<str>, offset: Offset) -> &mut StoredGroup {
@@ -78,7 +78,7 @@ impl Groups {
     }
 
     /// G3.
-    fn committing(&mut self, group: &Arc<str>, offset: Offset) -> &mut StoredGroup {
+    fn entry_for_commit(&mut self, group: &Arc<str>, offset: Offset) -> &mut StoredGroup {
         let stored = self.groups.entry(Arc::clone(group));
         stored.or_insert_with(|| StoredGroup {
             is_classic: true,
@@ -99,7 +99,7 @@ impl Groups {
             } => {
                 let mut commit = commit.clone();
                 commit.at = offset;
-                let stored = self.committing(group, offset);
+                let stored = self.entry_for_commit(group, offset);
                 let Some(producer) = producer else {
                     stored.changed = offset;
                     return stored.put(topic, *partition, commit);
@@ -138,27 +138,27 @@ impl Groups {
                     stored.metadata = None;
                 }
             }
-            Record::Kept {
+            Record::Modern {
                 kind,
-                about,
+                subject,
                 key,
                 value,
                 ..
             } => {
                 if value.is_some() || self.groups.contains_key(group) {
                     let stored = self.entry(group, offset);
-                    stored.keep(*kind, *about, key, value.as_ref());
+                    stored.apply_modern(*kind, *subject, key, value.as_ref());
                 }
             }
             Record::Unknown => {}
         }
-        self.drop_if_gone(group, offset);
+        self.drop_if_empty(group, offset);
     }
 
-    fn drop_if_gone(&mut self, group: &str, offset: Offset) {
-        if self.groups.get(group).is_some_and(StoredGroup::is_gone) {
+    fn drop_if_empty(&mut self, group: &str, offset: Offset) {
+        if self.groups.get(group).is_some_and(StoredGroup::is_empty) {
             self.groups.remove(group);
-            self.gone = Some(offset);
+            self.last_removal = Some(offset);
         }
     }
 
@@ -168,7 +168,7 @@ impl Groups {
             return;
         }
         for (group, topics) in groups {
-            let stored = self.committing(&group, offset);
+            let stored = self.entry_for_commit(&group, offset);
             for (topic, partitions) in topics {
                 for (partition, commit) in partitions {
                     stored.changed = offset;

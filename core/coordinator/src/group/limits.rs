@@ -7,7 +7,7 @@ use ottla_machine::Limit;
 pub const NEW_MEMBER_MS: i64 = 5 * 60 * 1000;
 
 /// Groups restored per slice when a leader term starts.
-pub const REVIVED: Limit = Limit::new("groups revived", 256, 1);
+pub const RESTORED: Limit = Limit::new("groups revived", 256, 1);
 
 /// Groups scanned per slice of one listing. ListGroups starts a listing on each local coordinator.
 pub const LISTED: Limit = Limit::new("groups listed in one go", 256, 1);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::record::{About, Record};
+use super::record::{Record, RecordSubject};
 use super::stored::StoredGroup;
 use super::turn::Turn;
 
@@ -13,14 +13,14 @@ pub(super) fn write_tombstones<E>(
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
     stored: &StoredGroup,
-    selected: impl Fn(About) -> bool,
+    selected: impl Fn(RecordSubject) -> bool,
 ) {
-    let keys = stored.kept.iter().flat_map(|it| it.records.keys().rev());
-    for (about, key) in keys.filter(|(about, _)| selected(*about)) {
-        turn.append(Record::Kept {
+    let keys = stored.modern.iter().flat_map(|it| it.records.keys().rev());
+    for (subject, key) in keys.filter(|(subject, _)| selected(*subject)) {
+        turn.append(Record::Modern {
             group: Arc::clone(group),
             kind: stored.kind(),
-            about: *about,
+            subject: *subject,
             key: key.clone(),
             value: None,
         });

@@ -56,13 +56,13 @@ pub enum Record {
         metadata: Option<Arc<ClassicGroupMetadata>>,
     },
     /// A record of a group of another kind, kept as it is.
-    Kept {
+    Modern {
         /// The group.
         group: Arc<str>,
         /// Of which kind.
         kind: GroupType,
         /// The record's subject.
-        about: About,
+        subject: RecordSubject,
         /// Its key.
         key: Bytes,
         /// The value, unless deleted. For types that are never queried, it only marks presence.
@@ -74,7 +74,7 @@ pub enum Record {
 
 /// The subject of a retained record. Kafka does not load a log whose tombstones violate this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum About {
+pub enum RecordSubject {
     /// The group itself.
     Group,
     /// A member.
@@ -168,12 +168,12 @@ impl Record {
     /// Reads a record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, DecodeError> {
         let mut reader = Reader::new(key);
-        if let Some((kind, about)) = kept(reader.i16()?) {
+        if let Some((kind, subject)) = modern_record_type(reader.i16()?) {
             // Whatever else is in the key: it begins with the group.
-            return Ok(Record::Kept {
+            return Ok(Record::Modern {
                 group: (*reader.string(false)?).into(),
                 kind,
-                about,
+                subject,
                 key: Bytes::copy_from_slice(key),
                 value: value.map(|value| match kind {
                     GroupType::Consumer => Bytes::copy_from_slice(value),
@@ -260,7 +260,7 @@ impl Record {
                 GroupRecord::GroupMetadata(key, value).encode(GROUP_VERSION)
             }
             // Of what is only kept nothing is written but its end.
-            Record::Kept { key, .. } => Ok((key.clone(), None)),
+            Record::Modern { key, .. } => Ok((key.clone(), None)),
             Record::Unknown => Ok((Bytes::new(), None)),
         }
     }
@@ -270,25 +270,25 @@ impl Record {
         match self {
             Record::Commit { group, .. }
             | Record::Group { group, .. }
-            | Record::Kept { group, .. } => Some(group),
+            | Record::Modern { group, .. } => Some(group),
             Record::Unknown => None,
         }
     }
 }
 
 /// The types of record that belong to groups of other kinds.
-fn kept(record_type: i16) -> Option<(GroupType, About)> {
+fn modern_record_type(record_type: i16) -> Option<(GroupType, RecordSubject)> {
     Some(match record_type {
-        3 => (GroupType::Consumer, About::Group),
-        5 => (GroupType::Consumer, About::Member),
-        7 | 8 => (GroupType::Consumer, About::Assignment),
-        4 | 6 | 16 => (GroupType::Consumer, About::Other),
-        11 => (GroupType::Share, About::Group),
-        10 => (GroupType::Share, About::Member),
-        12..=15 => (GroupType::Share, About::Other),
-        17 => (GroupType::Streams, About::Group),
-        19 => (GroupType::Streams, About::Member),
-        20..=23 => (GroupType::Streams, About::Other),
+        3 => (GroupType::Consumer, RecordSubject::Group),
+        5 => (GroupType::Consumer, RecordSubject::Member),
+        7 | 8 => (GroupType::Consumer, RecordSubject::Assignment),
+        4 | 6 | 16 => (GroupType::Consumer, RecordSubject::Other),
+        11 => (GroupType::Share, RecordSubject::Group),
+        10 => (GroupType::Share, RecordSubject::Member),
+        12..=15 => (GroupType::Share, RecordSubject::Other),
+        17 => (GroupType::Streams, RecordSubject::Group),
+        19 => (GroupType::Streams, RecordSubject::Member),
+        20..=23 => (GroupType::Streams, RecordSubject::Other),
         _ => return None,
     })
 }

@@ -20,9 +20,9 @@ pub(super) fn restore_slice<E: Emit>(
     let Some(after) = cursor.take() else {
         return;
     };
-    let most = limits::REVIVED.of(turn.view.switch);
+    let max = limits::RESTORED.of(turn.view.switch);
     let after: (Bound<&str>, Bound<&str>) = (Bound::Excluded(&after), Bound::Unbounded);
-    for (group, stored) in turn.hard.groups().range::<str, _>(after).take(most) {
+    for (group, stored) in turn.hard.groups().range::<str, _>(after).take(max) {
         if stored
             .metadata
             .as_ref()
@@ -30,12 +30,12 @@ pub(super) fn restore_slice<E: Emit>(
         {
             classic.get_or_restore(turn, group);
         }
-        if stored.kept.as_ref().is_some_and(|it| it.has_members()) {
+        if stored.modern.as_ref().is_some_and(|it| it.has_members()) {
             consumer::start_sessions(turn, group);
         }
         *cursor = Some(Arc::clone(group));
     }
     if cursor.is_some() {
-        turn.go_on(Timer::Revival);
+        turn.continue_next_turn(Timer::Restore);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_machine::{Rng, Ticket};
 
 use super::classic::ClassicGroups;
-use super::list::Listing;
+use super::list::GroupScan;
 use super::offsets::ScanCursor;
 
 /// A leader term's state that is not in the log.
@@ -22,7 +22,7 @@ pub struct GroupSoftState {
     /// The position of the scan for offsets of deleted topics.
     pub(super) deletion_cursor: ScanCursor,
     /// ListGroups requests that need more than one slice.
-    pub(super) listings: BTreeMap<Ticket, Listing>,
+    pub(super) listings: BTreeMap<Ticket, GroupScan>,
 }
 
 impl GroupSoftState {

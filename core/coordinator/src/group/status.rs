@@ -1,7 +1,7 @@
 //! The state and subscriptions of a group of any type. Requests that apply to every group protocol
 //! use these queries instead of inspecting the protocols themselves.
 
-use super::classic::{ClassicGroups, Membership, Reads};
+use super::classic::{ClassicGroup, ClassicGroups, SubscribedTopics};
 use super::messages::ClassicGroupState;
 use super::stored::StoredGroup;
 use super::turn::Turn;
@@ -19,14 +19,14 @@ pub(super) fn state_of<E>(
 /// members, and as Empty otherwise.
 pub(super) fn state(
     stored: Option<&StoredGroup>,
-    membership: Option<&Membership>,
+    live: Option<&ClassicGroup>,
 ) -> Option<ClassicGroupState> {
     let metadata = stored.and_then(|it| it.metadata.as_deref());
-    if let Some(membership) = membership {
-        return Some(membership.state(metadata));
+    if let Some(live) = live {
+        return Some(live.state(metadata));
     }
     let has_classic_members = metadata.is_some_and(|it| !it.members.is_empty());
-    let has_modern_members = stored?.kept.as_ref().is_some_and(|it| it.has_members());
+    let has_modern_members = stored?.modern.as_ref().is_some_and(|it| it.has_members());
     Some(match has_classic_members || has_modern_members {
         true => ClassicGroupState::Stable,
         false => ClassicGroupState::Empty,
@@ -34,9 +34,12 @@ pub(super) fn state(
 }
 
 /// The topics that a group subscribes to. They come from its record until the group is restored.
-pub(super) fn reads(membership: Option<&Membership>, stored: Option<&StoredGroup>) -> Reads {
-    membership.map_or_else(
-        || Reads::stored(stored.and_then(|it| it.metadata.as_deref())),
-        Membership::reads,
+pub(super) fn subscribed_topics(
+    live: Option<&ClassicGroup>,
+    stored: Option<&StoredGroup>,
+) -> SubscribedTopics {
+    live.map_or_else(
+        || SubscribedTopics::stored(stored.and_then(|it| it.metadata.as_deref())),
+        ClassicGroup::subscribed_topics,
     )
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_machine::Offset;
 
-use super::record::{About, ClassicGroupMetadata, CommittedOffset, GroupType};
+use super::record::{ClassicGroupMetadata, CommittedOffset, GroupType, RecordSubject};
 
 /// Commits by topic and partition.
-pub type Topics = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
+pub type OffsetsByTopic = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
 
 /// One group.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,32 +20,32 @@ pub struct StoredGroup {
     /// The classic group's record.
     pub metadata: Option<Arc<ClassicGroupMetadata>>,
     /// Its commits.
-    pub topics: Topics,
+    pub topics: OffsetsByTopic,
     /// The offset of the group's latest record.
     pub changed: Offset,
     /// The records of a group of another kind.
-    pub kept: Option<Box<Kept>>,
+    pub modern: Option<Box<ModernGroup>>,
 }
 
 /// A non-classic group: the data needed to list and delete it, and to describe a consumer group.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Kept {
+pub struct ModernGroup {
     /// Which.
     pub kind: GroupType,
     /// The record values, by subject and key.
-    pub records: BTreeMap<(About, Bytes), Bytes>,
+    pub records: BTreeMap<(RecordSubject, Bytes), Bytes>,
 }
 
-impl Kept {
+impl ModernGroup {
     /// Whether it has members.
     pub fn has_members(&self) -> bool {
         self.records
             .keys()
-            .any(|(about, _)| *about == About::Member)
+            .any(|(subject, _)| *subject == RecordSubject::Member)
     }
 
     /// Whether it becomes a classic group when a classic member joins: one of consumers that nobody is in.
-    pub(super) fn gives_way(&self) -> bool {
+    pub(super) fn is_convertible(&self) -> bool {
         self.kind == GroupType::Consumer && !self.has_members()
     }
 }
@@ -55,22 +55,22 @@ impl StoredGroup {
         StoredGroup {
             is_classic: false,
             metadata: None,
-            topics: Topics::new(),
+            topics: OffsetsByTopic::new(),
             changed,
-            kept: None,
+            modern: None,
         }
     }
 
     /// Which protocol it speaks.
     pub fn kind(&self) -> GroupType {
-        self.kept
+        self.modern
             .as_ref()
-            .map_or(GroupType::Classic, |kept| kept.kind)
+            .map_or(GroupType::Classic, |modern| modern.kind)
     }
 
     /// Whether this is a consumer, share or streams group.
     pub(super) fn is_modern(&self) -> bool {
-        self.kept.is_some()
+        self.modern.is_some()
     }
 
     /// The commit of a partition.
@@ -79,8 +79,8 @@ impl StoredGroup {
     }
 
     /// Whether nothing is left of it.
-    pub(super) fn is_gone(&self) -> bool {
-        !self.is_classic && self.topics.is_empty() && self.kept.is_none()
+    pub(super) fn is_empty(&self) -> bool {
+        !self.is_classic && self.topics.is_empty() && self.modern.is_none()
     }
 
     pub(super) fn put(&mut self, topic: &Arc<str>, partition: i32, commit: CommittedOffset) {
@@ -91,36 +91,41 @@ impl StoredGroup {
         remove(&mut self.topics, topic, partition);
     }
 
-    pub(super) fn keep(
+    pub(super) fn apply_modern(
         &mut self,
         kind: GroupType,
-        about: About,
+        subject: RecordSubject,
         key: &Bytes,
         value: Option<&Bytes>,
     ) {
         let Some(value) = value else {
-            if let Some(kept) = &mut self.kept {
-                kept.records.remove(&(about, key.clone()));
-                if kept.records.is_empty() {
-                    self.kept = None;
+            if let Some(modern) = &mut self.modern {
+                modern.records.remove(&(subject, key.clone()));
+                if modern.records.is_empty() {
+                    self.modern = None;
                 }
             }
             return;
         };
-        let kept = self.kept.get_or_insert_with(|| {
-            Box::new(Kept {
+        let modern = self.modern.get_or_insert_with(|| {
+            Box::new(ModernGroup {
                 kind,
                 records: BTreeMap::new(),
             })
         });
-        kept.kind = kind;
+        modern.kind = kind;
         // A group of commits alone has become one of this kind.
         self.is_classic = self.metadata.is_some();
-        kept.records.insert((about, key.clone()), value.clone());
+        modern.records.insert((subject, key.clone()), value.clone());
     }
 }
 
-pub(super) fn put(topics: &mut Topics, topic: &Arc<str>, partition: i32, commit: CommittedOffset) {
+pub(super) fn put(
+    topics: &mut OffsetsByTopic,
+    topic: &Arc<str>,
+    partition: i32,
+    commit: CommittedOffset,
+) {
     match topics.get_mut(topic) {
         Some(partitions) => partitions.insert(partition, commit),
         None => topics
@@ -130,7 +135,7 @@ pub(super) fn put(topics: &mut Topics, topic: &Arc<str>, partition: i32, commit:
     };
 }
 
-pub(super) fn remove(topics: &mut Topics, topic: &str, partition: i32) {
+pub(super) fn remove(topics: &mut OffsetsByTopic, topic: &str, partition: i32) {
     if let Some(partitions) = topics.get_mut(topic) {
         partitions.remove(&partition);
         if partitions.is_empty() {

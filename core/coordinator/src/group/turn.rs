@@ -58,16 +58,16 @@ impl<'a, E> Turn<'a, E> {
     }
 
     /// A deadline so many milliseconds from now.
-    pub fn set(&mut self, timer: Timer, after_ms: i64) {
-        self.set_at(timer, self.now.mono.after_ms(after_ms));
+    pub fn schedule(&mut self, timer: Timer, after_ms: i64) {
+        self.schedule_at(timer, self.now.mono.after_ms(after_ms));
     }
 
     /// Continues the work in the next turn. A deadline that is already due would fire in this one.
-    pub fn go_on(&mut self, timer: Timer) {
-        self.set_at(timer, Time(self.now.mono.0 + 1));
+    pub fn continue_next_turn(&mut self, timer: Timer) {
+        self.schedule_at(timer, Time(self.now.mono.0 + 1));
     }
 
-    pub fn set_at(&mut self, timer: Timer, at: Time) {
+    pub fn schedule_at(&mut self, timer: Timer, at: Time) {
         self.decision.timers.push((timer, Some(at)));
     }
 
@@ -76,47 +76,47 @@ impl<'a, E> Turn<'a, E> {
     }
 
     /// Responds immediately. The response must not expose uncommitted state.
-    pub fn answer(&mut self, ticket: Ticket, response: Response) {
+    pub fn respond(&mut self, ticket: Ticket, response: Response) {
         self.decision.replies.push((ticket, response, Release::Now));
     }
 
     /// Responds once this decision's records are committed, or all earlier records if it has none.
-    pub fn answer_with_records(&mut self, ticket: Ticket, response: Response) {
+    pub fn respond_with_records(&mut self, ticket: Ticket, response: Response) {
         self.decision
             .replies
             .push((ticket, response, Release::WithRecords));
     }
 
     /// Responds once this decision's records are committed, or immediately if it has none.
-    pub fn answer_with_own_records(&mut self, ticket: Ticket, response: Response) {
+    pub fn respond_with_own_records(&mut self, ticket: Ticket, response: Response) {
         if self.decision.records.is_empty() {
-            self.answer(ticket, response);
+            self.respond(ticket, response);
         } else {
-            self.answer_with_records(ticket, response);
+            self.respond_with_records(ticket, response);
         }
     }
 
     /// Responds to a deletion once this decision's records are committed. If it has none, waits for
     /// the records that already deleted the data, which may have no other waiter.
-    pub fn answer_gone(&mut self, group: &str, ticket: Ticket, response: Response) {
+    pub fn respond_to_deletion(&mut self, group: &str, ticket: Ticket, response: Response) {
         if self.decision.records.is_empty() {
-            self.answer_of(group, ticket, response);
+            self.respond_after_group(group, ticket, response);
         } else {
-            self.answer_with_records(ticket, response);
+            self.respond_with_records(ticket, response);
         }
     }
 
     /// Responds with a group's stored state once that is committed.
-    pub fn answer_of(&mut self, group: &str, ticket: Ticket, response: Response) {
+    pub fn respond_after_group(&mut self, group: &str, ticket: Ticket, response: Response) {
         let last = self
             .stored(group)
-            .map_or(self.hard.last_gone(), |stored| Some(stored.changed));
+            .map_or(self.hard.last_removal(), |stored| Some(stored.changed));
         let release = last.map_or(Release::Now, Release::After);
         self.decision.replies.push((ticket, response, release));
     }
 
     pub fn joined(&mut self, ticket: Ticket, joined: JoinGroupResult) {
-        self.answer(ticket, Response::Joined(Box::new(joined)));
+        self.respond(ticket, Response::Joined(Box::new(joined)));
     }
 
     pub fn synced(
@@ -124,7 +124,7 @@ impl<'a, E> Turn<'a, E> {
         ticket: Ticket,
         synced: Result<SyncGroupResult, ottla_protocol::ErrorCode>,
     ) {
-        self.answer(ticket, Response::Synced(synced));
+        self.respond(ticket, Response::Synced(synced));
     }
 
     /// The wall time, milliseconds.

@@ -75,9 +75,9 @@ pub enum Timer {
     /// Commits of topics that are no more are looked for.
     Deletion,
     /// The members that the log knows are taken up.
-    Revival,
+    Restore,
     /// The session timeout of a consumer group's members, which cannot send heartbeats here.
-    Absent(Arc<str>),
+    ConsumerSession(Arc<str>),
     /// Continues a long listing.
     List(Ticket),
 }

@@ -180,7 +180,7 @@ fn on_timer<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'_, E>, ti
         Timer::Completion(id) => end::complete(soft, turn, &id),
         Timer::Resume(id) => resume_next(soft, turn, &id),
         Timer::MarkerWait(id) => {
-            sometimes!(turn.fx, "markers took longer than whoever waited for them");
+            sometimes!(turn.fx, "a request timed out waiting for markers");
             for (ticket, _) in soft.waiting.remove(&id).unwrap_or_default() {
                 turn.reject(ticket, ErrorCode::ConcurrentTransactions);
             }

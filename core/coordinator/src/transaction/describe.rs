@@ -53,7 +53,7 @@ pub(super) fn continue_listing<E: Emit>(
     let Some(mut listing) = listings.remove(&ticket) else {
         return;
     };
-    let most = limits::LISTED.of(turn.view.switch);
+    let max = limits::LISTED.of(turn.view.switch);
     let from = listing
         .after
         .take()
@@ -64,7 +64,7 @@ pub(super) fn continue_listing<E: Emit>(
         .hard
         .all()
         .range::<str, _>((from, Bound::Unbounded))
-        .take(most)
+        .take(max)
     {
         seen += 1;
         listing.after = Some(Arc::clone(id));
@@ -74,7 +74,7 @@ pub(super) fn continue_listing<E: Emit>(
                 .push((Arc::clone(id), Arc::clone(transaction)));
         }
     }
-    if seen == most {
+    if seen == max {
         listings.insert(ticket, listing);
         return turn.continue_next_turn(Timer::List(ticket));
     }

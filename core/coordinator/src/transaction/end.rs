@@ -122,10 +122,7 @@ fn prepare<E: Emit>(
     let response = Response::Producer(ended.next_producer());
     if !is_ongoing {
         // No partition needs a marker.
-        sometimes!(
-            turn.fx,
-            "a transaction was aborted that had written nothing"
-        );
+        sometimes!(turn.fx, "an empty transaction was aborted");
         ended.started_ms = now;
         ended = ended.completed(now);
     }
@@ -138,10 +135,7 @@ fn prepare<E: Emit>(
 }
 
 fn await_markers<E: Emit>(turn: &mut Turn<'_, E>) -> Disposition {
-    sometimes!(
-        turn.fx,
-        "a transaction without records ended before all markers of the last one were there"
-    );
+    sometimes!(turn.fx, "EndTxn waited for markers");
     Disposition::AwaitMarkers
 }
 
@@ -210,7 +204,7 @@ pub(super) fn on_timeout<E: Emit>(
     if !is_ongoing {
         return;
     }
-    sometimes!(turn.fx, "a transaction was aborted because its time was up");
+    sometimes!(turn.fx, "a transaction timed out");
     // As in Kafka, the producer may resume with InitProducerId only from `transaction.version` 2.
     let may_resume = turn.view.transaction_version() >= EPOCH_PER_TRANSACTION;
     plant!(turn.fx, "init-after-timeout-fenced" => let may_resume = false);

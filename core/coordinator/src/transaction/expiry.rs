@@ -18,7 +18,7 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
         .expiry_cursor
         .take()
         .map_or(Bound::Unbounded, Bound::Excluded);
-    let most = limits::EXPIRY.of(turn.view.switch);
+    let max = limits::EXPIRY.of(turn.view.switch);
     let oldest = turn
         .wall()
         .saturating_sub(turn.view.settings.id_expiration_ms);
@@ -27,7 +27,7 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
     for (id, transaction) in hard
         .all()
         .range::<str, _>((from.as_ref().map(|it| &**it), Bound::Unbounded))
-        .take(most)
+        .take(max)
     {
         seen += 1;
         soft.expiry_cursor = Some(id.clone());
@@ -41,13 +41,13 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
         plant!(turn.fx, "open-transaction-forgotten" => let is_ongoing = false);
         let is_used = is_ongoing || transaction.status.is_prepared();
         if !is_used && transaction.updated_ms <= oldest {
-            sometimes!(turn.fx, "a transactional id was forgotten");
+            sometimes!(turn.fx, "a transactional id expired");
             soft.last_producers.remove(id);
             turn.delete(id);
         }
     }
     turn.decision.atomic = false;
-    if seen == most {
+    if seen == max {
         turn.continue_next_turn(Timer::Expiry);
     } else {
         soft.expiry_cursor = None;

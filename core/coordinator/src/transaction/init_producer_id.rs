@@ -47,7 +47,7 @@ pub(super) fn init_producer_id<E: Emit>(
         if !may_bump {
             return Err(ErrorCode::ProducerFenced);
         }
-        sometimes!(turn.fx, "a producer took an id whose transaction was open");
+        sometimes!(turn.fx, "InitProducerId aborted an ongoing transaction");
         soft.set_last_producer(id, known);
         fence(turn, id, transaction);
         return Ok(Disposition::AwaitMarkers);

@@ -22,10 +22,7 @@ pub(super) fn add<E: Emit>(
     let is_prepared = transaction.status.is_prepared();
     plant!(turn.fx, "partition-added-to-a-decided-transaction" => let is_prepared = false);
     if is_prepared {
-        sometimes!(
-            turn.fx,
-            "a transaction began before all markers of the last one were there"
-        );
+        sometimes!(turn.fx, "AddPartitionsToTxn waited for markers");
         return Ok(Disposition::AwaitMarkers);
     }
     let is_ongoing = transaction.status == TransactionStatus::Ongoing;
@@ -55,10 +52,7 @@ pub(super) fn verify<E: Emit>(
 ) -> Result<Disposition, ErrorCode> {
     let transaction = owned_transaction(turn, id, producer)?;
     if transaction.status.is_prepared() {
-        sometimes!(
-            turn.fx,
-            "a partition was asked for while its transaction ended"
-        );
+        sometimes!(turn.fx, "a partition verification waited for markers");
         return Ok(Disposition::AwaitMarkers);
     }
     let contains = |topic: &Arc<str>, index: i32| {

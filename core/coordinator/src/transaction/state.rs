@@ -11,10 +11,10 @@
 //! | PrepareCommit, PrepareAbort | every partition has its marker | CompleteCommit, CompleteAbort |
 //! | Empty, CompleteCommit, CompleteAbort | unused for `transactional.id.expiration.ms` | (none) |
 //!
-//! - T1: the outcome of a prepared transaction never changes.
-//! - T2: an epoch never decreases, and no two producers get the same id and epoch.
-//! - T5: no producer gets an epoch above [`LAST_EPOCH`]. Only markers use epoch 32767; the next
-//!   request that needs an epoch moves the transactional id to a new producer id.
+//! - Final outcome: the outcome of a prepared transaction never changes.
+//! - Unique epochs: an epoch never decreases, and no two producers get the same id and epoch.
+//! - Last epoch: no producer gets an epoch above [`LAST_EPOCH`]. Only markers use epoch 32767; the
+//!   next request that needs an epoch moves the transactional id to a new producer id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -143,7 +143,7 @@ impl Transaction {
         !(0..LAST_EPOCH).contains(&self.epoch)
     }
 
-    /// Whether a client may use the current producer id and epoch (T5).
+    /// Whether a client may use the current producer id and epoch.
     pub(super) fn has_usable_epoch(&self) -> bool {
         (0..=LAST_EPOCH).contains(&self.epoch)
     }

@@ -15,7 +15,7 @@ const AN_HOUR: &[(&str, &str)] = &[("offsets.retention.minutes", "60")];
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 #[test]
-fn a_commit_is_told_when_it_is_durable_and_is_there_after_a_crash() {
+fn commit_is_acknowledged_when_durable_and_survives_a_crash() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     let ticket = world.commit_offset(who(&ids[0], 1), "t", 5);
@@ -28,7 +28,7 @@ fn a_commit_is_told_when_it_is_durable_and_is_there_after_a_crash() {
 }
 
 #[test]
-fn a_read_waits_for_the_commit_that_it_shows() {
+fn offset_fetch_waits_until_the_offset_is_durable() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     let _ = world.commit_offset(who("", ANYBODY), "t", 2);
@@ -47,7 +47,7 @@ fn a_read_waits_for_the_commit_that_it_shows() {
 }
 
 #[test]
-fn only_a_member_of_this_generation_commits_to_a_group_that_is_not_empty() {
+fn non_empty_group_accepts_commits_only_from_current_members() {
     let mut world = World::new(&[]);
     let unknown = world.committed(who("m", 1), "t", 1);
     assert_eq!(unknown, ErrorCode::GroupIdNotFound);
@@ -88,7 +88,7 @@ fn a_commit_keeps_a_session_alive() {
 }
 
 #[test]
-fn a_long_note_is_refused_alone() {
+fn oversized_offset_metadata_fails_only_its_partition() {
     let mut world = World::new(&[("offset.metadata.max.bytes", "3")]);
     let request = |metadata: &str| {
         let commit = |partition: i32, metadata: &str| ottla_coordinator::NewCommit {
@@ -115,7 +115,7 @@ fn a_long_note_is_refused_alone() {
 }
 
 #[test]
-fn what_nobody_reads_can_be_forgotten() {
+fn offsets_of_unsubscribed_topics_can_be_deleted() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     for topic in ["t", "u"] {
@@ -136,7 +136,7 @@ fn what_nobody_reads_can_be_forgotten() {
 }
 
 #[test]
-fn what_is_said_to_be_deleted_stays_so_whoever_deleted_it() {
+fn deletion_is_acknowledged_only_once_its_tombstones_are_durable() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     let delete = |world: &mut World| {
@@ -162,7 +162,7 @@ fn what_is_said_to_be_deleted_stays_so_whoever_deleted_it() {
 }
 
 #[test]
-fn commits_expire_when_the_group_has_been_empty_for_long_and_the_group_with_them() {
+fn offsets_and_group_expire_after_the_group_is_empty() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(1);
     assert_eq!(world.committed(who(&ids[0], 1), "t", 9), ErrorCode::None);
@@ -186,7 +186,7 @@ fn commits_expire_when_the_group_has_been_empty_for_long_and_the_group_with_them
 }
 
 #[test]
-fn without_members_each_commit_expires_by_itself() {
+fn standalone_offsets_expire_individually() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     world.pass(WEEK_MS / 2);
@@ -196,7 +196,7 @@ fn without_members_each_commit_expires_by_itself() {
 }
 
 #[test]
-fn what_was_committed_after_the_members_had_left_counts_from_then() {
+fn retention_of_a_commit_to_an_empty_group_starts_at_the_commit() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(1);
     assert_eq!(world.committed(who(&ids[0], 1), "t", 9), ErrorCode::None);
@@ -217,7 +217,7 @@ fn ends_with_the_group(world: &World) -> bool {
 }
 
 #[test]
-fn a_group_of_commits_alone_goes_by_a_record_of_the_group() {
+fn simple_group_is_removed_with_a_group_tombstone() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     let ticket = world.ask(Request::Delete("g".into()));
@@ -233,7 +233,7 @@ fn a_group_of_commits_alone_goes_by_a_record_of_the_group() {
 }
 
 #[test]
-fn commits_of_a_topic_that_is_gone_are_not_shown_and_go() {
+fn offsets_of_a_deleted_topic_are_hidden_and_removed() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     assert_eq!(world.committed(who("", ANYBODY), "u", 2), ErrorCode::None);
@@ -245,7 +245,7 @@ fn commits_of_a_topic_that_is_gone_are_not_shown_and_go() {
 }
 
 #[test]
-fn a_group_of_commits_alone_is_there_until_it_expires_whatever_becomes_of_its_commits() {
+fn simple_group_outlives_its_offsets_until_it_expires() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     let ticket = world.ask(Request::DeleteOffsets {
@@ -265,7 +265,7 @@ fn a_group_of_commits_alone_is_there_until_it_expires_whatever_becomes_of_its_co
 }
 
 #[test]
-fn an_expiry_that_a_crash_cuts_short_is_brought_to_its_end() {
+fn expiration_interrupted_by_a_crash_is_completed() {
     let mut world = World::new(&[]);
     for topic in ["t", "u"] {
         assert_eq!(world.committed(who("", ANYBODY), topic, 1), ErrorCode::None);
@@ -286,7 +286,7 @@ fn an_expiry_that_a_crash_cuts_short_is_brought_to_its_end() {
 }
 
 #[test]
-fn a_walk_that_goes_on_sees_what_was_committed_where_it_has_been() {
+fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
     let most = 1024;
     let mut world = World::new(&[]);
     world.topics(&[("t", most + 1), ("u", 2)]);
@@ -331,7 +331,7 @@ fn a_walk_that_goes_on_sees_what_was_committed_where_it_has_been() {
 }
 
 #[test]
-fn the_deletion_of_a_topic_takes_its_commits_and_nothing_else() {
+fn topic_deletion_removes_only_that_topics_offsets() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(2);
     assert_eq!(world.committed(who(&ids[0], 1), "t", 1), ErrorCode::None);
@@ -381,7 +381,7 @@ fn transactions(ends: Ends<'_>) -> Runtime<Groups> {
 }
 
 #[test]
-fn a_transaction_commits_at_its_marker_and_the_later_commit_holds() {
+fn transactional_commit_applies_at_its_marker_and_the_later_commit_wins() {
     let cases: [(Ends<'_>, i64, bool); 5] = [
         (&[], 20, true),
         (&[(1, true)], 20, true),
@@ -399,7 +399,7 @@ fn a_transaction_commits_at_its_marker_and_the_later_commit_holds() {
 }
 
 #[test]
-fn a_deleted_group_leaves_no_commits_of_open_transactions_behind() {
+fn group_deletion_removes_pending_transactional_offsets() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "u", 1), ErrorCode::None);
     let (open, producer) = pending(1, 10);
@@ -418,7 +418,7 @@ fn a_deleted_group_leaves_no_commits_of_open_transactions_behind() {
 }
 
 #[test]
-fn groups_of_other_kinds_are_listed_and_kept_and_nobody_joins_them() {
+fn modern_groups_are_listed_and_retained_but_cannot_be_joined() {
     let key = |record_type: i16, parts: &[&str]| {
         let mut bytes = record_type.to_be_bytes().to_vec();
         for part in parts {

@@ -110,7 +110,7 @@ fn described(world: &mut World, group: &str) -> Result<ConsumerGroupDescription,
 }
 
 #[test]
-fn a_group_is_described_as_its_records_say() {
+fn consumer_group_is_described_from_its_records() {
     let mut records = group(5, 4);
     records.extend(member("m", 3, 1));
     let told = described(&mut over(records), "g").unwrap();
@@ -134,7 +134,7 @@ fn a_group_is_described_as_its_records_say() {
 }
 
 #[test]
-fn a_group_is_as_far_as_its_members() {
+fn consumer_group_state_follows_its_members() {
     let progress = |assigned, members: [Vec<GroupRecord<'static>>; 2]| {
         let records = group(5, assigned).into_iter();
         let mut world = over(records.chain(members.into_iter().flatten()));
@@ -151,7 +151,7 @@ fn a_group_is_as_far_as_its_members() {
 }
 
 #[test]
-fn a_member_may_speak_the_classic_protocol_or_be_written_by_a_later_broker() {
+fn classic_members_and_newer_record_versions_are_described() {
     let classic = ConsumerGroupMemberMetadataValue {
         instance_id: Some("one".into()),
         subscribed_topic_regex: Some("t.*".into()),
@@ -174,7 +174,7 @@ fn a_member_may_speak_the_classic_protocol_or_be_written_by_a_later_broker() {
 }
 
 #[test]
-fn what_is_gone_is_not_described_nor_what_is_no_group_of_consumers() {
+fn deleted_groups_and_other_group_types_are_not_described() {
     let mut records = group(5, 5);
     records.extend(member("m", 5, 0));
     let without = records.clone();
@@ -198,7 +198,7 @@ fn what_is_gone_is_not_described_nor_what_is_no_group_of_consumers() {
 }
 
 #[test]
-fn a_classic_member_takes_over_a_group_that_nobody_is_in_with_its_commits() {
+fn classic_member_takes_over_an_empty_consumer_group_and_its_offsets() {
     let mut world = over(group(5, 5));
     let anybody = || who("", -1);
     assert_eq!(world.committed(anybody(), "t", 12), ErrorCode::None);
@@ -218,7 +218,7 @@ fn a_classic_member_takes_over_a_group_that_nobody_is_in_with_its_commits() {
 }
 
 #[test]
-fn members_that_another_broker_has_left_go_after_a_session_and_whoever_is_classic_takes_over() {
+fn inherited_members_expire_and_a_classic_member_takes_over() {
     let mut records = group(5, 5);
     records.extend(member("m", 5, 0));
     let mut world = over(records);

@@ -38,7 +38,7 @@ fn listed(world: &mut World, ticket: u32) -> Vec<String> {
 }
 
 #[test]
-fn a_short_list_is_answered_at_once_and_a_long_one_goes_on() {
+fn long_listing_continues_over_several_turns() {
     let mut world = with(LOOK);
     let ticket = list(&mut world);
     assert_eq!(listed(&mut world, ticket).len(), LOOK);
@@ -56,7 +56,7 @@ fn a_short_list_is_answered_at_once_and_a_long_one_goes_on() {
 }
 
 #[test]
-fn groups_that_no_record_says_are_listed_once_among_the_others() {
+fn groups_without_records_are_listed_once() {
     let mut world = with(LOOK);
     let join = |group: &str| ottla_coordinator::JoinGroup {
         group: group.into(),
@@ -86,7 +86,7 @@ fn groups_that_no_record_says_are_listed_once_among_the_others() {
 }
 
 #[test]
-fn who_waits_for_the_rest_of_a_list_is_known() {
+fn unfinished_listing_is_reported_as_waiting() {
     let mut world = with(LOOK + 1);
     let ticket = list(&mut world);
     let waiting = world.runtime.waiting();

@@ -9,7 +9,7 @@ use ottla_replicated::AppendRejection;
 use crate::world::{World, consumer, subscription};
 
 #[test]
-fn a_partition_is_found_as_java_hashes() {
+fn group_partition_matches_javas_hash() {
     // "polygenelubricants" hashes to the least integer, which has no positive twin.
     assert_eq!(partition_of("polygenelubricants", 50), 0);
     assert_eq!(partition_of("g", 50), 103 % 50);
@@ -17,7 +17,7 @@ fn a_partition_is_found_as_java_hashes() {
 }
 
 #[test]
-fn a_new_member_is_given_an_id_and_must_come_again_with_it() {
+fn new_member_must_rejoin_with_its_assigned_id() {
     let mut world = World::new(&[]);
     let ticket = world.join(consumer(""));
     assert!(world.waits(ticket), "the group is not stored yet");
@@ -40,7 +40,7 @@ fn a_new_member_is_given_an_id_and_must_come_again_with_it() {
 }
 
 #[test]
-fn an_id_that_is_not_used_expires() {
+fn pending_member_id_expires() {
     let mut world = World::new(&[]);
     let id = world.new_id();
     world.pass(10_001);
@@ -49,7 +49,7 @@ fn an_id_that_is_not_used_expires() {
 }
 
 #[test]
-fn what_cannot_be_a_member_is_refused_and_makes_no_group() {
+fn invalid_join_is_rejected_and_creates_no_group() {
     let mut world = World::new(&[]);
     let refused = [
         (
@@ -98,7 +98,7 @@ fn what_cannot_be_a_member_is_refused_and_makes_no_group() {
 }
 
 #[test]
-fn the_first_members_wait_for_others_up_to_the_rebalance_timeout() {
+fn initial_delay_extends_up_to_the_rebalance_timeout() {
     let mut world = World::new(&[("group.initial.rebalance.delay.ms", "3000")]);
     let first = world.new_id();
     let first_join = world.join(consumer(&first));
@@ -115,7 +115,7 @@ fn the_first_members_wait_for_others_up_to_the_rebalance_timeout() {
 }
 
 #[test]
-fn an_assignment_is_told_when_it_is_stored_and_again_to_whoever_asks() {
+fn assignment_is_returned_once_stored_and_again_on_retry() {
     let mut world = World::new(&[]);
     let (ids, generation) = world.stable(2);
     assert_eq!(generation, 1);
@@ -138,7 +138,7 @@ fn an_assignment_is_told_when_it_is_stored_and_again_to_whoever_asks() {
 }
 
 #[test]
-fn a_third_member_makes_the_others_join_again() {
+fn new_member_triggers_a_rebalance() {
     let mut world = World::new(&[]);
     let (mut ids, _) = world.stable(2);
     let third = world.new_id();
@@ -162,7 +162,7 @@ fn a_third_member_makes_the_others_join_again() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_out() {
+fn member_that_does_not_rejoin_in_time_is_removed() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(3);
     let ticket = world.join(JoinGroup {
@@ -184,7 +184,7 @@ fn who_does_not_join_again_in_time_is_out() {
 }
 
 #[test]
-fn who_is_silent_is_out_and_its_zombie_is_not_heard() {
+fn member_is_removed_and_fenced_after_its_session_expires() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(2);
     for _ in 0..3 {
@@ -199,7 +199,7 @@ fn who_is_silent_is_out_and_its_zombie_is_not_heard() {
 }
 
 #[test]
-fn who_never_asks_for_its_assignment_is_out() {
+fn member_that_never_syncs_is_removed() {
     let mut world = World::new(&[]);
     let ids = [world.new_id(), world.new_id()];
     let tickets: Vec<u32> = ids.iter().map(|id| world.join(consumer(id))).collect();
@@ -220,7 +220,7 @@ fn who_never_asks_for_its_assignment_is_out() {
 }
 
 #[test]
-fn the_last_member_that_leaves_leaves_an_empty_group_of_the_next_generation() {
+fn last_leave_empties_the_group_in_the_next_generation() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     let ticket = world.leave(&ids[0]);
@@ -238,7 +238,7 @@ fn the_last_member_that_leaves_leaves_an_empty_group_of_the_next_generation() {
 }
 
 #[test]
-fn a_follower_that_joins_again_with_nothing_new_changes_nothing_and_a_leader_does() {
+fn unchanged_rejoin_rebalances_only_for_the_leader() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(2);
     let metadata = world
@@ -259,7 +259,7 @@ fn a_follower_that_joins_again_with_nothing_new_changes_nothing_and_a_leader_doe
 }
 
 #[test]
-fn who_asks_again_for_what_it_is_in_is_alive() {
+fn repeated_join_extends_the_session() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(2);
     let stored = world.runtime.state().group("g").unwrap();
@@ -280,7 +280,7 @@ fn who_asks_again_for_what_it_is_in_is_alive() {
 }
 
 #[test]
-fn a_group_has_at_most_so_many_members() {
+fn group_max_size_is_enforced() {
     let mut world = World::new(&[("group.max.size", "2")]);
     let (ids, _) = world.stable(2);
     let ticket = world.join(consumer(""));
@@ -292,7 +292,7 @@ fn a_group_has_at_most_so_many_members() {
 }
 
 #[test]
-fn ids_given_out_beyond_the_size_do_not_all_become_members() {
+fn pending_members_cannot_exceed_group_max_size() {
     let mut world = World::new(&[("group.max.size", "2")]);
     let ids: Vec<String> = (0..4).map(|_| world.new_id()).collect();
     let tickets: Vec<u32> = ids.iter().map(|id| world.join(consumer(id))).collect();
@@ -304,7 +304,7 @@ fn ids_given_out_beyond_the_size_do_not_all_become_members() {
 }
 
 #[test]
-fn the_protocol_is_one_that_all_have_and_most_prefer() {
+fn most_preferred_common_protocol_is_selected() {
     let mut world = World::new(&[]);
     let with = |names: &[&str]| {
         let names = names.iter();
@@ -332,7 +332,7 @@ fn the_protocol_is_one_that_all_have_and_most_prefer() {
 }
 
 #[test]
-fn members_are_here_still_after_a_crash_until_their_sessions_end() {
+fn members_survive_a_crash_until_their_sessions_expire() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(2);
     let mut world = world.crash(&[]);
@@ -345,7 +345,7 @@ fn members_are_here_still_after_a_crash_until_their_sessions_end() {
 }
 
 #[test]
-fn a_generation_never_comes_back_smaller_after_a_crash() {
+fn generation_never_decreases_after_a_crash() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     // Told and never stored, twice: the leader joins again and again and never assigns.
@@ -377,7 +377,7 @@ fn a_generation_never_comes_back_smaller_after_a_crash() {
 }
 
 #[test]
-fn a_group_that_is_larger_than_it_may_be_now_forms_anew() {
+fn oversized_group_rebalances_after_loading() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(3);
     let mut world = world.crash(&[("group.max.size", "2")]);
@@ -390,7 +390,7 @@ fn a_group_that_is_larger_than_it_may_be_now_forms_anew() {
 }
 
 #[test]
-fn an_assignment_that_could_not_be_stored_is_not_told() {
+fn assignment_is_not_returned_if_its_append_fails() {
     let mut world = World::new(&[]);
     let id = world.new_id();
     let ticket = world.join(consumer(&id));
@@ -410,7 +410,7 @@ fn an_assignment_that_could_not_be_stored_is_not_told() {
 }
 
 #[test]
-fn whoever_waits_when_the_term_ends_is_given_back() {
+fn waiting_requests_are_returned_when_the_term_ends() {
     let mut world = World::new(&[("group.initial.rebalance.delay.ms", "3000")]);
     let id = world.new_id();
     let ticket = world.join(consumer(&id));
@@ -442,7 +442,7 @@ fn a_group_is_deleted_when_it_is_empty() {
 }
 
 #[test]
-fn who_waited_longer_than_its_session_for_an_assignment_that_never_came_is_missed_from_then_on() {
+fn session_restarts_when_a_long_sync_wait_is_aborted() {
     let mut world = World::new(&[]);
     let ids: Vec<String> = (0..2).map(|_| world.new_id()).collect();
     let tickets: Vec<u32> = ids.iter().map(|id| world.join(consumer(id))).collect();

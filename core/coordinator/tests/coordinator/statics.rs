@@ -37,7 +37,7 @@ fn named(id: &str, generation: i32) -> MemberIdentity {
 }
 
 #[test]
-fn one_that_comes_back_keeps_what_is_its_own_and_fences_the_one_before() {
+fn returning_static_member_keeps_its_assignment_and_fences_its_old_id() {
     let mut world = World::new(&[]);
     let [_, follower] = two(&mut world);
     let ticket = world.join(fixed(instance_of(&follower)));
@@ -63,7 +63,7 @@ fn one_that_comes_back_keeps_what_is_its_own_and_fences_the_one_before() {
 }
 
 #[test]
-fn a_leader_that_comes_back_need_not_assign() {
+fn returning_static_leader_skips_assignment() {
     let mut world = World::new(&[]);
     let [leader, _] = two(&mut world);
     let ticket = world.join(fixed(instance_of(&leader)));
@@ -83,7 +83,7 @@ fn a_leader_that_comes_back_need_not_assign() {
 }
 
 #[test]
-fn one_that_comes_back_with_something_else_makes_all_join_again() {
+fn static_member_with_another_protocol_triggers_a_rebalance() {
     let mut world = World::new(&[]);
     let [_, follower] = two(&mut world);
     let _ = world.join(JoinGroup {
@@ -108,7 +108,7 @@ fn one_that_comes_back_with_something_else_makes_all_join_again() {
 }
 
 #[test]
-fn two_with_one_static_id_fence_each_other_while_they_wait() {
+fn duplicate_instance_id_fences_the_waiting_member() {
     let mut world = World::new(&[("group.initial.rebalance.delay.ms", "3000")]);
     let first = world.join(fixed("i"));
     world.commit();
@@ -120,7 +120,7 @@ fn two_with_one_static_id_fence_each_other_while_they_wait() {
 }
 
 #[test]
-fn one_that_is_away_is_waited_for_until_its_session_ends_and_can_be_sent_away_by_name() {
+fn absent_static_member_stays_until_timeout_or_removal_by_instance_id() {
     let mut world = World::new(&[]);
     let [leader, follower] = two(&mut world);
     world.pass(9_000);
@@ -143,7 +143,7 @@ fn one_that_is_away_is_waited_for_until_its_session_ends_and_can_be_sent_away_by
 }
 
 #[test]
-fn who_comes_back_owes_nothing_that_it_owed_under_its_earlier_id() {
+fn returning_static_member_inherits_no_pending_sync() {
     let mut world = World::new(&[]);
     let [leader, other] = two(&mut world);
     // The other lives and has not asked for its assignment. It comes back shortly before it is waited for no longer.
@@ -161,7 +161,7 @@ fn who_comes_back_owes_nothing_that_it_owed_under_its_earlier_id() {
 }
 
 #[test]
-fn one_that_came_back_in_a_rebalance_is_not_fenced_after_a_crash() {
+fn static_member_that_returned_in_a_rebalance_survives_a_crash() {
     let mut world = World::new(&[]);
     let [leader, follower] = two(&mut world);
     // Somebody new makes all join again; the follower comes back under another id.

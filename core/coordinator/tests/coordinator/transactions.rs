@@ -249,7 +249,7 @@ const FIRST: Producer = (ProducerId(100), 0);
 const SECOND: Producer = (ProducerId(100), 1);
 
 #[test]
-fn a_transaction_is_over_when_every_partition_knows() {
+fn transaction_completes_when_all_markers_are_written() {
     let mut world = World::new();
     assert_eq!(world.init(None), Response::Producer(FIRST));
     assert_eq!(world.say(add(FIRST)), Response::Added);
@@ -281,7 +281,7 @@ fn a_transaction_is_over_when_every_partition_knows() {
 }
 
 #[test]
-fn who_asks_again_is_told_the_same() {
+fn retried_request_gets_the_same_response() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -308,7 +308,7 @@ fn who_asks_again_is_told_the_same() {
 }
 
 #[test]
-fn a_new_producer_fences_the_old_one_and_what_it_had_open() {
+fn new_producer_fences_the_old_one_and_aborts_its_transaction() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -350,7 +350,7 @@ fn a_fenced_producer_is_not_given_the_epoch_of_an_older_client() {
 }
 
 #[test]
-fn a_transaction_that_lasts_too_long_is_aborted() {
+fn transaction_is_aborted_after_its_timeout() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -372,7 +372,7 @@ fn a_transaction_that_lasts_too_long_is_aborted() {
 }
 
 #[test]
-fn a_transaction_whose_time_is_up_by_a_new_date_is_aborted_when_ids_are_looked_at() {
+fn expiration_scan_aborts_a_transaction_after_a_wall_clock_jump() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -386,7 +386,7 @@ fn a_transaction_whose_time_is_up_by_a_new_date_is_aborted_when_ids_are_looked_a
 }
 
 #[test]
-fn a_transaction_does_not_outlast_its_time_because_the_date_is_put_back() {
+fn setting_the_wall_clock_back_does_not_extend_a_transaction() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -396,7 +396,7 @@ fn a_transaction_does_not_outlast_its_time_because_the_date_is_put_back() {
 }
 
 #[test]
-fn a_leader_term_that_comes_late_aborts_after_a_moment() {
+fn new_term_aborts_an_overdue_transaction_after_a_delay() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -410,7 +410,7 @@ fn a_leader_term_that_comes_late_aborts_after_a_moment() {
 }
 
 #[test]
-fn what_was_decided_is_carried_out_after_a_crash() {
+fn prepared_transaction_completes_after_a_crash() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -430,7 +430,7 @@ fn what_was_decided_is_carried_out_after_a_crash() {
 }
 
 #[test]
-fn an_abort_of_nothing_leaves_the_markers_of_the_last_one_due() {
+fn empty_abort_keeps_the_previous_markers_pending() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -446,7 +446,7 @@ fn an_abort_of_nothing_leaves_the_markers_of_the_last_one_due() {
 }
 
 #[test]
-fn whoever_waits_for_an_end_waits_for_a_moment_only() {
+fn waiting_for_markers_times_out() {
     let mut world = World::new();
     world.init(None);
     world.say(add(FIRST));
@@ -458,7 +458,7 @@ fn whoever_waits_for_an_end_waits_for_a_moment_only() {
 }
 
 #[test]
-fn a_producer_whose_epochs_are_used_up_gets_another_id() {
+fn exhausted_epoch_rotates_the_producer_id() {
     let mut world = World::new();
     world.init(None);
     let mut last = FIRST;
@@ -477,7 +477,7 @@ fn a_producer_whose_epochs_are_used_up_gets_another_id() {
 }
 
 #[test]
-fn ids_that_nobody_uses_are_forgotten_and_the_others_listed() {
+fn unused_transactional_ids_expire_and_others_are_listed() {
     let mut world = World::new();
     world.init(None);
     let list = |states: &[&str]| {

@@ -114,7 +114,7 @@ impl Definition {
             ConfigType::Boolean => parse_boolean(value).is_some(),
             ConfigType::Int | ConfigType::Long | ConfigType::Short => {
                 let (low, high) = bounds(self.kind);
-                parse_whole(value).is_some_and(|n| n >= low && n <= high && self.in_range(n))
+                parse_integer(value).is_some_and(|n| n >= low && n <= high && self.in_range(n))
             }
             ConfigType::Double => value
                 .parse::<f64>()
@@ -175,7 +175,7 @@ pub(super) fn printed(kind: ConfigType, text: &str) -> String {
         ConfigType::Boolean => text.to_ascii_lowercase(),
         ConfigType::List => entries(text).collect::<Vec<_>>().join(","),
         ConfigType::Int | ConfigType::Long | ConfigType::Short => {
-            parse_whole(text).map_or_else(|| text.to_owned(), |number| number.to_string())
+            parse_integer(text).map_or_else(|| text.to_owned(), |number| number.to_string())
         }
         _ => text.to_owned(),
     }
@@ -191,7 +191,7 @@ pub(super) fn parse_boolean(value: &str) -> Option<bool> {
     }
 }
 
-pub(super) fn parse_whole(value: &str) -> Option<i64> {
+pub(super) fn parse_integer(value: &str) -> Option<i64> {
     value.parse().ok()
 }
 

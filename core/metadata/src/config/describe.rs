@@ -1,6 +1,6 @@
 //! Builds the entries of DescribeConfigs: each value, its source and its synonyms.
 //!
-//! D1: a topic config's synonyms are broker settings, starting at the first value of its primary
+//! A topic config's synonyms are broker settings, starting at the first value of its primary
 //! synonym. As in Kafka, a value that comes only from a setting in hours therefore has no synonyms
 //! and is reported as a default.
 
@@ -150,21 +150,21 @@ fn own_entry(
         source,
     });
     let synonyms: Vec<Synonym> = set.into_iter().chain(otherwise).collect();
-    let holds = synonyms.first();
+    let effective = synonyms.first();
     ConfigEntry {
         key,
-        value: holds
+        value: effective
             .and_then(|it| it.value.as_deref())
             .map(|text| printed(key.kind, text)),
-        source: holds.map_or(ConfigSource::Default, |it| it.source),
+        source: effective.map_or(ConfigSource::Default, |it| it.source),
         read_only: false,
         synonyms,
     }
 }
 
 fn broker_entry(key: &'static Definition, synonyms: Vec<Synonym>) -> ConfigEntry {
-    let holds = synonyms.first();
-    let value = match holds {
+    let effective = synonyms.first();
+    let value = match effective {
         Some(first) => first.value.as_deref().map(|text| printed(key.kind, text)),
         None if key.is_sensitive() => None,
         None => key.default().map(str::to_owned),
@@ -172,7 +172,7 @@ fn broker_entry(key: &'static Definition, synonyms: Vec<Synonym>) -> ConfigEntry
     ConfigEntry {
         key,
         value,
-        source: holds.map_or(ConfigSource::Default, |first| first.source),
+        source: effective.map_or(ConfigSource::Default, |first| first.source),
         read_only: key.mode == UpdateMode::ReadOnly,
         synonyms,
     }
@@ -182,7 +182,7 @@ fn shown(key: &Definition, text: &str) -> Option<String> {
     (!key.is_sensitive()).then(|| text.to_owned())
 }
 
-/// The synonyms of a broker setting, starting at its own first value (D1).
+/// The synonyms of a broker setting, starting at its own first value.
 fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
     let names = broker_names(name);
     let mut all = Vec::new();

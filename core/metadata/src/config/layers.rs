@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::check::{parse_boolean, parse_whole, printed};
+use super::check::{parse_boolean, parse_integer, printed};
 use super::statics::converted;
 use super::{Definition, Scope, StaticConfig, UpdateMode, broker_names, lookup, topic_synonyms};
 
@@ -73,7 +73,7 @@ impl<'a> Layers<'a> {
     }
 
     /// The effective value of a topic config. An invalid value falls through to the next layer
-    /// (C1).
+    ///.
     pub fn usable(&self, key: &Definition) -> Option<String> {
         self.find(key, |value| key.check(value).is_ok()).value
     }
@@ -116,18 +116,15 @@ impl<'a> Layers<'a> {
 
     /// The effective value of an integer topic config.
     pub fn integer(&self, name: &str) -> i64 {
-        let value = self.typed(name).and_then(|value| parse_whole(&value));
-        assert!(value.is_some(), "C1: {name} does not resolve to an integer");
+        let value = self.typed(name).and_then(|value| parse_integer(&value));
+        assert!(value.is_some(), "topic config {name} is not an integer");
         value.unwrap_or_default()
     }
 
     /// The effective value of a boolean topic config.
     pub fn is(&self, name: &str) -> bool {
         let value = self.typed(name).and_then(|value| parse_boolean(&value));
-        assert!(
-            value.is_some(),
-            "C1: {name} resolves to neither true nor false"
-        );
+        assert!(value.is_some(), "topic config {name} is not a boolean");
         value.unwrap_or_default()
     }
 
@@ -138,7 +135,7 @@ impl<'a> Layers<'a> {
 
     fn typed(&self, name: &str) -> Option<String> {
         let key = lookup(Scope::Topic, name);
-        assert!(key.is_some(), "C1: {name} is not a topic's key");
+        assert!(key.is_some(), "{name} is not a topic config");
         key.and_then(|key| self.usable(key))
     }
 }

@@ -4,7 +4,7 @@
 //! Values arrive as strings, from the operator ([`StaticConfig`]) and from the metadata image
 //! ([`Layers`]).
 //!
-//! C1: every value from an operator or a client passes [`Definition::check`] and is stored in the
+//! Every value from an operator or a client passes [`Definition::check`] and is stored in the
 //! form of [`Definition::normalize`]. Values already in a directory are kept as they are; an
 //! invalid one falls through to the next layer.
 

@@ -24,7 +24,7 @@ mod tests {
     use crate::config::Scope;
 
     #[test]
-    fn a_misspelt_key_finds_its_own() {
+    fn misspelled_key_gets_a_suggestion() {
         assert_eq!(
             nearest(Scope::Broker, "log.retention.hour"),
             Some("log.retention.hours")
@@ -33,6 +33,8 @@ mod tests {
             nearest(Scope::Topic, "cleanup.polcy"),
             Some("cleanup.policy")
         );
+        // A swap of adjacent characters counts as one edit.
+        assert_eq!(nearest(Scope::ClientMetrics, "mtach"), Some("match"));
         assert_eq!(nearest(Scope::Broker, "colour.of.the.sky"), None);
         assert_eq!(nearest(Scope::Topic, &"x".repeat(1_000_000)), None);
     }

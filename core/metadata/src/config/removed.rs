@@ -119,7 +119,7 @@ mod tests {
     use crate::config::{Scope, definitions, lookup};
 
     #[test]
-    fn what_is_removed_is_no_key_of_today() {
+    fn removed_settings_are_not_in_the_catalog() {
         for key in definitions(Scope::Broker) {
             assert_eq!(removed(key.name), None, "{}", key.name);
         }

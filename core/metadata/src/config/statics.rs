@@ -1,12 +1,12 @@
 //! The static settings of one node.
 //!
-//! S1: every stored key is in the catalog and every value is valid and normalized, so reading a
+//! Every stored key is in the catalog and every value is valid and normalized, so reading a
 //! setting cannot fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::check::{entries, parse_boolean, parse_whole};
+use super::check::{entries, parse_boolean, parse_integer};
 use super::{BadValue, Definition, Scope, Unit, lookup, nearest};
 
 /// The defaults of a single node that differ from Kafka's. DescribeConfigs reports them as static
@@ -156,22 +156,22 @@ impl StaticConfig {
     /// The effective value; `None` if the setting is unset and has no default.
     pub fn text(&self, name: &str) -> Option<&str> {
         let key = lookup(Scope::Broker, name);
-        assert!(key.is_some(), "S1: {name} is not in the catalogue");
+        assert!(key.is_some(), "{name} is not a broker setting");
         self.configured(name)
             .or_else(|| key.and_then(|key| key.default()))
     }
 
     /// The effective value of an integer setting that is required or has a default.
     pub fn integer(&self, name: &str) -> i64 {
-        let value = self.text(name).and_then(parse_whole);
-        assert!(value.is_some(), "S1: {name} is not an integer");
+        let value = self.text(name).and_then(parse_integer);
+        assert!(value.is_some(), "broker setting {name} is not an integer");
         value.unwrap_or_default()
     }
 
     /// The effective value of a boolean setting.
     pub fn is(&self, name: &str) -> bool {
         let value = self.text(name).and_then(parse_boolean);
-        assert!(value.is_some(), "S1: {name} is neither true nor false");
+        assert!(value.is_some(), "broker setting {name} is not a boolean");
         value.unwrap_or_default()
     }
 
@@ -213,7 +213,7 @@ pub(super) fn broker_key(name: &str) -> Option<&'static Definition> {
 
 /// Converts a broker setting to the topic config's unit. A negative time means no limit.
 pub(super) fn converted(text: &str, unit: Unit) -> String {
-    match (unit, parse_whole(text)) {
+    match (unit, parse_integer(text)) {
         (Unit::Same, _) | (_, None) => text.to_owned(),
         (_, Some(negative)) if negative < 0 => "-1".to_owned(),
         (_, Some(number)) => number.saturating_mul(unit.factor()).to_string(),

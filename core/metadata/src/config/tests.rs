@@ -34,7 +34,10 @@ fn entry(entries: &[ConfigEntry], name: &str) -> ConfigEntry {
 fn rows_are_sorted_and_their_defaults_are_valid() {
     for scope in SCOPES {
         let keys = definitions(scope);
-        assert!(keys.is_sorted_by(|a, b| a.name < b.name), "Q1: {scope:?}");
+        assert!(
+            keys.is_sorted_by(|a, b| a.name < b.name),
+            "{scope:?} is not sorted"
+        );
         for key in keys {
             assert_eq!(
                 lookup(scope, key.name).map(|found| found.name),
@@ -49,7 +52,7 @@ fn rows_are_sorted_and_their_defaults_are_valid() {
 }
 
 #[test]
-fn every_fallback_is_a_broker_key_whose_default_gives_the_topics() {
+fn topic_synonyms_are_broker_settings_with_matching_defaults() {
     let defaults = Layers::of(&StaticConfig::default()).statics.clone();
     for key in definitions(Scope::Topic) {
         for (name, unit) in topic_synonyms(key.name) {
@@ -69,7 +72,7 @@ fn every_fallback_is_a_broker_key_whose_default_gives_the_topics() {
 }
 
 #[test]
-fn values_by_type() {
+fn values_are_validated_by_type() {
     let allowed = |scope, name: &str, value: &str| {
         lookup(scope, name).is_some_and(|key| key.check(value).is_ok())
     };
@@ -129,25 +132,25 @@ fn values_by_type() {
 }
 
 #[test]
-fn a_refusal_says_what_is_allowed_and_hides_secrets() {
+fn error_lists_allowed_values_and_hides_secrets() {
     let mut statics = StaticConfig::new();
-    let said =
+    let relation =
         |bad: Result<(), BadSetting>| bad.err().map(|bad| bad.to_string()).unwrap_or_default();
     assert_eq!(
-        said(statics.set("num.partitions", "none")),
+        relation(statics.set("num.partitions", "none")),
         "invalid value \"none\" for num.partitions: expected an integer from 1 to 2147483647"
     );
     assert_eq!(
-        said(statics.set("num.partition", "1")),
+        relation(statics.set("num.partition", "1")),
         "unknown setting num.partition; did you mean num.partitions?"
     );
-    assert_eq!(said(statics.set("zzz", "1")), "unknown setting zzz");
+    assert_eq!(relation(statics.set("zzz", "1")), "unknown setting zzz");
     let checked = lookup(Scope::Broker, "ssl.key.password").map(|key| key.check("x"));
     assert_eq!(checked, Some(Ok(())));
 }
 
 #[test]
-fn the_stronger_layer_wins_and_units_are_converted() {
+fn higher_layer_wins_and_units_are_converted() {
     let statics = statics(&[("log.retention.hours", "2"), ("min.insync.replicas", "3")]);
     let cluster = own(&[("min.insync.replicas", "2"), ("log.retention.minutes", "7")]);
     let broker = own(&[("log.segment.bytes", "2097152")]);
@@ -177,7 +180,7 @@ fn the_stronger_layer_wins_and_units_are_converted() {
 }
 
 #[test]
-fn what_is_set_while_a_broker_runs_holds_over_what_was_configured() {
+fn dynamic_configs_override_static_settings() {
     let statics = statics(&[
         ("log.cleaner.backoff.ms", "5"),
         ("log.retention.hours", "1"),
@@ -204,7 +207,7 @@ fn what_is_set_while_a_broker_runs_holds_over_what_was_configured() {
 }
 
 #[test]
-fn brokers_judge_what_may_change_while_they_run() {
+fn dynamic_broker_configs_are_validated() {
     let judged = |name: &str, value: &str, for_all| match check_broker(name, value, for_all) {
         Ok(()) => "taken",
         Err(BadConfig::Unknown(..)) => "unknown",
@@ -273,7 +276,7 @@ fn groups_stay_within_the_bounds_of_their_brokers() {
 }
 
 #[test]
-fn client_metrics_choose_clients_by_expressions() {
+fn client_metrics_match_patterns_are_validated() {
     let judged = |name: &str, value: &str| check_client_metrics(&own(&[(name, value)])).is_ok();
     assert!(judged("interval.ms", "100") && !judged("interval.ms", "99"));
     assert!(judged(
@@ -295,7 +298,7 @@ fn client_metrics_choose_clients_by_expressions() {
 }
 
 #[test]
-fn a_value_that_cannot_be_used_is_shown_but_gives_way() {
+fn invalid_stored_value_is_described_but_not_used() {
     let statics = statics(&[("log.retention.ms", "1000")]);
     let topic = own(&[("retention.ms", "abc"), ("cleanup.policy", "compact")]);
     let mut layers = Layers::of(&statics);
@@ -326,7 +329,7 @@ fn internal_segment_size_wins_and_is_shown_only_where_set() {
 }
 
 #[test]
-fn clients_settings_are_judged() {
+fn topic_configs_from_clients_are_validated() {
     let judged = |pairs: &[(&str, Option<&str>)]| {
         let owned =
             |(name, value): &(&str, Option<&str>)| ((*name).to_owned(), value.map(str::to_owned));
@@ -358,7 +361,7 @@ fn clients_settings_are_judged() {
 }
 
 #[test]
-fn what_java_would_not_parse_is_refused() {
+fn values_that_java_cannot_parse_are_rejected() {
     let allowed = |name: &str, value: &str| {
         lookup(Scope::Topic, name).is_some_and(|key| key.check(value).is_ok())
     };

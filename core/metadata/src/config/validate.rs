@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::check::{entries, parse_whole, trimmed};
+use super::check::{entries, parse_integer, trimmed};
 use super::describe::group_default;
 use super::statics::{broker_key, converted};
 use super::{
@@ -54,7 +54,7 @@ impl fmt::Display for BadConfig {
                 "Invalid value {} for configuration {}: expected {}",
                 bad.value, bad.name, bad.allowed
             ),
-            BadConfig::Conflict(sentence) => f.write_str(sentence),
+            BadConfig::Conflict(message) => f.write_str(message),
         }
     }
 }
@@ -62,9 +62,9 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 /// Collects and normalizes the configs of a new topic. Rejects duplicates and null values.
-pub fn given(wanted: &[(String, Option<String>)]) -> Result<BTreeMap<String, String>, BadConfig> {
+pub fn given(configs: &[(String, Option<String>)]) -> Result<BTreeMap<String, String>, BadConfig> {
     let mut taken = BTreeMap::new();
-    for (name, value) in wanted {
+    for (name, value) in configs {
         let Some(value) = value else {
             return Err(BadConfig::Null(name.clone()));
         };
@@ -159,21 +159,23 @@ pub fn check_group(
     each(Scope::Group, values.iter())?;
     let conflict = |why: String| Err(BadConfig::Conflict(why));
     let number = |name: &str| {
-        let value = values.get(name).and_then(|text| parse_whole(trimmed(text)));
-        value.or_else(|| parse_whole(group_default(name, statics)?))
+        let value = values
+            .get(name)
+            .and_then(|text| parse_integer(trimmed(text)));
+        value.or_else(|| parse_integer(group_default(name, statics)?))
     };
     for name in values.keys() {
         let Some((kind, what)) = name.split_once('.') else {
             continue;
         };
-        for (bound, order, said) in [
+        for (bound, order, relation) in [
             ("min", Ordering::Less, "greater than or equal to"),
             ("max", Ordering::Greater, "less than or equal to"),
         ] {
             let limit = format!("group.{kind}.{bound}.{}", what.trim_start_matches("num."));
             let bounded = lookup(Scope::Broker, &limit).is_some();
             if bounded && number(name).map(|it| it.cmp(&statics.integer(&limit))) == Some(order) {
-                return conflict(format!("{name} must be {said} {limit}"));
+                return conflict(format!("{name} must be {relation} {limit}"));
             }
         }
     }
@@ -193,7 +195,7 @@ pub fn check_group(
 pub fn check_client_metrics(values: &BTreeMap<String, String>) -> Result<(), BadConfig> {
     each(Scope::ClientMetrics, values.iter())?;
     let interval = values.get("interval.ms");
-    let interval = interval.and_then(|text| parse_whole(trimmed(text)));
+    let interval = interval.and_then(|text| parse_integer(trimmed(text)));
     if let Some(given) = interval.filter(|given| !(100..=3_600_000).contains(given)) {
         return Err(BadConfig::Conflict(format!(
             "Invalid value {given} for interval.ms, interval must be between 100 and 3600000 (1 hour)"

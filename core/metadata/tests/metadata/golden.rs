@@ -158,7 +158,7 @@ fn the_crashed_directory_has_the_topics_kafka_shows() {
 }
 
 #[test]
-fn after_a_clean_stop_nobody_leads_and_everybody_is_eligible() {
+fn clean_shutdown_leaves_no_leaders_and_all_replicas_eligible() {
     let fold = folded(CLEAN);
     let broker = fold.image().broker(NodeId(1)).unwrap();
     assert!(broker.fenced && broker.in_controlled_shutdown);
@@ -173,7 +173,7 @@ fn after_a_clean_stop_nobody_leads_and_everybody_is_eligible() {
 }
 
 #[test]
-fn after_a_kill_the_registration_stands_and_everything_is_led() {
+fn kill_leaves_the_registration_and_leaders_in_place() {
     let fold = folded(CRASHED);
     let broker = fold.image().broker(NodeId(1)).unwrap();
     assert!(broker.is_active());
@@ -189,7 +189,7 @@ fn after_a_kill_the_registration_stands_and_everything_is_led() {
 }
 
 #[test]
-fn features_and_what_is_not_served_are_kept() {
+fn features_and_unserved_records_are_retained() {
     let fold = folded(CLEAN);
     let image = fold.image();
     assert_eq!(image.feature("metadata.version"), 30);
@@ -210,7 +210,7 @@ fn features_and_what_is_not_served_are_kept() {
 }
 
 #[test]
-fn the_image_as_records_folds_into_the_image() {
+fn snapshot_records_replay_to_the_same_image() {
     for archive in [CLEAN, CRASHED] {
         let fold = folded(archive);
         let image = fold.image();
@@ -238,7 +238,7 @@ fn the_image_as_records_folds_into_the_image() {
 }
 
 #[test]
-fn a_snapshot_has_kafkas_order_and_all_that_is_kept() {
+fn snapshot_uses_kafkas_order_and_includes_retained_records() {
     let fold = folded(CLEAN);
     let mut records = fold.image().records(Switch::default());
     let records = records.slice(usize::MAX, usize::MAX);
@@ -257,14 +257,14 @@ fn a_snapshot_has_kafkas_order_and_all_that_is_kept() {
 }
 
 #[test]
-fn a_snapshot_that_ends_within_a_transaction_is_none() {
+fn snapshot_that_ends_in_a_transaction_is_rejected() {
     let begin = [1, 23, 0, 0];
     let ended = ImageBuilder::snapshot([begin], Offset(9), LeaderEpoch(1));
     assert!(ended.is_err_and(|unfit| unfit.why.contains("transaction")));
 }
 
 #[test]
-fn the_snapshot_a_format_leaves_says_nothing_about_the_cluster() {
+fn snapshot_written_by_format_has_no_cluster_state() {
     let files = metadata_files(CLEAN);
     let snapshot = &files["00000000000000000000-0000000000.checkpoint"];
     assert!(values(snapshot).iter().all(|(_, _, value)| value.is_none()));

@@ -19,7 +19,7 @@ fn version(record: MetadataRecord<'_>, level: i16) -> Option<i16> {
 }
 
 #[test]
-fn records_say_no_more_than_their_level_can() {
+fn records_omit_fields_above_the_metadata_version() {
     // First and last level; a broker, a partition, a change of one, a controller.
     let table = [
         (7, 7, 1, 0, 0, None),
@@ -64,7 +64,7 @@ fn records_say_no_more_than_their_level_can() {
 }
 
 #[test]
-fn what_a_level_cannot_say_at_all_is_not_written() {
+fn records_unknown_to_the_metadata_version_are_dropped() {
     let moved = || {
         MetadataRecord::PartitionChange(PartitionChangeRecord {
             partition_id: 3,

@@ -2,6 +2,6 @@
 
 mod described;
 mod effective_settings;
-mod folding;
 mod golden;
 mod levels;
+mod replay;

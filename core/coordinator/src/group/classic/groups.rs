@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use ottla_machine::{Emit, Rng, Ticket, plant, sometimes};
 
-use super::members::Membership;
+use super::members::ClassicGroup;
 use crate::group::turn::Turn;
 
 /// The soft state of the classic protocol.
 #[derive(Clone, Debug)]
 pub(in crate::group) struct ClassicGroups {
     /// The groups that have members, pending members, or a generation that the log lacks.
-    pub(in crate::group) by_id: BTreeMap<Arc<str>, Membership>,
+    pub(in crate::group) by_id: BTreeMap<Arc<str>, ClassicGroup>,
     /// Generates member ids.
     pub(super) rng: Rng,
 }
@@ -32,27 +32,27 @@ impl ClassicGroups {
         &mut self,
         turn: &mut Turn<'_, E>,
         group: &Arc<str>,
-    ) -> Option<&mut Membership> {
+    ) -> Option<&mut ClassicGroup> {
         if !self.by_id.contains_key(group) {
             let stored = turn.stored(group)?;
             if stored.is_modern() {
                 return None;
             }
-            let mut membership = Membership::stored(group, stored.metadata.as_deref());
-            for id in membership.members.keys().cloned().collect::<Vec<_>>() {
+            let mut live = ClassicGroup::stored(group, stored.metadata.as_deref());
+            for id in live.members.keys().cloned().collect::<Vec<_>>() {
                 plant!(turn.fx, "loaded-members-have-no-session" => break);
-                membership.touch(turn, &id);
+                live.touch(turn, &id);
             }
             let unassigned = stored
                 .metadata
                 .as_ref()
                 .is_some_and(|it| it.is_unassigned());
-            sometimes!(turn.fx, "a generation that nobody had assigned was loaded", if unassigned);
-            let too_large = membership.members.len() > turn.view.settings.max_size;
+            sometimes!(turn.fx, "a generation without an assignment was loaded", if unassigned);
+            let too_large = live.members.len() > turn.view.settings.max_size;
             if too_large || unassigned {
-                membership.prepare(turn);
+                live.prepare(turn);
             }
-            self.by_id.insert(Arc::clone(group), membership);
+            self.by_id.insert(Arc::clone(group), live);
         }
         self.by_id.get_mut(group)
     }
@@ -67,6 +67,6 @@ impl ClassicGroups {
 
     /// The parked JoinGroup and SyncGroup requests.
     pub(in crate::group) fn tickets(&self) -> impl Iterator<Item = Ticket> + '_ {
-        self.by_id.values().flat_map(Membership::tickets)
+        self.by_id.values().flat_map(ClassicGroup::tickets)
     }
 }

@@ -11,34 +11,34 @@ pub(in crate::group) fn heartbeat<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
-    who: &MemberIdentity,
+    identity: &MemberIdentity,
 ) {
-    let heard = hear(classic, turn, who);
-    turn.answer(ticket, Response::Heartbeat(heard));
-    classic.drop_if_idle(turn, &who.group);
+    let result = on_heartbeat(classic, turn, identity);
+    turn.respond(ticket, Response::Heartbeat(result));
+    classic.drop_if_idle(turn, &identity.group);
 }
 
-fn hear<E: Emit>(
+fn on_heartbeat<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
-    who: &MemberIdentity,
+    identity: &MemberIdentity,
 ) -> Result<(), ErrorCode> {
-    if who.group.is_empty() {
+    if identity.group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let membership = classic
-        .get_or_restore(turn, &who.group)
+    let live = classic
+        .get_or_restore(turn, &identity.group)
         .ok_or(ErrorCode::UnknownMemberId)?;
-    membership.validate(&who.member, who.instance.as_deref())?;
-    if who.generation != membership.generation {
+    live.validate(&identity.member, identity.instance.as_deref())?;
+    if identity.generation != live.generation {
         return Err(ErrorCode::IllegalGeneration);
     }
-    let result = match membership.state(turn.metadata(&who.group)) {
+    let result = match live.state(turn.metadata(&identity.group)) {
         ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
         ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
         ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
     };
     plant!(turn.fx, "heartbeat-does-not-prolong-the-session" => return result);
-    membership.touch(turn, &who.member);
+    live.touch(turn, &identity.member);
     result
 }

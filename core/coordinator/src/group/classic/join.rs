@@ -6,7 +6,7 @@ use ottla_machine::{Emit, Ticket, plant, sometimes};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::groups::ClassicGroups;
-use super::members::{Member, Membership, Phase};
+use super::members::{ClassicGroup, JoinPhase, Member};
 use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult, Response};
 use crate::group::record::ClassicGroupMetadata;
 use crate::group::turn::Turn;
@@ -19,40 +19,44 @@ pub(in crate::group) fn join<E: Emit>(
     ticket: Ticket,
     join: JoinGroup,
 ) {
-    if let Err(error) = judge(turn, &join) {
-        return turn.joined(ticket, JoinGroupResult::refused(error, &join.member));
+    if let Err(error) = validate_join(turn, &join) {
+        return turn.joined(ticket, JoinGroupResult::error_result(error, &join.member));
     }
     let stored = turn.stored(&join.group);
-    if stored.is_some_and(|it| it.kept.as_ref().is_some_and(|kept| !kept.gives_way())) {
+    if stored.is_some_and(|it| {
+        it.modern
+            .as_ref()
+            .is_some_and(|modern| !modern.is_convertible())
+    }) {
         let error = ErrorCode::InconsistentGroupProtocol;
-        return turn.joined(ticket, JoinGroupResult::refused(error, ""));
+        return turn.joined(ticket, JoinGroupResult::error_result(error, ""));
     }
     let new_id = new_member_id(classic, &join);
     let is_known = classic.get_or_restore(turn, &join.group).is_some();
     if !is_known && !join.member.is_empty() {
         let error = ErrorCode::UnknownMemberId;
-        return turn.joined(ticket, JoinGroupResult::refused(error, &join.member));
+        return turn.joined(ticket, JoinGroupResult::error_result(error, &join.member));
     }
     let group = Arc::clone(&join.group);
-    let membership = classic
+    let live = classic
         .by_id
         .entry(Arc::clone(&group))
-        .or_insert_with(|| Membership::stored(&group, None));
-    if !membership.accepts(turn, &join.member) {
-        membership.remove(turn, &join.member);
-        membership.complete_if_all_joined(turn);
+        .or_insert_with(|| ClassicGroup::stored(&group, None));
+    if !live.accepts(turn, &join.member) {
+        live.remove(turn, &join.member);
+        live.complete_if_all_joined(turn);
         let error = ErrorCode::GroupMaxSizeReached;
-        turn.joined(ticket, JoinGroupResult::refused(error, ""));
+        turn.joined(ticket, JoinGroupResult::error_result(error, ""));
     } else if join.member.is_empty() {
-        membership.join_new(turn, ticket, &join, new_id);
+        live.join_new(turn, ticket, &join, new_id);
     } else {
-        membership.join_again(turn, ticket, &join);
+        live.rejoin(turn, ticket, &join);
     }
-    membership.check();
+    live.check();
     classic.drop_if_idle(turn, &group);
 }
 
-fn judge<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCode> {
+fn validate_join<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCode> {
     let settings = &turn.view.settings;
     let session = settings.min_session_timeout_ms..=settings.max_session_timeout_ms;
     if join.group.is_empty() {
@@ -75,32 +79,32 @@ fn new_member_id(classic: &mut ClassicGroups, join: &JoinGroup) -> Arc<str> {
 }
 
 fn hyphenated(id: Uuid) -> String {
-    let hex: String = id.0.iter().map(|byte| format!("{byte:02x}")).collect();
-    let (a, b, c, d, e) = (
+    let hex = format!("{:032x}", u128::from_be_bytes(id.0));
+    [
         &hex[..8],
         &hex[8..12],
         &hex[12..16],
         &hex[16..20],
         &hex[20..],
-    );
-    format!("{a}-{b}-{c}-{d}-{e}")
+    ]
+    .join("-")
 }
 
-impl Membership {
+impl ClassicGroup {
     /// `group.max.size`.
     fn accepts<E: Emit>(&self, turn: &mut Turn<'_, E>, member: &str) -> bool {
-        let most = turn.view.settings.max_size;
+        let max = turn.view.settings.max_size;
         let known = self.members.get(member);
         let accepts = match self.phase {
-            Phase::Empty => true,
+            JoinPhase::Empty => true,
             // Those who wait count: it may be that more were here before the setting was changed.
-            Phase::Preparing { .. } => {
+            JoinPhase::Preparing { .. } => {
                 let joined = self.members.values().filter(|it| it.joining.is_some());
-                known.is_some_and(|it| it.joining.is_some()) || joined.count() < most
+                known.is_some_and(|it| it.joining.is_some()) || joined.count() < max
             }
-            Phase::Joined => {
+            JoinPhase::Joined => {
                 plant!(turn.fx, "group-grows-beyond-its-size" => return true);
-                known.is_some() || self.members.len() < most
+                known.is_some() || self.members.len() < max
             }
         };
         sometimes!(turn.fx, "a group was full", if !accepts);
@@ -116,12 +120,12 @@ impl Membership {
     ) {
         if !self.supports(&join.protocol_type, &join.protocols) {
             let error = ErrorCode::InconsistentGroupProtocol;
-            return turn.joined(ticket, JoinGroupResult::refused(error, ""));
+            return turn.joined(ticket, JoinGroupResult::error_result(error, ""));
         }
         let stored = turn.stored(&self.group);
-        let gives_way = stored.filter(|it| it.kept.is_some());
-        let is_new = stored.is_none() || gives_way.is_some();
-        if let Some(stored) = gives_way {
+        let converted = stored.filter(|it| it.modern.is_some());
+        let is_new = stored.is_none() || converted.is_some();
+        if let Some(stored) = converted {
             modern::write_tombstones(turn, &self.group, stored, |_| true);
         }
         if is_new {
@@ -132,41 +136,41 @@ impl Membership {
             turn.store(&Arc::clone(&self.group), metadata);
         }
         let instance = join.instance.as_ref();
-        let earlier = instance.and_then(|it| self.instances.get(it)).cloned();
-        plant!(turn.fx, "static-member-fenced-when-stable-only" => let earlier = earlier.filter(|_| self.state(turn.metadata(&self.group)) == ClassicGroupState::Stable));
-        if let Some(earlier) = earlier {
-            return self.join_in_place_of(turn, ticket, join, &earlier, id);
+        let old_id = instance.and_then(|it| self.instances.get(it)).cloned();
+        plant!(turn.fx, "static-member-fenced-when-stable-only" => let old_id = old_id.filter(|_| self.state(turn.metadata(&self.group)) == ClassicGroupState::Stable));
+        if let Some(old_id) = old_id {
+            return self.rejoin_static(turn, ticket, join, &old_id, id);
         }
         if instance.is_some() || !join.requires_member_id {
             return self.add(turn, ticket, join, id);
         }
         self.pending.insert(Arc::clone(&id));
         let timer = Timer::Member(Arc::clone(&self.group), Arc::clone(&id));
-        turn.set(timer, join.session_timeout_ms.into());
-        let answer = JoinGroupResult::refused(ErrorCode::MemberIdRequired, &id);
-        let response = Response::Joined(Box::new(answer));
+        turn.schedule(timer, join.session_timeout_ms.into());
+        let result = JoinGroupResult::error_result(ErrorCode::MemberIdRequired, &id);
+        let response = Response::Joined(Box::new(result));
         if is_new {
-            turn.answer_with_records(ticket, response);
+            turn.respond_with_records(ticket, response);
         } else {
-            turn.answer(ticket, response);
+            turn.respond(ticket, response);
         }
     }
 
-    fn join_again<E: Emit>(&mut self, turn: &mut Turn<'_, E>, ticket: Ticket, join: &JoinGroup) {
+    fn rejoin<E: Emit>(&mut self, turn: &mut Turn<'_, E>, ticket: Ticket, join: &JoinGroup) {
         let id = &join.member;
-        let refuse = |turn: &mut Turn<'_, E>, error| {
-            turn.joined(ticket, JoinGroupResult::refused(error, id));
+        let reject = |turn: &mut Turn<'_, E>, error| {
+            turn.joined(ticket, JoinGroupResult::error_result(error, id));
         };
         if !self.supports(&join.protocol_type, &join.protocols) {
-            return refuse(turn, ErrorCode::InconsistentGroupProtocol);
+            return reject(turn, ErrorCode::InconsistentGroupProtocol);
         }
         if self.pending.contains(id) && join.instance.is_none() {
             return self.add(turn, ticket, join, Arc::clone(id));
         }
         if let Err(error) = self.validate(id, join.instance.as_deref()) {
-            let mut answer = JoinGroupResult::refused(error, id);
-            answer.protocol = None;
-            return turn.joined(ticket, answer);
+            let mut result = JoinGroupResult::error_result(error, id);
+            result.protocol = None;
+            return turn.joined(ticket, result);
         }
         let state = self.state(turn.metadata(&self.group));
         let same = self
@@ -176,43 +180,43 @@ impl Membership {
         match state {
             // Perhaps it has never seen the answer to its last join.
             ClassicGroupState::CompletingRebalance if same => {
-                let answer = self.current(id, self.is_leader(id));
-                self.tell_current(turn, ticket, id, answer);
+                let result = self.current(id, self.is_leader(id));
+                self.respond_with_current(turn, ticket, id, result);
             }
             ClassicGroupState::Stable if same && !self.is_leader(id) => {
-                let answer = self.current(id, false);
-                self.tell_current(turn, ticket, id, answer);
+                let result = self.current(id, false);
+                self.respond_with_current(turn, ticket, id, result);
             }
             // A leader that joins again wants a rebalance: topics may have changed.
             ClassicGroupState::PreparingRebalance
             | ClassicGroupState::CompletingRebalance
             | ClassicGroupState::Stable => {
                 if state != ClassicGroupState::PreparingRebalance {
-                    let why = match same {
-                        true => "leads and wants another assignment",
-                        false => "has another subscription",
+                    let reason = match same {
+                        true => "rejoined as the group leader, which starts a rebalance",
+                        false => "rejoined with changed metadata, which starts a rebalance",
                     };
-                    self.note_member(turn, id, why);
+                    self.log_member(turn, id, reason);
                 }
                 self.update(turn, ticket, join, id);
                 self.rebalance(turn);
             }
-            ClassicGroupState::Empty => refuse(turn, ErrorCode::UnknownMemberId),
+            ClassicGroupState::Empty => reject(turn, ErrorCode::UnknownMemberId),
         }
     }
 
     /// M2: what the group has last stored may not be durable yet. To ask is a sign of life, though not to Apache Kafka, which may give a member
     /// up that has just been told that it is in.
-    fn tell_current<E: Emit>(
+    fn respond_with_current<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
         id: &Arc<str>,
-        answer: JoinGroupResult,
+        result: JoinGroupResult,
     ) {
         self.touch(turn, id);
-        let response = Response::Joined(Box::new(answer));
-        turn.answer_of(&self.group, ticket, response);
+        let response = Response::Joined(Box::new(result));
+        turn.respond_after_group(&self.group, ticket, response);
     }
 
     /// A new member.
@@ -223,7 +227,7 @@ impl Membership {
         join: &JoinGroup,
         id: Arc<str>,
     ) {
-        if let Phase::Preparing {
+        if let JoinPhase::Preparing {
             initial: Some(initial),
         } = &mut self.phase
         {
@@ -237,14 +241,14 @@ impl Membership {
             self.instances.insert(Arc::clone(instance), Arc::clone(&id));
         }
         self.pending.remove(&id);
-        self.note_member(turn, &id, &format!("joined from {}", join.client_host));
+        self.log_member(turn, &id, &format!("joined from {}", join.client_host));
         let member = Member {
             joining: Some(ticket),
             ..Member::new(join)
         };
         self.members.insert(Arc::clone(&id), member);
         let timer = Timer::Member(Arc::clone(&self.group), id);
-        turn.set(timer, limits::NEW_MEMBER_MS);
+        turn.schedule(timer, limits::NEW_MEMBER_MS);
         self.rebalance(turn);
     }
 
@@ -263,29 +267,29 @@ impl Membership {
         member.rebalance_timeout_ms = join.rebalance_timeout_ms;
         member.session_timeout_ms = join.session_timeout_ms;
         if let Some(before) = member.joining.replace(ticket) {
-            sometimes!(turn.fx, "a member joined again before it was answered");
+            sometimes!(turn.fx, "a member repeated JoinGroup before its response");
             turn.joined(
                 before,
-                JoinGroupResult::refused(ErrorCode::RebalanceInProgress, id),
+                JoinGroupResult::error_result(ErrorCode::RebalanceInProgress, id),
             );
         }
     }
 
     /// A static member comes back under a new id (KIP-345): whoever had its static id is fenced, and while the group is stable and agrees on
     /// the same protocol, nothing else changes.
-    fn join_in_place_of<E: Emit>(
+    fn rejoin_static<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
         ticket: Ticket,
         join: &JoinGroup,
-        earlier: &Arc<str>,
+        old_id: &Arc<str>,
         id: Arc<str>,
     ) {
         let stored = turn.metadata(&self.group);
         let state = self.state(stored);
         let leader = self.leader.clone().unwrap_or_default();
-        self.note_member(turn, &id, "came back under its static id");
-        self.replace(turn, earlier, &id);
+        self.log_member(turn, &id, "rejoined with its group.instance.id");
+        self.replace(turn, old_id, &id);
         self.update(turn, ticket, join, &id);
         self.touch(turn, &id);
         match state {
@@ -297,9 +301,9 @@ impl Membership {
                 return self.complete_if_all_joined(turn);
             }
         }
-        sometimes!(turn.fx, "a static member came back to a stable group");
+        sometimes!(turn.fx, "a static member rejoined a stable group");
         let assignment = |of: &str| {
-            let of = if *of == *id { &**earlier } else { of };
+            let of = if *of == *id { &**old_id } else { of };
             let member = stored.and_then(|it| it.member(of));
             member.map(|it| it.assignment.clone()).unwrap_or_default()
         };
@@ -311,7 +315,7 @@ impl Membership {
             member.is_new = false;
         }
         let leads = self.is_leader(&id);
-        let answer = if join.can_skip_assignment {
+        let result = if join.can_skip_assignment {
             JoinGroupResult {
                 skip_assignment: leads,
                 ..self.current(&id, leads)
@@ -323,20 +327,20 @@ impl Membership {
                 ..self.current(&id, false)
             }
         };
-        turn.answer_with_records(ticket, Response::Joined(Box::new(answer)));
+        turn.respond_with_records(ticket, Response::Joined(Box::new(result)));
     }
 
     /// M3.
-    fn replace<E: Emit>(&mut self, turn: &mut Turn<'_, E>, earlier: &Arc<str>, id: &Arc<str>) {
-        let Some(mut member) = self.members.remove(earlier) else {
+    fn replace<E: Emit>(&mut self, turn: &mut Turn<'_, E>, old_id: &Arc<str>, id: &Arc<str>) {
+        let Some(mut member) = self.members.remove(old_id) else {
             return;
         };
-        turn.cancel(Timer::Member(Arc::clone(&self.group), Arc::clone(earlier)));
+        turn.cancel(Timer::Member(Arc::clone(&self.group), Arc::clone(old_id)));
         if let Some(ticket) = member.joining.take() {
             sometimes!(turn.fx, "a static member was fenced while it waited");
-            let mut answer = JoinGroupResult::refused(ErrorCode::FencedInstanceId, earlier);
-            answer.protocol = None;
-            turn.joined(ticket, answer);
+            let mut result = JoinGroupResult::error_result(ErrorCode::FencedInstanceId, old_id);
+            result.protocol = None;
+            turn.joined(ticket, result);
         }
         if let Some(ticket) = member.syncing.take() {
             turn.synced(ticket, Err(ErrorCode::FencedInstanceId));
@@ -346,7 +350,7 @@ impl Membership {
         if let Some(instance) = &member.instance {
             self.instances.insert(Arc::clone(instance), Arc::clone(id));
         }
-        if self.is_leader(earlier) {
+        if self.is_leader(old_id) {
             self.leader = Some(Arc::clone(id));
         }
         self.members.insert(Arc::clone(id), member);

@@ -6,7 +6,7 @@ use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
-use super::members::{Membership, Phase};
+use super::members::{ClassicGroup, JoinPhase};
 use crate::group::messages::Response;
 use crate::group::turn::Turn;
 
@@ -18,34 +18,34 @@ pub(in crate::group) fn leave<E: Emit>(
     members: &[(Arc<str>, Option<Arc<str>>)],
 ) {
     if group.is_empty() {
-        return turn.answer(ticket, Response::Refused(ErrorCode::InvalidGroupId));
+        return turn.respond(ticket, Response::Refused(ErrorCode::InvalidGroupId));
     }
-    let Some(membership) = classic.get_or_restore(turn, group) else {
+    let Some(live) = classic.get_or_restore(turn, group) else {
         let unknown = vec![ErrorCode::UnknownMemberId; members.len()];
-        return turn.answer(ticket, Response::Left(unknown));
+        return turn.respond(ticket, Response::Left(unknown));
     };
-    let said: Vec<ErrorCode> = members
+    let results: Vec<ErrorCode> = members
         .iter()
         .map(|(id, instance)| {
-            let left = membership.leave(turn, id, instance.as_ref());
+            let left = live.leave(turn, id, instance.as_ref());
             left.err().unwrap_or(ErrorCode::None)
         })
         .collect();
-    let has_left = said.contains(&ErrorCode::None);
-    plant!(turn.fx, "leave-does-not-rebalance" => let has_left = has_left && membership.phase != Phase::Joined);
+    let has_left = results.contains(&ErrorCode::None);
+    plant!(turn.fx, "leave-does-not-rebalance" => let has_left = has_left && live.phase != JoinPhase::Joined);
     if has_left {
-        match membership.phase {
-            Phase::Joined => membership.prepare(turn),
-            Phase::Preparing { .. } => membership.complete_if_all_joined(turn),
-            Phase::Empty => {}
+        match live.phase {
+            JoinPhase::Joined => live.prepare(turn),
+            JoinPhase::Preparing { .. } => live.complete_if_all_joined(turn),
+            JoinPhase::Empty => {}
         }
     }
-    membership.check();
-    turn.answer_with_own_records(ticket, Response::Left(said));
+    live.check();
+    turn.respond_with_own_records(ticket, Response::Left(results));
     classic.drop_if_idle(turn, group);
 }
 
-impl Membership {
+impl ClassicGroup {
     fn leave<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -62,7 +62,7 @@ impl Membership {
             }
         };
         let id = id.ok_or(ErrorCode::UnknownMemberId)?;
-        self.note_member(turn, &id, "left");
+        self.log_member(turn, &id, "left");
         self.remove(turn, &id);
         Ok(())
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_machine::{Emit, Level, Ticket, quoted};
 use ottla_protocol::ErrorCode;
 
-use super::subscriptions::Reads;
+use super::subscriptions::SubscribedTopics;
 use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult};
 use crate::group::record::{CONSUMER, ClassicGroupMetadata, StoredMember};
 use crate::group::turn::Turn;
@@ -15,16 +15,16 @@ use crate::group::view::Timer;
 
 /// A group as it is lived in this leader term.
 #[derive(Clone, Debug)]
-pub(in crate::group) struct Membership {
+pub(in crate::group) struct ClassicGroup {
     pub(in crate::group) group: Arc<str>,
-    pub(super) phase: Phase,
+    pub(super) phase: JoinPhase,
     pub(in crate::group) generation: i32,
     /// Empty when no member was ever here.
     pub(in crate::group) protocol_type: Arc<str>,
     pub(in crate::group) protocol: Option<Arc<str>>,
     pub(super) leader: Option<Arc<str>>,
     pub(in crate::group) members: BTreeMap<Arc<str>, Member>,
-    /// Static ids, and who has them (M3).
+    /// Static ids, and who has them.
     pub(super) instances: BTreeMap<Arc<str>, Arc<str>>,
     /// Ids that were given out and have not joined yet.
     pub(super) pending: BTreeSet<Arc<str>>,
@@ -34,13 +34,13 @@ pub(in crate::group) struct Membership {
 
 /// How far the members are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum JoinPhase {
     /// Nobody is here.
     Empty,
     /// Members are asked to join again.
     Preparing {
         /// The first members of a group are given time for others to come.
-        initial: Option<Initial>,
+        initial: Option<InitialDelay>,
     },
     /// All have joined this generation.
     Joined,
@@ -48,7 +48,7 @@ pub(super) enum Phase {
 
 /// The wait of the first members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Initial {
+pub(super) struct InitialDelay {
     /// The current delay, in milliseconds.
     pub delay: i64,
     /// The further delay allowed after it.
@@ -111,11 +111,12 @@ impl Member {
 
     /// What it has to say about a protocol.
     pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
-        let said = self
+        let parsed = self
             .protocols
             .iter()
             .find(|(name, _)| Some(&**name) == protocol);
-        said.map(|(_, metadata)| metadata.clone())
+        parsed
+            .map(|(_, metadata)| metadata.clone())
             .unwrap_or_default()
     }
 
@@ -124,11 +125,11 @@ impl Member {
     }
 }
 
-impl Membership {
+impl ClassicGroup {
     /// What has happened to a member, for the operator: why the group rebalances.
-    pub(super) fn note_member<E: Emit>(&self, turn: &mut Turn<'_, E>, id: &str, what: &str) {
+    pub(super) fn log_member<E: Emit>(&self, turn: &mut Turn<'_, E>, id: &str, event: &str) {
         let text = format!(
-            "group {}: member {} {what}",
+            "group {}: member {} {event}",
             quoted(&self.group),
             quoted(id)
         );
@@ -136,7 +137,10 @@ impl Membership {
     }
 
     /// A group of which only this is known.
-    pub(super) fn stored(group: &Arc<str>, metadata: Option<&ClassicGroupMetadata>) -> Membership {
+    pub(super) fn stored(
+        group: &Arc<str>,
+        metadata: Option<&ClassicGroupMetadata>,
+    ) -> ClassicGroup {
         let nothing = ClassicGroupMetadata::default();
         let metadata = metadata.unwrap_or(&nothing);
         let members = metadata.members.iter().map(|member| {
@@ -149,12 +153,12 @@ impl Membership {
             .filter_map(|(id, member)| Some((member.instance.clone()?, Arc::clone(id))));
         let leader = metadata.leader.clone();
         let leader = leader.filter(|leader| members.contains_key(leader));
-        Membership {
+        ClassicGroup {
             group: Arc::clone(group),
             phase: if members.is_empty() {
-                Phase::Empty
+                JoinPhase::Empty
             } else {
-                Phase::Joined
+                JoinPhase::Joined
             },
             generation: metadata.generation,
             protocol_type: Arc::clone(&metadata.protocol_type),
@@ -173,18 +177,18 @@ impl Membership {
         stored: Option<&ClassicGroupMetadata>,
     ) -> ClassicGroupState {
         match self.phase {
-            Phase::Empty => ClassicGroupState::Empty,
-            Phase::Preparing { .. } => ClassicGroupState::PreparingRebalance,
-            Phase::Joined if stored.is_some_and(|it| it.generation == self.generation) => {
+            JoinPhase::Empty => ClassicGroupState::Empty,
+            JoinPhase::Preparing { .. } => ClassicGroupState::PreparingRebalance,
+            JoinPhase::Joined if stored.is_some_and(|it| it.generation == self.generation) => {
                 ClassicGroupState::Stable
             }
-            Phase::Joined => ClassicGroupState::CompletingRebalance,
+            JoinPhase::Joined => ClassicGroupState::CompletingRebalance,
         }
     }
 
     /// Whether nothing is here that the log does not say.
     pub(in crate::group) fn is_idle(&self, stored: Option<&ClassicGroupMetadata>) -> bool {
-        self.phase == Phase::Empty
+        self.phase == JoinPhase::Empty
             && self.pending.is_empty()
             && self.generation == stored.map_or(0, |it| it.generation)
     }
@@ -225,7 +229,7 @@ impl Membership {
 
     /// Whether somebody of this type, who can do this, finds a protocol that all others have.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
-        if self.phase == Phase::Empty {
+        if self.phase == JoinPhase::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         let all_have = |name: &str| self.members.values().all(|member| member.has(name));
@@ -246,8 +250,8 @@ impl Membership {
                 *votes.entry(choice).or_default() += 1;
             }
         }
-        let most = votes.values().max().copied()?;
-        let mut chosen = votes.into_iter().filter(|(_, count)| *count == most);
+        let max = votes.values().max().copied()?;
+        let mut chosen = votes.into_iter().filter(|(_, count)| *count == max);
         chosen.next().map(|(name, _)| Arc::clone(name))
     }
 
@@ -293,7 +297,7 @@ impl Membership {
         if let Some(ticket) = member.joining {
             turn.joined(
                 ticket,
-                JoinGroupResult::refused(ErrorCode::UnknownMemberId, ""),
+                JoinGroupResult::error_result(ErrorCode::UnknownMemberId, ""),
             );
         }
         if let Some(ticket) = member.syncing {
@@ -303,7 +307,7 @@ impl Membership {
             self.instances.remove(instance);
         }
         if self.is_leader(id) {
-            self.leader = self.members.keys().next().cloned(); // M4
+            self.leader = self.members.keys().next().cloned();
         }
     }
 
@@ -311,36 +315,45 @@ impl Membership {
     pub(in crate::group) fn touch<E: Emit>(&self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
         if let Some(member) = self.members.get(id) {
             let timer = Timer::Member(Arc::clone(&self.group), Arc::clone(id));
-            turn.set(timer, member.session_timeout_ms.into());
+            turn.schedule(timer, member.session_timeout_ms.into());
         }
     }
 
     /// What the members read, as far as they have said so.
-    pub(in crate::group) fn reads(&self) -> Reads {
-        if &*self.protocol_type != CONSUMER || self.phase == Phase::Empty {
-            return Reads::Nothing;
+    pub(in crate::group) fn subscribed_topics(&self) -> SubscribedTopics {
+        if &*self.protocol_type != CONSUMER || self.phase == JoinPhase::Empty {
+            return SubscribedTopics::Nothing;
         }
         let protocol = self.protocol.as_deref();
         match protocol.is_none() || self.members.is_empty() {
-            true => Reads::Anything,
-            false => Reads::said(self.members.values().map(|it| it.metadata(protocol))),
+            true => SubscribedTopics::Anything,
+            false => SubscribedTopics::parse(self.members.values().map(|it| it.metadata(protocol))),
         }
     }
 
     pub(super) fn check(&self) {
         let leader = self.leader.as_ref();
         let leads = leader.is_none_or(|leader| self.members.contains_key(leader));
-        assert!(leads, "M4: {leader:?} leads {} and is not here", self.group);
+        assert!(
+            leads,
+            "leader {leader:?} is not a member of group {}",
+            self.group
+        );
         for (instance, id) in &self.instances {
             let owner = self.members.get(id).and_then(|it| it.instance.as_ref());
-            assert_eq!(owner, Some(instance), "M3: {}", self.group);
+            assert_eq!(
+                owner,
+                Some(instance),
+                "a group instance id of group {} maps to the wrong member",
+                self.group
+            );
         }
     }
 }
 
 impl JoinGroupResult {
     /// Why not.
-    pub(in crate::group) fn refused(error: ErrorCode, member: &str) -> JoinGroupResult {
+    pub(in crate::group) fn error_result(error: ErrorCode, member: &str) -> JoinGroupResult {
         JoinGroupResult {
             error: Some(error),
             generation: -1,

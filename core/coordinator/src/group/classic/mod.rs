@@ -1,4 +1,4 @@
-//! Classic groups: membership and rebalancing. [`Membership`] is soft state. The group's stored
+//! Classic groups: membership and rebalancing. [`ClassicGroup`] is soft state. The group's stored
 //! state is its [`ClassicGroupMetadata`](super::record::Metadata).
 //!
 //! | phase | event | next |
@@ -11,11 +11,14 @@
 //! Joined is reported as CompletingRebalance until the log has this generation, then as Stable.
 //! Only the log determines whether the assignment is stored.
 //!
-//! - M1: a member of an earlier generation is never accepted as a member of the current one.
-//! - M2: clients never see a generation more than one above the stored one. A generation number
-//!   that a client has seen is never reused for a different generation after a crash.
-//! - M3: a group instance id maps to one member. Its previous holder is fenced immediately.
-//! - M4: the leader is a member.
+//! - Generation fencing: a member of an earlier generation is never accepted as a member of the
+//!   current one.
+//! - No generation reuse: clients never see a generation more than one above the stored one. A
+//!   generation number that a client has seen is never reused for a different generation after a
+//!   crash.
+//! - Unique instance ids: a group instance id maps to one member. Its previous holder is fenced
+//!   immediately.
+//! - Leader is a member: the leader is a member.
 
 mod groups;
 mod heartbeat;
@@ -31,7 +34,7 @@ pub(super) use groups::ClassicGroups;
 pub(super) use heartbeat::heartbeat;
 pub(super) use join::join;
 pub(super) use leave::leave;
-pub(super) use members::Membership;
-pub(super) use subscriptions::Reads;
+pub(super) use members::ClassicGroup;
+pub(super) use subscriptions::SubscribedTopics;
 pub(super) use sync::sync;
 pub(super) use timeouts::{join_expired, member_expired, sync_expired};

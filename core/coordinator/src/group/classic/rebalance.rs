@@ -5,50 +5,50 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Level, quoted, sometimes};
 use ottla_protocol::ErrorCode;
 
-use super::members::{Initial, Membership, Phase};
+use super::members::{ClassicGroup, InitialDelay, JoinPhase};
 use crate::group::messages::{JoinGroupResult, Response};
 use crate::group::record::ClassicGroupMetadata;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
-impl Membership {
+impl ClassicGroup {
     /// Something has changed: a rebalance begins, or the one under way is over when nobody is missing.
     pub(super) fn rebalance<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         match self.phase {
-            Phase::Preparing { .. } => self.complete_if_all_joined(turn),
-            Phase::Empty | Phase::Joined => self.prepare(turn),
+            JoinPhase::Preparing { .. } => self.complete_if_all_joined(turn),
+            JoinPhase::Empty | JoinPhase::Joined => self.prepare(turn),
         }
     }
 
     /// Everybody is asked to join again.
     pub(super) fn prepare<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
-        let mut told = Vec::new();
+        let mut released = Vec::new();
         for (id, member) in &mut self.members {
             member.owes_sync = false;
             if let Some(ticket) = member.syncing.take() {
                 sometimes!(
                     turn.fx,
-                    "a rebalance began while members waited for their assignment"
+                    "a rebalance started while members waited for their assignment"
                 );
                 turn.synced(ticket, Err(ErrorCode::RebalanceInProgress));
-                told.push(Arc::clone(id));
+                released.push(Arc::clone(id));
             }
         }
-        for id in &told {
+        for id in &released {
             // Its session may have ended while it waited, which does not count.
             self.touch(turn, id);
         }
         turn.cancel(Timer::Sync(Arc::clone(&self.group)));
         let delay = turn.view.settings.initial_rebalance_delay_ms;
-        let initial = (self.phase == Phase::Empty).then(|| Initial {
+        let initial = (self.phase == JoinPhase::Empty).then(|| InitialDelay {
             delay,
             remaining: (self.rebalance_timeout_ms() - delay).max(0),
             added: false,
         });
-        self.phase = Phase::Preparing { initial };
+        self.phase = JoinPhase::Preparing { initial };
         self.since = turn.wall();
         if initial.is_some() {
-            turn.set(Timer::Join(Arc::clone(&self.group)), delay);
+            turn.schedule(Timer::Join(Arc::clone(&self.group)), delay);
         } else if self.has_all_joined() {
             self.complete(turn);
         } else {
@@ -58,74 +58,79 @@ impl Membership {
 
     /// Nobody is missing: there is nothing to wait for, but for the first members.
     pub(super) fn complete_if_all_joined<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
-        if self.phase == (Phase::Preparing { initial: None }) && self.has_all_joined() {
+        if self.phase == (JoinPhase::Preparing { initial: None }) && self.has_all_joined() {
             self.complete(turn);
         }
     }
 
     /// The delay of the first members is over: once more, if somebody has come meanwhile.
-    pub(super) fn end_initial_delay<E: Emit>(&mut self, turn: &mut Turn<'_, E>, initial: Initial) {
+    pub(super) fn end_initial_delay<E: Emit>(
+        &mut self,
+        turn: &mut Turn<'_, E>,
+        initial: InitialDelay,
+    ) {
         if !initial.added || initial.remaining == 0 {
             return self.complete(turn);
         }
-        sometimes!(
-            turn.fx,
-            "the first members of a group waited for another one"
-        );
-        let most = turn.view.settings.initial_rebalance_delay_ms;
-        let next = Initial {
-            delay: most.min(initial.remaining),
+        sometimes!(turn.fx, "the initial rebalance delay was extended");
+        let max = turn.view.settings.initial_rebalance_delay_ms;
+        let next = InitialDelay {
+            delay: max.min(initial.remaining),
             remaining: (initial.remaining - initial.delay).max(0),
             added: false,
         };
-        self.phase = Phase::Preparing {
+        self.phase = JoinPhase::Preparing {
             initial: Some(next),
         };
-        turn.set(Timer::Join(Arc::clone(&self.group)), next.delay);
+        turn.schedule(Timer::Join(Arc::clone(&self.group)), next.delay);
     }
 
     fn wait_for_joins<E: Emit>(&self, turn: &mut Turn<'_, E>) {
         let timeout = self.rebalance_timeout_ms();
-        turn.set(Timer::Join(Arc::clone(&self.group)), timeout);
+        turn.schedule(Timer::Join(Arc::clone(&self.group)), timeout);
     }
 
     /// Those who have joined are the next generation.
     pub(super) fn complete<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         turn.cancel(Timer::Join(Arc::clone(&self.group)));
-        self.remove_who_did_not_join(turn);
+        self.remove_unjoined_members(turn);
         if self.members.is_empty() {
             return self.become_empty(turn);
         }
-        if !self.elect_who_has_joined() {
+        if !self.elect_joined_leader() {
             // Static members only, and none of them here: their sessions decide.
-            sometimes!(turn.fx, "a rebalance went on without anybody");
-            self.phase = Phase::Preparing { initial: None };
+            sometimes!(turn.fx, "a rebalance continued with no member joined");
+            self.phase = JoinPhase::Preparing { initial: None };
             return self.wait_for_joins(turn);
         }
         self.begin_generation(turn);
     }
 
     /// Static members stay: their sessions decide.
-    fn remove_who_did_not_join<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
-        let silent = self
+    fn remove_unjoined_members<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
+        let absent = self
             .members
             .iter()
             .filter(|(_, member)| member.joining.is_none() && member.instance.is_none());
-        for id in silent.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
+        for id in absent.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
             sometimes!(turn.fx, "a member did not join the next generation in time");
-            self.note_member(turn, &id, "was removed: it did not join again in time");
+            self.log_member(
+                turn,
+                &id,
+                "was removed: it did not rejoin within the rebalance timeout",
+            );
             self.remove(turn, &id);
         }
     }
 
     fn become_empty<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
-        let text = format!("group {} has no members any more", quoted(&self.group));
+        let text = format!("group {} is now empty", quoted(&self.group));
         turn.fx.note(Level::Info, text);
         // Negative generations mean "not a member", so the counter restarts at 1.
         self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.protocol = None;
         self.leader = None;
-        self.phase = Phase::Empty;
+        self.phase = JoinPhase::Empty;
         self.since = turn.wall();
         let metadata = self.metadata(|_| Default::default());
         turn.store(&Arc::clone(&self.group), metadata);
@@ -134,7 +139,7 @@ impl Membership {
     fn begin_generation<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         let raised = self.raise_generation(turn);
         self.protocol = self.select_protocol();
-        self.phase = Phase::Joined;
+        self.phase = JoinPhase::Joined;
         self.since = turn.wall();
         let (group, count) = (quoted(&self.group), self.members.len());
         let text = format!(
@@ -144,25 +149,25 @@ impl Membership {
         turn.fx.note(Level::Info, text);
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in &ids {
-            let answer = self.current(id, self.is_leader(id));
+            let result = self.current(id, self.is_leader(id));
             let Some(member) = self.members.get_mut(id) else {
                 continue;
             };
             member.owes_sync = true;
             member.is_new = false;
             if let Some(ticket) = member.joining.take() {
-                let response = Response::Joined(Box::new(answer));
+                let response = Response::Joined(Box::new(result));
                 if raised {
-                    turn.answer_with_records(ticket, response);
+                    turn.respond_with_records(ticket, response);
                 } else {
                     // The generation before may have been stored just now.
-                    turn.answer_of(&Arc::clone(&self.group), ticket, response);
+                    turn.respond_after_group(&Arc::clone(&self.group), ticket, response);
                 }
             }
             self.touch(turn, id);
         }
         let timeout = self.rebalance_timeout_ms();
-        turn.set(Timer::Sync(Arc::clone(&self.group)), timeout);
+        turn.schedule(Timer::Sync(Arc::clone(&self.group)), timeout);
     }
 
     /// M2: a generation that was told and never stored is stored before the next one is told: with the members that the log has, without
@@ -173,9 +178,9 @@ impl Membership {
         let known = stored.map_or(0, |it| it.generation);
         let raised = self.generation > known;
         let mut metadata = stored.cloned().unwrap_or_default();
-        let renamed = self.rename_who_came_back(&mut metadata);
+        let renamed = self.update_static_member_ids(&mut metadata);
         if raised {
-            sometimes!(turn.fx, "a generation was told and never stored");
+            sometimes!(turn.fx, "a generation was superseded before it was stored");
             metadata.generation = self.generation;
             metadata.leader = None;
             for member in &mut metadata.members {
@@ -190,7 +195,7 @@ impl Membership {
     }
 
     /// Gives static members the ids under which they are here. Whether any has another.
-    fn rename_who_came_back(&self, metadata: &mut ClassicGroupMetadata) -> bool {
+    fn update_static_member_ids(&self, metadata: &mut ClassicGroupMetadata) -> bool {
         let mut renamed = false;
         for member in &mut metadata.members {
             let instance = member.instance.as_ref();
@@ -209,7 +214,7 @@ impl Membership {
     }
 
     /// Whether somebody leads who has joined.
-    fn elect_who_has_joined(&mut self) -> bool {
+    fn elect_joined_leader(&mut self) -> bool {
         let has_joined =
             |id: &Arc<str>| self.members.get(id).is_some_and(|it| it.joining.is_some());
         if !self.leader.as_ref().is_some_and(has_joined) {

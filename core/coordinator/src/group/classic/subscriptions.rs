@@ -10,7 +10,7 @@ use crate::group::record::{CONSUMER, ClassicGroupMetadata};
 
 /// Which topics somebody reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::group) enum Reads {
+pub(in crate::group) enum SubscribedTopics {
     /// None: nobody is there, or they are no consumers.
     Nothing,
     /// Any: consumers have not said which, or not in words that are known.
@@ -19,41 +19,41 @@ pub(in crate::group) enum Reads {
     Topics(BTreeSet<Box<str>>),
 }
 
-impl Reads {
+impl SubscribedTopics {
     /// What consumers have said.
-    pub(super) fn said(subscriptions: impl Iterator<Item = Bytes>) -> Reads {
+    pub(super) fn parse(subscriptions: impl Iterator<Item = Bytes>) -> SubscribedTopics {
         let mut topics = BTreeSet::new();
         for bytes in subscriptions {
             let mut reader = Reader::new(&bytes);
             // Every version begins as version 0 does.
             let version = reader.i16();
-            let said = version.and_then(|_| ConsumerProtocolSubscription::decode(&mut reader, 0));
-            let Ok(said) = said else {
-                return Reads::Anything;
+            let parsed = version.and_then(|_| ConsumerProtocolSubscription::decode(&mut reader, 0));
+            let Ok(parsed) = parsed else {
+                return SubscribedTopics::Anything;
             };
-            for topic in said.topics {
+            for topic in parsed.topics {
                 if !topics.contains(&*topic) {
                     topics.insert((*topic).into());
                 }
             }
         }
-        Reads::Topics(topics)
+        SubscribedTopics::Topics(topics)
     }
 
     /// What the record of a group says, of which nobody has been heard yet.
-    pub(in crate::group) fn stored(metadata: Option<&ClassicGroupMetadata>) -> Reads {
+    pub(in crate::group) fn stored(metadata: Option<&ClassicGroupMetadata>) -> SubscribedTopics {
         let consumers = metadata.filter(|it| &*it.protocol_type == CONSUMER);
-        consumers.map_or(Reads::Nothing, |metadata| {
-            Reads::said(metadata.members.iter().map(|it| it.subscription.clone()))
+        consumers.map_or(SubscribedTopics::Nothing, |metadata| {
+            SubscribedTopics::parse(metadata.members.iter().map(|it| it.subscription.clone()))
         })
     }
 
     /// Whether somebody reads this topic.
-    pub(in crate::group) fn has(&self, topic: &str) -> bool {
+    pub(in crate::group) fn contains(&self, topic: &str) -> bool {
         match self {
-            Reads::Nothing => false,
-            Reads::Anything => true,
-            Reads::Topics(topics) => topics.contains(topic),
+            SubscribedTopics::Nothing => false,
+            SubscribedTopics::Anything => true,
+            SubscribedTopics::Topics(topics) => topics.contains(topic),
         }
     }
 }

@@ -9,7 +9,7 @@ use ottla_machine::{Emit, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
-use super::members::Membership;
+use super::members::ClassicGroup;
 use crate::group::messages::{ClassicGroupState, Response, SyncGroup, SyncGroupResult};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
@@ -24,17 +24,17 @@ pub(in crate::group) fn sync<E: Emit>(
     if group.is_empty() {
         return turn.synced(ticket, Err(ErrorCode::InvalidGroupId));
     }
-    let Some(membership) = classic.get_or_restore(turn, &group) else {
+    let Some(live) = classic.get_or_restore(turn, &group) else {
         return turn.synced(ticket, Err(ErrorCode::UnknownMemberId));
     };
-    if let Err(error) = membership.sync(turn, ticket, &sync) {
+    if let Err(error) = live.sync(turn, ticket, &sync) {
         turn.synced(ticket, Err(error));
     }
-    membership.check();
+    live.check();
     classic.drop_if_idle(turn, &group);
 }
 
-impl Membership {
+impl ClassicGroup {
     fn sync<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -51,7 +51,7 @@ impl Membership {
         if sync.identity.generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.judge_protocol(sync)?;
+        self.validate_protocol(sync)?;
         match state {
             ClassicGroupState::Empty | ClassicGroupState::PreparingRebalance => {
                 Err(ErrorCode::RebalanceInProgress)
@@ -64,22 +64,22 @@ impl Membership {
                 Ok(())
             }
             ClassicGroupState::Stable => {
-                self.has_asked(turn, id);
+                self.mark_synced(turn, id);
                 self.touch(turn, id);
-                let mine = stored.and_then(|it| it.member(id));
+                let own = stored.and_then(|it| it.member(id));
                 // What replaced it could not be stored: it has to join again.
-                let mine = mine.ok_or(ErrorCode::UnknownMemberId)?;
-                let synced = self.synced(mine.assignment.clone());
+                let own = own.ok_or(ErrorCode::UnknownMemberId)?;
+                let synced = self.synced(own.assignment.clone());
                 let group = Arc::clone(&self.group);
-                turn.answer_of(&group, ticket, Response::Synced(Ok(synced)));
+                turn.respond_after_group(&group, ticket, Response::Synced(Ok(synced)));
                 Ok(())
             }
         }
     }
 
-    fn judge_protocol(&self, sync: &SyncGroup) -> Result<(), ErrorCode> {
-        let other = |said: Option<&Arc<str>>, mine: Option<&Arc<str>>| {
-            said.is_some_and(|said| mine.is_some_and(|mine| mine != said))
+    fn validate_protocol(&self, sync: &SyncGroup) -> Result<(), ErrorCode> {
+        let other = |requested: Option<&Arc<str>>, own: Option<&Arc<str>>| {
+            requested.is_some_and(|requested| own.is_some_and(|own| own != requested))
         };
         let other_type = other(sync.protocol_type.as_ref(), Some(&self.protocol_type));
         if other_type || other(sync.protocol.as_ref(), self.protocol.as_ref()) {
@@ -97,16 +97,13 @@ impl Membership {
         if let Some(member) = self.members.get_mut(id)
             && let Some(before) = member.syncing.replace(ticket)
         {
-            sometimes!(
-                turn.fx,
-                "a member asked for its assignment again before it was answered"
-            );
+            sometimes!(turn.fx, "a member repeated SyncGroup before its response");
             turn.synced(before, Err(ErrorCode::RebalanceInProgress));
         }
-        self.has_asked(turn, id);
+        self.mark_synced(turn, id);
     }
 
-    fn has_asked<E: Emit>(&mut self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
+    fn mark_synced<E: Emit>(&mut self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
         if let Some(member) = self.members.get_mut(id) {
             member.owes_sync = false;
         }
@@ -132,13 +129,13 @@ impl Membership {
             };
             match member.syncing.take() {
                 Some(ticket) => {
-                    turn.answer_with_records(ticket, Response::Synced(Ok(synced)));
+                    turn.respond_with_records(ticket, Response::Synced(Ok(synced)));
                     self.touch(turn, &id);
                 }
                 None => late = true,
             }
         }
-        sometimes!(turn.fx, "the leader assigned before all had asked", if late);
+        sometimes!(turn.fx, "the leader assigned before all members had sent SyncGroup", if late);
     }
 
     fn synced(&self, assignment: Bytes) -> SyncGroupResult {

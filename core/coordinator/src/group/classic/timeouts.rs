@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_machine::{Emit, plant, sometimes};
 
 use super::groups::ClassicGroups;
-use super::members::{Membership, Phase};
+use super::members::{ClassicGroup, JoinPhase};
 use crate::group::turn::Turn;
 
 /// A member has been silent for its session, or has not come again with its id.
@@ -15,11 +15,11 @@ pub(in crate::group) fn member_expired<E: Emit>(
     group: &Arc<str>,
     id: &Arc<str>,
 ) {
-    let Some(membership) = classic.by_id.get_mut(group) else {
+    let Some(live) = classic.by_id.get_mut(group) else {
         return;
     };
-    membership.expire(turn, id);
-    membership.check();
+    live.expire(turn, id);
+    live.check();
     classic.drop_if_idle(turn, group);
 }
 
@@ -29,17 +29,17 @@ pub(in crate::group) fn join_expired<E: Emit>(
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) {
-    let Some(membership) = classic.by_id.get_mut(group) else {
+    let Some(live) = classic.by_id.get_mut(group) else {
         return;
     };
-    match membership.phase {
-        Phase::Preparing {
+    match live.phase {
+        JoinPhase::Preparing {
             initial: Some(initial),
-        } => membership.end_initial_delay(turn, initial),
-        Phase::Preparing { initial: None } => membership.complete(turn),
-        Phase::Empty | Phase::Joined => {}
+        } => live.end_initial_delay(turn, initial),
+        JoinPhase::Preparing { initial: None } => live.complete(turn),
+        JoinPhase::Empty | JoinPhase::Joined => {}
     }
-    membership.check();
+    live.check();
     classic.drop_if_idle(turn, group);
 }
 
@@ -49,25 +49,29 @@ pub(in crate::group) fn sync_expired<E: Emit>(
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
 ) {
-    let Some(membership) = classic.by_id.get_mut(group) else {
+    let Some(live) = classic.by_id.get_mut(group) else {
         return;
     };
-    let late = membership.members.iter().filter(|(_, it)| it.owes_sync);
+    let late = live.members.iter().filter(|(_, it)| it.owes_sync);
     let late: Vec<Arc<str>> = late.map(|(id, _)| Arc::clone(id)).collect();
     plant!(turn.fx, "missing-sync-waited-for-forever" => return);
-    if membership.phase == Phase::Joined && !late.is_empty() {
-        sometimes!(turn.fx, "a member never asked for its assignment");
+    if live.phase == JoinPhase::Joined && !late.is_empty() {
+        sometimes!(turn.fx, "a member sent no SyncGroup in time");
         for id in &late {
-            membership.note_member(turn, id, "was removed: it never asked for its assignment");
-            membership.remove(turn, id);
+            live.log_member(
+                turn,
+                id,
+                "was removed: it sent no SyncGroup within the rebalance timeout",
+            );
+            live.remove(turn, id);
         }
-        membership.prepare(turn);
+        live.prepare(turn);
     }
-    membership.check();
+    live.check();
     classic.drop_if_idle(turn, group);
 }
 
-impl Membership {
+impl ClassicGroup {
     fn expire<E: Emit>(&mut self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
         if self.pending.contains(id) {
             return self.expire_pending(turn, id);
@@ -80,21 +84,21 @@ impl Membership {
         if waits && !member.is_new {
             return;
         }
-        sometimes!(turn.fx, "a member was silent for too long");
-        let silent = match member.is_new {
-            true => "was removed: it did not wait for the others to join".to_owned(),
+        sometimes!(turn.fx, "a member's session expired");
+        let reason = match member.is_new {
+            true => "was removed: its first JoinGroup timed out".to_owned(),
             false => format!(
                 "was removed: no heartbeat within session.timeout.ms={}",
                 member.session_timeout_ms
             ),
         };
-        self.note_member(turn, id, &silent);
+        self.log_member(turn, id, &reason);
         self.remove(turn, id);
         self.rebalance(turn);
     }
 
     fn expire_pending<E: Emit>(&mut self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
-        sometimes!(turn.fx, "a member did not come again with its id");
+        sometimes!(turn.fx, "a pending member id expired");
         self.remove(turn, id);
         self.complete_if_all_joined(turn);
     }

@@ -13,7 +13,7 @@ use crate::group::messages::{
     ConsumerGroupDescription, ConsumerGroupMember, ConsumerGroupState, DescribeError, Response,
 };
 use crate::group::record::GroupType;
-use crate::group::stored::{Kept, StoredGroup};
+use crate::group::stored::{ModernGroup, StoredGroup};
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn describe<E: Emit>(
@@ -23,24 +23,24 @@ pub(in crate::group) fn describe<E: Emit>(
 ) {
     let described = match turn.stored(group) {
         None => Err(DescribeError::NotFound),
-        Some(stored) => match of(stored) {
-            Some(kept) => Ok(Box::new(Records::read(kept).described())),
+        Some(stored) => match as_consumer_group(stored) {
+            Some(modern) => Ok(Box::new(ConsumerGroupRecords::read(modern).described())),
             None => Err(DescribeError::OtherKind),
         },
     };
-    turn.answer_of(group, ticket, Response::ConsumersDescribed(described));
+    turn.respond_after_group(group, ticket, Response::ConsumersDescribed(described));
 }
 
 /// Where a group is, if it is one of consumers.
-pub(in crate::group) fn progress_of(stored: &StoredGroup) -> Option<ConsumerGroupState> {
-    Some(Records::read(of(stored)?).progress())
+pub(in crate::group) fn state_of(stored: &StoredGroup) -> Option<ConsumerGroupState> {
+    Some(ConsumerGroupRecords::read(as_consumer_group(stored)?).progress())
 }
 
-fn of(stored: &StoredGroup) -> Option<&Kept> {
+fn as_consumer_group(stored: &StoredGroup) -> Option<&ModernGroup> {
     stored
-        .kept
+        .modern
         .as_deref()
-        .filter(|kept| kept.kind == GroupType::Consumer)
+        .filter(|modern| modern.kind == GroupType::Consumer)
 }
 
 /// What a member's state is called in its record once it has given up and taken up all that it should.
@@ -48,21 +48,21 @@ const STABLE: i8 = 0;
 
 /// What the records add up to; `None` is a member that a later broker has written. What says something of who is no member is left over.
 #[derive(Default)]
-struct Records<'a> {
+struct ConsumerGroupRecords<'a> {
     epoch: i32,
     assignment_epoch: i32,
     members: BTreeMap<String, Option<ConsumerGroupMemberMetadataValue<'a>>>,
     current: BTreeMap<String, ConsumerGroupCurrentMemberAssignmentValue>,
-    target: BTreeMap<String, Partitions>,
+    target: BTreeMap<String, TopicPartitions>,
 }
 
 /// Partitions by topic.
-type Partitions = Vec<(ottla_protocol::Uuid, Vec<i32>)>;
+type TopicPartitions = Vec<(ottla_protocol::Uuid, Vec<i32>)>;
 
-impl<'a> Records<'a> {
-    fn read(kept: &'a Kept) -> Records<'a> {
-        let mut records = Records::default();
-        for ((_, key), value) in &kept.records {
+impl<'a> ConsumerGroupRecords<'a> {
+    fn read(modern: &'a ModernGroup) -> ConsumerGroupRecords<'a> {
+        let mut records = ConsumerGroupRecords::default();
+        for ((_, key), value) in &modern.records {
             // What a later version of Kafka says otherwise is passed over, but that there is a member.
             let record = GroupRecord::decode(key, Some(value));
             let Ok(record) = record.or_else(|_| GroupRecord::decode(key, None)) else {
@@ -111,16 +111,16 @@ impl<'a> Records<'a> {
 
     /// The one that most want; of several the last by name.
     fn assignor(&self) -> Option<Arc<str>> {
-        let mut wanted = BTreeMap::<&str, usize>::new();
+        let mut votes = BTreeMap::<&str, usize>::new();
         for name in self
             .members
             .values()
             .filter_map(|it| it.as_ref()?.server_assignor.as_deref())
         {
-            *wanted.entry(name).or_default() += 1;
+            *votes.entry(name).or_default() += 1;
         }
-        let most = wanted.into_iter().max_by_key(|(_, count)| *count);
-        most.map(|(name, _)| name.into())
+        let max = votes.into_iter().max_by_key(|(_, count)| *count);
+        max.map(|(name, _)| name.into())
     }
 
     fn described(mut self) -> ConsumerGroupDescription {

@@ -4,5 +4,5 @@
 mod describe;
 mod sessions;
 
-pub(super) use describe::{describe, progress_of};
+pub(super) use describe::{describe, state_of};
 pub(super) use sessions::{remove_members, start_sessions};

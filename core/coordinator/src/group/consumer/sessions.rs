@@ -4,22 +4,22 @@
 use std::sync::Arc;
 
 use crate::group::modern;
-use crate::group::record::{About, GroupType};
+use crate::group::record::{GroupType, RecordSubject};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
 /// Starts one session timer for all members of a group.
 pub(in crate::group) fn start_sessions<E>(turn: &mut Turn<'_, E>, group: &Arc<str>) {
     let timeout_ms = turn.view.settings.consumer_session_timeout_ms;
-    turn.set(Timer::Absent(Arc::clone(group)), timeout_ms);
+    turn.schedule(Timer::ConsumerSession(Arc::clone(group)), timeout_ms);
 }
 
 /// Deletes the members and their assignments. Share and streams groups are left unchanged.
 pub(in crate::group) fn remove_members<E>(turn: &mut Turn<'_, E>, group: &Arc<str>) {
     let stored = turn.stored(group);
     if let Some(stored) = stored.filter(|it| it.kind() == GroupType::Consumer) {
-        modern::write_tombstones(turn, group, stored, |about| {
-            matches!(about, About::Member | About::Assignment)
+        modern::write_tombstones(turn, group, stored, |subject| {
+            matches!(subject, RecordSubject::Member | RecordSubject::Assignment)
         });
     }
 }

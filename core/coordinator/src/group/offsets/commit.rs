@@ -17,8 +17,8 @@ pub(in crate::group) fn commit<E: Emit>(
     ticket: Ticket,
     commit: CommitOffsets,
 ) {
-    if let Err(error) = judge(classic, turn, &commit) {
-        return turn.answer(ticket, Response::Committed(Err(error)));
+    if let Err(error) = validate_commit(classic, turn, &commit) {
+        return turn.respond(ticket, Response::Committed(Err(error)));
     }
     let now = turn.wall();
     let expire_timestamp = match commit.retention_ms {
@@ -28,12 +28,12 @@ pub(in crate::group) fn commit<E: Emit>(
     let transaction = commit.transaction.as_ref();
     plant!(turn.fx, "offset-counts-before-its-transaction" => let transaction = None);
     turn.decision.producer = transaction.map(|(_, producer)| *producer);
-    let most = turn.view.settings.offset_metadata_max_bytes;
-    let mut said = Vec::with_capacity(commit.commits.len());
+    let max = turn.view.settings.offset_metadata_max_bytes;
+    let mut results = Vec::with_capacity(commit.commits.len());
     for new in commit.commits {
         // Java counts UTF-16.
-        let too_large = new.metadata.encode_utf16().count() > most;
-        said.push(OffsetResult {
+        let too_large = new.metadata.encode_utf16().count() > max;
+        results.push(OffsetResult {
             topic: new.topic.clone(),
             topic_id: new.topic_id,
             partition: new.partition,
@@ -60,48 +60,51 @@ pub(in crate::group) fn commit<E: Emit>(
             }),
         });
     }
-    plant!(turn.fx, "commit-answered-before-durable" => return turn.answer(ticket, Response::Committed(Ok(said))));
-    turn.answer_with_own_records(ticket, Response::Committed(Ok(said)));
+    plant!(turn.fx, "commit-answered-before-durable" => return turn.respond(ticket, Response::Committed(Ok(results))));
+    turn.respond_with_own_records(ticket, Response::Committed(Ok(results)));
 }
 
-fn judge<E: Emit>(
+fn validate_commit<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     commit: &CommitOffsets,
 ) -> Result<(), ErrorCode> {
-    let who = &commit.identity;
-    let by_nobody = who.generation < 0;
-    let Some(state) = state_of(classic, turn, &who.group) else {
-        return match by_nobody {
+    let identity = &commit.identity;
+    let has_no_generation = identity.generation < 0;
+    let Some(state) = state_of(classic, turn, &identity.group) else {
+        return match has_no_generation {
             true => Ok(()),
             false if commit.knows_group_not_found => Err(ErrorCode::GroupIdNotFound),
             false => Err(ErrorCode::IllegalGeneration),
         };
     };
-    if by_nobody && state == ClassicGroupState::Empty {
+    if has_no_generation && state == ClassicGroupState::Empty {
         return Ok(());
     }
     let transactional = commit.transaction.is_some();
-    let unnamed = who.member.is_empty() && who.instance.is_none();
-    if transactional && by_nobody && unnamed {
+    let has_no_member_id = identity.member.is_empty() && identity.instance.is_none();
+    if transactional && has_no_generation && has_no_member_id {
         // Whoever commits with a transaction was fenced by its producer's epoch before there were members in this request (KIP-447).
         return Ok(());
     }
-    if turn.stored(&who.group).is_some_and(StoredGroup::is_modern) {
+    if turn
+        .stored(&identity.group)
+        .is_some_and(StoredGroup::is_modern)
+    {
         return Err(ErrorCode::UnknownMemberId);
     }
-    let membership = classic
-        .get_or_restore(turn, &who.group)
+    let live = classic
+        .get_or_restore(turn, &identity.group)
         .ok_or(ErrorCode::UnknownMemberId)?;
-    membership.validate(&who.member, who.instance.as_deref())?;
-    let generation = who.generation;
-    plant!(turn.fx, "commit-of-an-old-generation-taken" => let generation = membership.generation);
-    if generation != membership.generation {
+    live.validate(&identity.member, identity.instance.as_deref())?;
+    let generation = identity.generation;
+    plant!(turn.fx, "commit-of-an-old-generation-taken" => let generation = live.generation);
+    if generation != live.generation {
         return Err(ErrorCode::IllegalGeneration);
     }
     if state == ClassicGroupState::CompletingRebalance && !transactional {
         return Err(ErrorCode::RebalanceInProgress);
     }
-    membership.touch(turn, &who.member);
+    live.touch(turn, &identity.member);
     Ok(())
 }

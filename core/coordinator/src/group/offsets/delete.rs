@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use crate::group::classic::ClassicGroups;
 use crate::group::messages::{ClassicGroupState, OffsetResult, Response};
 use crate::group::record::{CONSUMER, Record};
-use crate::group::status::{reads, state_of};
+use crate::group::status::{state_of, subscribed_topics};
 use crate::group::turn::Turn;
 
 pub(in crate::group) fn delete<E: Emit>(
@@ -18,24 +18,24 @@ pub(in crate::group) fn delete<E: Emit>(
     group: &Arc<str>,
     topics: &[(Arc<str>, Vec<i32>)],
 ) {
-    if let Err(error) = judge(classic, turn, group) {
-        return turn.answer_gone(group, ticket, Response::OffsetsDeleted(Err(error)));
+    if let Err(error) = validate_group(classic, turn, group) {
+        return turn.respond_to_deletion(group, ticket, Response::OffsetsDeleted(Err(error)));
     }
-    let mut said = Vec::new();
-    let reads = reads(classic.by_id.get(group), turn.stored(group));
+    let mut results = Vec::new();
+    let subscribed_topics = subscribed_topics(classic.by_id.get(group), turn.stored(group));
     for (topic, partitions) in topics {
-        let read = reads.has(topic);
+        let is_subscribed = subscribed_topics.contains(topic);
         for partition in partitions {
-            said.push(OffsetResult {
+            results.push(OffsetResult {
                 topic: Arc::clone(topic),
                 topic_id: Uuid::ZERO,
                 partition: *partition,
-                error: match read {
+                error: match is_subscribed {
                     true => ErrorCode::GroupSubscribedToTopic,
                     false => ErrorCode::None,
                 },
             });
-            if read {
+            if is_subscribed {
                 continue;
             }
             let stored = turn.stored(group);
@@ -50,17 +50,21 @@ pub(in crate::group) fn delete<E: Emit>(
             }
         }
     }
-    turn.answer_gone(group, ticket, Response::OffsetsDeleted(Ok(said)));
+    turn.respond_to_deletion(group, ticket, Response::OffsetsDeleted(Ok(results)));
 }
 
-fn judge<E>(classic: &ClassicGroups, turn: &Turn<'_, E>, group: &str) -> Result<(), ErrorCode> {
+fn validate_group<E>(
+    classic: &ClassicGroups,
+    turn: &Turn<'_, E>,
+    group: &str,
+) -> Result<(), ErrorCode> {
     if group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
     let state = state_of(classic, turn, group).ok_or(ErrorCode::GroupIdNotFound)?;
     let stored = turn.stored(group);
     let consumes = match classic.by_id.get(group) {
-        Some(membership) => &*membership.protocol_type == CONSUMER,
+        Some(live) => &*live.protocol_type == CONSUMER,
         None => {
             let metadata = stored.and_then(|it| it.metadata.as_ref());
             metadata.is_some_and(|it| &*it.protocol_type == CONSUMER)

@@ -7,7 +7,7 @@
 //! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
 //! of membership. Each pass scans all offsets in bounded slices.
 //!
-//! - X1: nothing in a group expires during a rebalance, and an offset that an open transaction has
+//! - Nothing in a group expires during a rebalance, and an offset that an open transaction has
 //!   committed again is not removed.
 
 use std::ops::Bound;
@@ -16,11 +16,11 @@ use std::sync::Arc;
 use ottla_machine::{Emit, plant, sometimes};
 
 use super::fetch::is_current;
-use crate::group::classic::{ClassicGroups, Reads};
+use crate::group::classic::{ClassicGroups, SubscribedTopics};
 use crate::group::limits;
 use crate::group::messages::ClassicGroupState;
 use crate::group::record::{CONSUMER, CommittedOffset, Record};
-use crate::group::status::{reads, state};
+use crate::group::status::{state, subscribed_topics};
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
@@ -36,7 +36,7 @@ pub(in crate::group) struct ScanCursor {
 
 /// What a walk is after.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Quest {
+enum ScanKind {
     /// Whatever has expired, groups too.
     Expired,
     /// The commits of topics that are no more, whoever is in the group.
@@ -49,123 +49,123 @@ pub(in crate::group) fn expire<E: Emit>(
     cursor: &mut ScanCursor,
     turn: &mut Turn<'_, E>,
 ) {
-    let place = std::mem::take(cursor);
-    match walk(classic, turn, place, Quest::Expired) {
-        Some(place) => {
-            *cursor = place;
-            turn.go_on(Timer::Expiry);
+    let start = std::mem::take(cursor);
+    match scan(classic, turn, start, ScanKind::Expired) {
+        Some(next) => {
+            *cursor = next;
+            turn.continue_next_turn(Timer::Expiry);
         }
         None => {
             let check = turn.view.settings.offsets_retention_check_interval_ms;
             plant!(turn.fx, "expired-offsets-looked-for-once" => return);
-            turn.set(Timer::Expiry, check);
+            turn.schedule(Timer::Expiry, check);
         }
     }
 }
 
 /// Goes on with the walk that the deletion of a topic has begun.
-pub(in crate::group) fn forget_deleted<E: Emit>(
+pub(in crate::group) fn remove_deleted_topics<E: Emit>(
     classic: &mut ClassicGroups,
     cursor: &mut ScanCursor,
     turn: &mut Turn<'_, E>,
 ) {
-    let place = std::mem::take(cursor);
-    if let Some(place) = walk(classic, turn, place, Quest::Deleted) {
-        *cursor = place;
-        turn.go_on(Timer::Deletion);
+    let start = std::mem::take(cursor);
+    if let Some(next) = scan(classic, turn, start, ScanKind::Deleted) {
+        *cursor = next;
+        turn.continue_next_turn(Timer::Deletion);
     }
 }
 
 /// Goes on from a place for as long as it may; where the next one goes on, if this was not all.
-fn walk<E: Emit>(
+fn scan<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
-    mut place: ScanCursor,
-    quest: Quest,
+    mut cursor: ScanCursor,
+    kind: ScanKind,
 ) -> Option<ScanCursor> {
     turn.decision.atomic = false;
     let mut left = limits::EXPIRY_COMMITS.of(turn.view.switch);
     let mut groups = limits::EXPIRY_GROUPS.of(turn.view.switch);
-    let first = place.group.clone();
+    let first = cursor.group.clone();
     let first = first.as_deref().map_or(Bound::Unbounded, Bound::Included);
     for (group, stored) in turn
         .hard
         .groups()
         .range::<str, _>((first, Bound::Unbounded))
     {
-        if place.group.as_ref() != Some(group) {
-            place = ScanCursor {
+        if cursor.group.as_ref() != Some(group) {
+            cursor = ScanCursor {
                 group: Some(Arc::clone(group)),
                 after: None,
             };
         }
         if left == 0 || groups == 0 {
-            return Some(place);
+            return Some(cursor);
         }
         groups -= 1;
         let Some(state) = state(Some(stored), classic.by_id.get(group)) else {
             continue;
         };
-        let here = Here {
+        let expiry = GroupExpiry {
             group,
             stored,
             state,
-            quest,
-            reads: match quest {
-                Quest::Expired => reads(classic.by_id.get(group), Some(stored)),
-                Quest::Deleted => Reads::Nothing,
+            kind,
+            subscribed_topics: match kind {
+                ScanKind::Expired => subscribed_topics(classic.by_id.get(group), Some(stored)),
+                ScanKind::Deleted => SubscribedTopics::Nothing,
             },
         };
-        let holds = here.forget_commits(turn, &mut place.after, &mut left);
-        if place.after.is_some() {
-            return Some(place);
+        let has_offsets = expiry.delete_offsets(turn, &mut cursor.after, &mut left);
+        if cursor.after.is_some() {
+            return Some(cursor);
         }
-        if quest == Quest::Expired {
-            forget_group(classic, turn, group, stored, state, holds);
+        if kind == ScanKind::Expired {
+            delete_if_unused(classic, turn, group, stored, state, has_offsets);
         }
     }
     None
 }
 
 /// One group on the way.
-struct Here<'a> {
+struct GroupExpiry<'a> {
     group: &'a Arc<str>,
     stored: &'a StoredGroup,
     state: ClassicGroupState,
-    quest: Quest,
-    reads: Reads,
+    kind: ScanKind,
+    subscribed_topics: SubscribedTopics,
 }
 
-impl Here<'_> {
+impl GroupExpiry<'_> {
     /// Goes on in the group behind a commit, which is set where it had to stop. Whether something is there that stays.
-    fn forget_commits<E: Emit>(
+    fn delete_offsets<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
-        place: &mut Option<(Arc<str>, i32)>,
+        cursor: &mut Option<(Arc<str>, i32)>,
         left: &mut usize,
     ) -> bool {
-        let after = place.take();
+        let after = cursor.take();
         let from = after.as_ref().map(|(topic, _)| &**topic);
         let from = from.map_or(Bound::Unbounded, Bound::Included);
         // What is there still where the walk has been, has stayed or is new.
-        let mut holds = after.as_ref().is_some_and(|after| self.has_before(after));
+        let mut has_offsets = after.as_ref().is_some_and(|after| self.has_before(after));
         for (topic, partitions) in self.stored.topics.range::<str, _>((from, Bound::Unbounded)) {
-            let read = self.reads.has(topic);
-            let behind = after.as_ref().filter(|(of, _)| of == topic);
-            let behind = behind.map_or(Bound::Unbounded, |(_, partition)| {
+            let is_subscribed = self.subscribed_topics.contains(topic);
+            let start = after.as_ref().filter(|(of, _)| of == topic);
+            let start = start.map_or(Bound::Unbounded, |(_, partition)| {
                 Bound::Excluded(*partition)
             });
-            for (partition, commit) in partitions.range((behind, Bound::Unbounded)) {
+            for (partition, commit) in partitions.range((start, Bound::Unbounded)) {
                 if *left == 0 {
                     // The one before was the last.
-                    return holds;
+                    return has_offsets;
                 }
                 *left -= 1;
-                *place = Some((Arc::clone(topic), *partition));
-                let goes = self.goes(turn, topic, commit, read)
+                *cursor = Some((Arc::clone(topic), *partition));
+                let should_delete = self.should_delete(turn, topic, commit, is_subscribed)
                     && !turn.hard.has_pending(self.group, topic, *partition);
-                holds |= !goes;
-                if goes {
+                has_offsets |= !should_delete;
+                if should_delete {
                     turn.append(Record::Commit {
                         group: Arc::clone(self.group),
                         topic: Arc::clone(topic),
@@ -175,8 +175,8 @@ impl Here<'_> {
                 }
             }
         }
-        *place = None;
-        holds
+        *cursor = None;
+        has_offsets
     }
 
     fn has_before(&self, after: &(Arc<str>, i32)) -> bool {
@@ -185,36 +185,38 @@ impl Here<'_> {
         first.is_some_and(|(topic, partition)| (topic, partition) <= (&after.0, &after.1))
     }
 
-    fn goes<E: Emit>(
+    fn should_delete<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
         topic: &str,
         commit: &CommittedOffset,
-        read: bool,
+        is_subscribed: bool,
     ) -> bool {
         if !is_current(turn.view, topic, commit) {
             return true;
         }
-        self.quest == Quest::Expired && !read && has_expired(turn, self.state, self.stored, commit)
+        self.kind == ScanKind::Expired
+            && !is_subscribed
+            && has_expired(turn, self.state, self.stored, commit)
     }
 }
 
 /// The group itself goes when nobody is there and nothing is left.
-fn forget_group<E: Emit>(
+fn delete_if_unused<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
     stored: &StoredGroup,
     state: ClassicGroupState,
-    holds: bool,
+    has_offsets: bool,
 ) {
     classic.drop_if_idle(turn, group);
-    let here = classic.by_id.get(group);
-    let expects = here.is_some_and(|it| it.expects_members());
+    let live = classic.by_id.get(group);
+    let expects = live.is_some_and(|it| it.expects_members());
     let open = turn.hard.has_open_transaction(group);
-    let keeps = holds || expects || open || stored.kept.is_some();
+    let is_used = has_offsets || expects || open || stored.modern.is_some();
     // A group that had commits alone goes by a record, too, as when it is deleted.
-    if state == ClassicGroupState::Empty && !keeps {
+    if state == ClassicGroupState::Empty && !is_used {
         sometimes!(turn.fx, "a group expired");
         classic.by_id.remove(group);
         turn.append(Record::Group {
@@ -231,8 +233,8 @@ fn has_expired<E: Emit>(
     commit: &CommittedOffset,
 ) -> bool {
     let metadata = stored.metadata.as_deref();
-    let speaks = metadata.filter(|it| !it.protocol_type.is_empty());
-    let since = match (speaks, state) {
+    let with_protocol = metadata.filter(|it| !it.protocol_type.is_empty());
+    let since = match (with_protocol, state) {
         // Since nobody is there, or since somebody has committed all the same: unlike Apache Kafka, which takes what was committed just now. An
         // old record does not say since when.
         (Some(metadata), ClassicGroupState::Empty) if metadata.since >= 0 => {
@@ -242,7 +244,7 @@ fn has_expired<E: Emit>(
         (Some(metadata), ClassicGroupState::Stable) if &*metadata.protocol_type == CONSUMER => {
             commit.commit_timestamp
         }
-        (Some(_), _) => return false, // X1
+        (Some(_), _) => return false,
     };
     let now = turn.wall();
     match commit.expire_timestamp {

@@ -20,10 +20,10 @@ pub(in crate::group) fn fetch<E: Emit>(
 ) {
     let stored = turn.stored(group);
     plant!(turn.fx, "unstable-offset-shown" => let require_stable = false);
-    let open =
+    let is_unstable =
         |topic: &str, partition| require_stable && turn.hard.has_pending(group, topic, partition);
-    let say = |topic: &str, partition, commit: Option<&CommittedOffset>| {
-        if open(topic, partition) {
+    let result_for = |topic: &str, partition, commit: Option<&CommittedOffset>| {
+        if is_unstable(topic, partition) {
             return (partition, Err(ErrorCode::UnstableOffsetCommit));
         }
         (
@@ -37,29 +37,30 @@ pub(in crate::group) fn fetch<E: Emit>(
                 .and_then(|it| it.commit(&topic, partition))
                 .filter(|commit| is_current(turn.view, &topic, commit))
         };
-        let said = partitions.into_iter();
-        let said = said.map(|partition| say(&topic, partition, commit(partition)));
-        let said: Vec<_> = said.collect();
-        (topic, said)
+        let results = partitions.into_iter();
+        let results = results.map(|partition| result_for(&topic, partition, commit(partition)));
+        let results: Vec<_> = results.collect();
+        (topic, results)
     };
     let all: Vec<FetchedTopic> = match topics {
         Some(topics) => topics.into_iter().map(of_topic).collect(),
-        None => shown(turn.view, stored)
+        None => visible_offsets(turn.view, stored)
             .map(|(topic, commits)| {
-                let said = commits.into_iter();
-                let said = said.map(|(partition, commit)| say(topic, partition, Some(commit)));
-                (Arc::clone(topic), said.collect())
+                let results = commits.into_iter();
+                let results =
+                    results.map(|(partition, commit)| result_for(topic, partition, Some(commit)));
+                (Arc::clone(topic), results.collect())
             })
             .collect(),
     };
-    plant!(turn.fx, "uncommitted-offset-shown" => return turn.answer(ticket, Response::Offsets(all)));
-    turn.answer_of(group, ticket, Response::Offsets(all));
+    plant!(turn.fx, "uncommitted-offset-shown" => return turn.respond(ticket, Response::Offsets(all)));
+    turn.respond_after_group(group, ticket, Response::Offsets(all));
 }
 
 type OfTopic<'a> = (&'a Arc<str>, Vec<(i32, &'a CommittedOffset)>);
 
 /// All commits that are shown.
-fn shown<'a>(
+fn visible_offsets<'a>(
     view: &'a GroupView,
     stored: Option<&'a StoredGroup>,
 ) -> impl Iterator<Item = OfTopic<'a>> + 'a {

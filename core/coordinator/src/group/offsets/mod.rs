@@ -7,5 +7,5 @@ mod fetch;
 
 pub(super) use commit::commit;
 pub(super) use delete::delete;
-pub(super) use expiry::{ScanCursor, expire, forget_deleted};
+pub(super) use expiry::{ScanCursor, expire, remove_deleted_topics};
 pub(super) use fetch::fetch;

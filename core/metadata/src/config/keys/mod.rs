@@ -7,7 +7,7 @@
 //! the default of a topic setting inherits that description. All other settings are reported as
 //! having no effect; `tests/metadata/effective_settings.rs` checks this against the source.
 //!
-//! Q1: the rows of a scope are sorted by name, because lookup is a binary search.
+//! The rows of a scope are sorted by name, because lookup is a binary search.
 
 mod broker;
 mod group;

@@ -13,11 +13,11 @@ pub struct RetainedKey {
 }
 
 /// What a record does to what is kept.
-pub(crate) enum Keeping {
+pub(crate) enum RetainedChange {
     /// It is kept, in place of an older one.
-    Keep(RetainedKey),
+    Put(RetainedKey),
     /// One is forgotten; whether it must be there.
-    Forget(RetainedKey, bool),
+    Remove(RetainedKey, bool),
 }
 
 impl RetainedKey {
@@ -37,7 +37,7 @@ pub(crate) const ACCESS_CONTROL_ENTRY: u16 = 18;
 pub(crate) const ZK_MIGRATION_STATE: u16 = 21;
 
 /// What this record does to what is kept; `None` when it is one that is served.
-pub(crate) fn keeping(record: &MetadataRecord<'_>) -> Option<Keeping> {
+pub(crate) fn retained_change(record: &MetadataRecord<'_>) -> Option<RetainedChange> {
     use MetadataRecord as R;
     let scram = |name: &str, mechanism: i8| {
         let mut of = vec![mechanism as u8];
@@ -46,26 +46,26 @@ pub(crate) fn keeping(record: &MetadataRecord<'_>) -> Option<Keeping> {
     };
     Some(match record {
         R::AccessControlEntry(acl) => {
-            Keeping::Keep(RetainedKey::new(ACCESS_CONTROL_ENTRY, acl.id.0))
+            RetainedChange::Put(RetainedKey::new(ACCESS_CONTROL_ENTRY, acl.id.0))
         }
         R::RemoveAccessControlEntry(acl) => {
-            Keeping::Forget(RetainedKey::new(ACCESS_CONTROL_ENTRY, acl.id.0), true)
+            RetainedChange::Remove(RetainedKey::new(ACCESS_CONTROL_ENTRY, acl.id.0), true)
         }
-        R::UserScramCredential(user) => Keeping::Keep(scram(&user.name, user.mechanism)),
+        R::UserScramCredential(user) => RetainedChange::Put(scram(&user.name, user.mechanism)),
         R::RemoveUserScramCredential(user) => {
-            Keeping::Forget(scram(&user.name, user.mechanism), true)
+            RetainedChange::Remove(scram(&user.name, user.mechanism), true)
         }
-        R::DelegationToken(token) => Keeping::Keep(RetainedKey::new(
+        R::DelegationToken(token) => RetainedChange::Put(RetainedKey::new(
             DELEGATION_TOKEN,
             token.token_id.as_bytes(),
         )),
-        R::RemoveDelegationToken(token) => Keeping::Forget(
+        R::RemoveDelegationToken(token) => RetainedChange::Remove(
             RetainedKey::new(DELEGATION_TOKEN, token.token_id.as_bytes()),
             false,
         ),
-        R::ClientQuota(quota) if quota.remove => Keeping::Forget(quota_key(quota), false),
-        R::ClientQuota(quota) => Keeping::Keep(quota_key(quota)),
-        R::ZkMigrationState(_) => Keeping::Keep(RetainedKey::new(ZK_MIGRATION_STATE, [])),
+        R::ClientQuota(quota) if quota.remove => RetainedChange::Remove(quota_key(quota), false),
+        R::ClientQuota(quota) => RetainedChange::Put(quota_key(quota)),
+        R::ZkMigrationState(_) => RetainedChange::Put(RetainedKey::new(ZK_MIGRATION_STATE, [])),
         _ => return None,
     })
 }

@@ -159,7 +159,7 @@ fn epochs_count_changes_and_elections() {
 }
 
 #[test]
-fn a_change_holds_only_what_changed() {
+fn partition_change_updates_only_the_given_fields() {
     let mut log = Log::default();
     log.take([topic("a", A), partition(A, 0)]);
     let left = PartitionChangeRecord {
@@ -214,14 +214,14 @@ fn new_replicas_keep_the_directories_of_the_old() {
 }
 
 #[test]
-fn what_does_not_fit_is_a_sentence() {
+fn inconsistent_records_return_an_error_message() {
     let mut log = Log::default();
     log.take([topic("a", A), partition(A, 0), registered(1, 0)]);
     let missing = RemoveTopicRecord { topic_id: B };
     let said = log.refuse(MetadataRecord::RemoveTopic(missing));
     assert_eq!(
         said,
-        format!("the metadata record at offset 3 cannot be applied: there is no topic {B}")
+        format!("the metadata record at offset 3 cannot be applied: topic id {B} does not exist")
     );
     log.refuse(topic("a", B));
     log.refuse(topic("b", A));
@@ -254,7 +254,7 @@ fn what_does_not_fit_is_a_sentence() {
 }
 
 #[test]
-fn bytes_that_are_no_record_are_refused() {
+fn undecodable_records_are_rejected() {
     let mut fold = ImageBuilder::new();
     for bytes in [
         &b""[..],
@@ -279,7 +279,7 @@ fn bytes_that_are_no_record_are_refused() {
 }
 
 #[test]
-fn a_transaction_is_seen_whole_or_not_at_all() {
+fn metadata_transaction_is_applied_atomically() {
     let mut log = Log::default();
     log.take([topic("a", A), begin(), topic("b", B), partition(B, 0)]);
     assert!(log.fold.in_transaction());
@@ -296,7 +296,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_topic_takes_its_settings_along() {
+fn topic_deletion_removes_its_configs() {
     let mut log = Log::default();
     log.take([
         topic("a", A),
@@ -327,7 +327,7 @@ fn a_topic_takes_its_settings_along() {
 }
 
 #[test]
-fn names_that_look_alike_are_found() {
+fn colliding_topic_names_are_found() {
     let mut log = Log::default();
     log.take([topic("a.b", A)]);
     assert_eq!(log.image().colliding_topic("a_b"), Some("a.b"));
@@ -340,7 +340,7 @@ fn names_that_look_alike_are_found() {
 }
 
 #[test]
-fn a_snapshot_tells_in_which_epoch_a_broker_has_served() {
+fn snapshot_preserves_the_last_unfenced_broker_epoch() {
     let registered = |broker_epoch| {
         MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: 1,
@@ -394,7 +394,7 @@ fn partitions_of_a_snapshot_may_come_in_any_order() {
 }
 
 #[test]
-fn clearing_the_elr_is_a_change_where_there_was_one() {
+fn clear_elr_changes_only_partitions_with_an_elr() {
     let mut log = Log::default();
     log.take([
         topic("a", A),
@@ -439,7 +439,7 @@ fn producer_ids_are_leased_once() {
 }
 
 #[test]
-fn what_is_not_served_is_kept_as_it_came() {
+fn records_of_unserved_features_are_retained_verbatim() {
     let mut log = Log::default();
     let acl = MetadataRecord::AccessControlEntry(AccessControlEntryRecord {
         id: A,
@@ -491,7 +491,7 @@ fn a_feature_at_level_zero_is_off() {
 }
 
 #[test]
-fn a_delta_tells_what_became_different() {
+fn delta_lists_the_changes() {
     let mut log = Log::default();
     log.take([
         topic("a", A),

@@ -2,8 +2,8 @@
 //! the same image. The work is done in slices, because a large image takes long. Holding the image
 //! meanwhile is cheap, since it shares data with its successors.
 //!
-//! - P1: records are written at the cluster's metadata version: [`crate::levels`].
-//! - P2: they include the retained records of unserved features.
+//! - Records are written at the cluster's metadata version: [`crate::levels`].
+//! - They include the retained records of unserved features.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -17,46 +17,46 @@ use ottla_protocol::messages::{
     RegisterBrokerRecord, TopicRecord,
 };
 
-use crate::kept::{
+use crate::levels::{self, METADATA_VERSION};
+use crate::retained::{
     ACCESS_CONTROL_ENTRY, CLIENT_QUOTA, DELEGATION_TOKEN, SCRAM_CREDENTIAL, ZK_MIGRATION_STATE,
 };
-use crate::levels::{self, METADATA_VERSION};
 use crate::{Image, Partition, Resource, RetainedKey};
 
 /// Parts of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum SnapshotSection {
     Features,
     Nodes,
     Topics,
     Configs,
     ProducerIds,
     /// What is kept of this record's number.
-    Kept(u16),
+    Retained(u16),
 }
 
 /// Kafka's order.
-const ORDER: [Part; 10] = [
-    Part::Features,
-    Part::Nodes,
-    Part::Topics,
-    Part::Configs,
-    Part::Kept(CLIENT_QUOTA),
-    Part::ProducerIds,
-    Part::Kept(ACCESS_CONTROL_ENTRY),
-    Part::Kept(SCRAM_CREDENTIAL),
-    Part::Kept(DELEGATION_TOKEN),
-    Part::Kept(ZK_MIGRATION_STATE),
+const ORDER: [SnapshotSection; 10] = [
+    SnapshotSection::Features,
+    SnapshotSection::Nodes,
+    SnapshotSection::Topics,
+    SnapshotSection::Configs,
+    SnapshotSection::Retained(CLIENT_QUOTA),
+    SnapshotSection::ProducerIds,
+    SnapshotSection::Retained(ACCESS_CONTROL_ENTRY),
+    SnapshotSection::Retained(SCRAM_CREDENTIAL),
+    SnapshotSection::Retained(DELEGATION_TOKEN),
+    SnapshotSection::Retained(ZK_MIGRATION_STATE),
 ];
 
 /// What of the part under way has been printed.
 #[derive(Clone, Debug)]
-enum Done {
+enum SnapshotCursor {
     Nothing,
     /// This topic, and so many of its partitions.
     Topic(Arc<str>, usize),
     Config(Resource),
-    Kept(RetainedKey),
+    Retained(RetainedKey),
 }
 
 /// The values of the records that make an image, on their way.
@@ -64,21 +64,21 @@ enum Done {
 pub struct SnapshotRecords {
     image: Image,
     part: usize,
-    done: Done,
+    cursor: SnapshotCursor,
     switch: Switch,
 }
 
 impl SnapshotRecords {
     /// The next ones: about `most`, or `most_bytes` long. None only at the end.
-    pub fn slice(&mut self, most: usize, most_bytes: usize) -> Vec<Bytes> {
+    pub fn slice(&mut self, max_records: usize, max_bytes: usize) -> Vec<Bytes> {
         let (mut records, mut bytes, mut seen) = (Vec::new(), 0, 0);
         while let Some(part) = ORDER.get(self.part)
-            && records.len() < most
-            && bytes < most_bytes
+            && records.len() < max_records
+            && bytes < max_bytes
         {
             if !self.step(*part, &mut records) {
                 self.part += 1;
-                self.done = Done::Nothing;
+                self.cursor = SnapshotCursor::Nothing;
             }
             bytes += records[seen..].iter().map(Bytes::len).sum::<usize>();
             seen = records.len();
@@ -92,40 +92,43 @@ impl SnapshotRecords {
     }
 
     /// The next few records of a part; whether there were any.
-    fn step(&mut self, part: Part, records: &mut Vec<Bytes>) -> bool {
+    fn step(&mut self, part: SnapshotSection, records: &mut Vec<Bytes>) -> bool {
         match part {
-            Part::Features => {
-                self.image.print_features(records);
+            SnapshotSection::Features => {
+                self.image.push_features(records);
                 false
             }
-            Part::Nodes => {
-                self.image.print_nodes(records);
+            SnapshotSection::Nodes => {
+                self.image.push_nodes(records);
                 false
             }
-            Part::Topics => self.step_topic(records),
-            Part::Configs => self.step_config(records),
-            Part::ProducerIds => {
+            SnapshotSection::Topics => self.step_topic(records),
+            SnapshotSection::Configs => self.step_config(records),
+            SnapshotSection::ProducerIds => {
                 plant!(self.switch, "snapshot-without-producer-ids" => return false);
-                self.image.print_producer_ids(records);
+                self.image.push_producer_ids(records);
                 false
             }
-            Part::Kept(record) => self.step_kept(record, records),
+            SnapshotSection::Retained(record) => self.step_kept(record, records),
         }
     }
 
     /// The next partition of the topic under way, or the next topic.
     fn step_topic(&mut self, records: &mut Vec<Bytes>) -> bool {
         let mut after = Bound::Unbounded;
-        if let Done::Topic(name, printed) = &mut self.done {
-            let topic = self.image.topic_named(name).expect("it is in the image");
-            if let Some((index, partition)) = topic.nth(*printed) {
+        if let SnapshotCursor::Topic(name, written) = &mut self.cursor {
+            let topic = self
+                .image
+                .topic_named(name)
+                .expect("the topic is in the immutable image");
+            if let Some((index, partition)) = topic.nth(*written) {
                 let record = partition.record(topic.id, index);
                 push(
                     records,
                     self.image.level(),
                     MetadataRecord::Partition(record),
                 );
-                *printed += 1;
+                *written += 1;
                 return true;
             }
             after = Bound::Excluded(Arc::clone(name));
@@ -139,39 +142,42 @@ impl SnapshotRecords {
             topic_id: *id,
         };
         push(records, self.image.level(), MetadataRecord::Topic(record));
-        self.done = Done::Topic(Arc::clone(name), 0);
+        self.cursor = SnapshotCursor::Topic(Arc::clone(name), 0);
         true
     }
 
     fn step_config(&mut self, records: &mut Vec<Bytes>) -> bool {
-        let after = match &self.done {
-            Done::Config(resource) => Bound::Excluded(resource.clone()),
+        let after = match &self.cursor {
+            SnapshotCursor::Config(resource) => Bound::Excluded(resource.clone()),
             _ => Bound::Unbounded,
         };
         let mut rest = self.image.configs.range((after, Bound::Unbounded));
         let Some((resource, values)) = rest.next() else {
             return false;
         };
-        print_config(self.image.level(), resource, values, records);
-        self.done = Done::Config(resource.clone());
+        push_config(self.image.level(), resource, values, records);
+        self.cursor = SnapshotCursor::Config(resource.clone());
         true
     }
 
     /// P2.
     fn step_kept(&mut self, record: u16, records: &mut Vec<Bytes>) -> bool {
-        let after = match &self.done {
-            Done::Kept(kept) => Bound::Excluded(kept.clone()),
+        let after = match &self.cursor {
+            SnapshotCursor::Retained(retained) => Bound::Excluded(retained.clone()),
             _ => Bound::Included(RetainedKey {
                 record,
                 of: Vec::new(),
             }),
         };
-        let mut rest = self.image.kept.range((after, Bound::Unbounded));
-        let Some((kept, value)) = rest.next().filter(|(kept, _)| kept.record == record) else {
+        let mut rest = self.image.retained.range((after, Bound::Unbounded));
+        let Some((retained, value)) = rest
+            .next()
+            .filter(|(retained, _)| retained.record == record)
+        else {
             return false;
         };
         records.push(value.clone());
-        self.done = Done::Kept(kept.clone());
+        self.cursor = SnapshotCursor::Retained(retained.clone());
         true
     }
 }
@@ -182,7 +188,7 @@ impl Image {
         SnapshotRecords {
             image: self.clone(),
             part: 0,
-            done: Done::Nothing,
+            cursor: SnapshotCursor::Nothing,
             switch,
         }
     }
@@ -192,7 +198,7 @@ impl Image {
         self.feature(METADATA_VERSION)
     }
 
-    fn print_features(&self, records: &mut Vec<Bytes>) {
+    fn push_features(&self, records: &mut Vec<Bytes>) {
         let first = self
             .features()
             .filter(|(name, _)| *name == METADATA_VERSION);
@@ -209,7 +215,7 @@ impl Image {
         }
     }
 
-    fn print_nodes(&self, records: &mut Vec<Bytes>) {
+    fn push_nodes(&self, records: &mut Vec<Bytes>) {
         for broker in self.brokers() {
             // Of one that has not served since it came back, the records say so as the log does: by its earlier registration.
             let served = RegisterBrokerRecord {
@@ -231,7 +237,7 @@ impl Image {
         }
     }
 
-    fn print_producer_ids(&self, records: &mut Vec<Bytes>) {
+    fn push_producer_ids(&self, records: &mut Vec<Bytes>) {
         if let Some(ids) = self.producer_ids {
             let record = ProducerIdsRecord {
                 broker_id: ids.broker.0,
@@ -243,7 +249,7 @@ impl Image {
     }
 }
 
-fn print_config(
+fn push_config(
     level: i16,
     resource: &Resource,
     values: &BTreeMap<String, String>,

@@ -6,9 +6,9 @@
 //! | closed | → open | error | error | changes the image |
 //! | open | error | → closed, its changes are applied | → closed, its changes are discarded | is held back |
 //!
-//! - O1: the image never contains part of a transaction.
-//! - O2: offsets only increase.
-//! - O3: an inconsistent record leaves the fold unchanged.
+//! - The image never contains part of a transaction.
+//! - Offsets only increase.
+//! - An inconsistent record leaves the fold unchanged.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::messages::MetadataRecord;
@@ -36,18 +36,18 @@ impl ImageBuilder {
         last: Offset,
         epoch: LeaderEpoch,
     ) -> Result<ImageBuilder, ReplayError> {
-        let mut fold = ImageBuilder::new();
+        let mut builder = ImageBuilder::new();
         for (index, value) in values.into_iter().enumerate() {
-            fold.apply(Offset(index as i64), epoch, value.as_ref())?;
+            builder.apply(Offset(index as i64), epoch, value.as_ref())?;
         }
-        fold.finish_snapshot(last, epoch)?;
-        Ok(fold)
+        builder.finish_snapshot(last, epoch)?;
+        Ok(builder)
     }
 
     /// Ends a snapshot, whose records count from 0, and moves to the last entry it covers.
     pub fn finish_snapshot(&mut self, last: Offset, epoch: LeaderEpoch) -> Result<(), ReplayError> {
         if self.open.is_some() {
-            let why = "a snapshot ends within a transaction".to_owned();
+            let why = "the snapshot ends inside a metadata transaction".to_owned();
             return Err(ReplayError { offset: last, why });
         }
         self.image.offset = last;
@@ -72,27 +72,37 @@ impl ImageBuilder {
         epoch: LeaderEpoch,
         value: &[u8],
     ) -> Result<(), ReplayError> {
-        let unfit = |why: String| ReplayError { offset, why };
-        let record = MetadataRecord::decode(value).map_err(|error| unfit(error.to_string()))?;
+        let invalid = |why: String| ReplayError { offset, why };
+        let record = MetadataRecord::decode(value).map_err(|error| invalid(error.to_string()))?;
         let last = self.open.as_ref().unwrap_or(&self.image).offset;
         if offset <= last {
-            return Err(unfit(format!("O2: it comes after offset {last}")));
+            return Err(invalid(format!(
+                "its offset is not above the previous offset, {last}"
+            )));
         }
         match record {
             MetadataRecord::BeginTransaction(_) if self.open.is_some() => {
-                return Err(unfit("a transaction is open already".to_owned()));
+                return Err(invalid(
+                    "BeginTransactionRecord inside an open transaction".to_owned(),
+                ));
             }
             MetadataRecord::BeginTransaction(_) => self.open = Some(self.image.clone()),
             MetadataRecord::EndTransaction(_) => match self.open.take() {
                 Some(image) => self.image = image,
-                None => return Err(unfit("it ends a transaction that never began".to_owned())),
+                None => {
+                    return Err(invalid(
+                        "EndTransactionRecord without an open transaction".to_owned(),
+                    ));
+                }
             },
             MetadataRecord::AbortTransaction(_) => {
                 if self.open.take().is_none() {
-                    return Err(unfit("it aborts a transaction that never began".to_owned()));
+                    return Err(invalid(
+                        "AbortTransactionRecord without an open transaction".to_owned(),
+                    ));
                 }
             }
-            record => self.current().apply(&record, value).map_err(unfit)?,
+            record => self.current().apply(&record, value).map_err(invalid)?,
         }
         self.advance_to(offset, epoch);
         Ok(())
@@ -101,7 +111,10 @@ impl ImageBuilder {
     /// The log went on to `offset` without changing anything: a control batch.
     pub fn advance_to(&mut self, offset: Offset, epoch: LeaderEpoch) {
         let current = self.current();
-        assert!(offset >= current.offset, "O2: {offset} was passed already");
+        assert!(
+            offset >= current.offset,
+            "offset {offset} is below the image's offset"
+        );
         current.offset = offset;
         current.epoch = epoch;
     }
