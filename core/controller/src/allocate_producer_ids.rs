@@ -11,7 +11,7 @@ use crate::membership::registered;
 use crate::view::DecisionContext;
 use crate::{ApiError, limits};
 
-/// The ids that were leased.
+/// Returns the leased ids.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,

@@ -24,7 +24,7 @@ use crate::{ApiError, ConfigAlteration, ConfigChange, limits};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
-/// What became of each, in their order.
+/// Returns the result for each resource, in request order.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -71,8 +71,8 @@ fn alter(
         Scope::Broker => validate_broker(draft.image(), resource, &changed)?,
         _ => validate_resource(draft.image(), ctx, scope, &resource.name, &values)?,
     }
-    let always = scope == Scope::Broker;
-    changed.retain(|(name, value)| always || before.get(*name) != value.as_ref());
+    let writes_unchanged = scope == Scope::Broker;
+    changed.retain(|(name, value)| writes_unchanged || before.get(*name) != value.as_ref());
     let changed = changed.into_iter();
     write(
         draft,
@@ -119,7 +119,7 @@ fn scope(resource: &Resource) -> Result<Scope, ApiError> {
     }
 }
 
-/// The value after a change; `None` when it goes back to its default.
+/// The value after a change; `None` resets it to its default.
 fn changed_value(
     scope: Scope,
     name: &str,
@@ -159,7 +159,7 @@ fn split(list: &str) -> Vec<&str> {
     entries(list).filter(|entry| !entry.is_empty()).collect()
 }
 
-/// Whether a resource may have these values, and is there.
+/// Checks that the resource exists and that its configs are valid.
 fn validate_resource(
     image: &Image,
     ctx: &DecisionContext<'_>,
@@ -195,7 +195,7 @@ fn validate_resource(
     Ok(())
 }
 
-/// Whether these may be changed for a broker, or for all of them, while they run.
+/// Validates dynamic changes for one broker or for the cluster-wide default.
 fn validate_broker(
     image: &Image,
     resource: &Resource,
@@ -204,7 +204,7 @@ fn validate_broker(
     let for_all = resource.name.is_empty();
     let elr = image.feature(ELR_VERSION) > 0;
     for (name, value) in changed {
-        // With an ELR all brokers must mean the same by it.
+        // ELR requires the same minimum ISR on every broker.
         let why = match value {
             _ if !elr || *name != MIN_ISR => None,
             _ if !for_all => {
@@ -226,7 +226,8 @@ fn validate_broker(
     Ok(())
 }
 
-/// Kafka's codes: a broker judges its own configs before the controller does.
+/// Maps to Kafka's error codes. They differ for broker configs, which Kafka validates on the
+/// broker.
 fn config_error(scope: Scope, bad: &BadConfig) -> ApiError {
     let code = match (scope, bad) {
         (Scope::Broker, _)

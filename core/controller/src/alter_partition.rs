@@ -17,7 +17,7 @@ use crate::membership::{is_online, registered, rules};
 use crate::view::DecisionContext;
 use crate::{ApiError, IsrChange, IsrState, internal_topics};
 
-/// What became of each partition.
+/// Returns the result for each partition.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -58,7 +58,8 @@ fn alter(
         record.leader_recovery_state = RecoveryState::Recovered.code();
     }
     if let Some(record) = record {
-        // It ended a move in which the leader was on its way out: that is done, but the ISR is another leader's now.
+        // The change may complete a reassignment that removes the leader. It is applied, but the
+        // ISR then belongs to the new leader.
         let has_new_leader =
             ![broker.0, PartitionChangeRecord::default().leader].contains(&record.leader);
         draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
@@ -81,7 +82,7 @@ fn validate(
     requested: &IsrChange,
     switch: Switch,
 ) -> Result<(), ErrorCode> {
-    // Who knows more than this controller has heard of another one.
+    // A higher epoch means that a newer controller exists.
     if requested.leader_epoch > partition.leader_epoch
         || requested.partition_epoch > partition.partition_epoch
     {

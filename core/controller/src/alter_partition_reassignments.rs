@@ -14,7 +14,7 @@ use crate::reassignment::{Assignment, without};
 use crate::view::DecisionContext;
 use crate::{ApiError, Reassignment};
 
-/// What became of each.
+/// Returns the result for each item of the request.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -68,7 +68,8 @@ fn reassign(
     Ok(())
 }
 
-/// As it was before. When only those who came in are in sync, the first of the others may lack records.
+/// Reverts to the original replicas. If only adding replicas are in sync, this requires an unclean
+/// election.
 fn cancel(
     topic: &Topic,
     index: i32,

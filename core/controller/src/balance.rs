@@ -15,7 +15,7 @@ use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext, Timer};
 use crate::{ElectionType, limits};
 
-/// There is more than one broker, or will be.
+/// Starts the periodic elections, unless they are already running.
 pub(crate) fn begin(
     soft: &mut ControllerSoftState,
     ctx: &DecisionContext<'_>,
@@ -30,7 +30,7 @@ pub(crate) fn begin(
     timers.push(next(ctx, ElectionType::Unclean));
 }
 
-/// It is time to look. What is too much for one batch is done in the next one, at once.
+/// Runs one round of elections. If it reaches its limit, the next round follows immediately.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -61,7 +61,7 @@ fn next(ctx: &DecisionContext<'_>, election: ElectionType) -> (Timer, Option<ott
     (Timer::Elect(election), Some(ctx.now.mono.after_ms(ms)))
 }
 
-/// The partitions that would get another leader.
+/// The partitions whose leader the election would change.
 fn due<'a>(
     image: &'a Image,
     ctx: &'a DecisionContext<'_>,

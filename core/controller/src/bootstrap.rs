@@ -20,7 +20,7 @@ use crate::draft::Draft;
 use crate::features::{ELR_VERSION, unreadable};
 use crate::view::DecisionContext;
 
-/// Whether the cluster was fresh.
+/// Returns whether the cluster is new.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -90,7 +90,7 @@ fn begin(draft: &mut Draft, ctx: &DecisionContext<'_>, first: Vec<MetadataRecord
     }
 }
 
-/// Feature levels and users: nothing else is in what a directory is formatted with. Or a sentence.
+/// Decodes and validates the bootstrap records: only feature levels and SCRAM credentials.
 fn first_records(values: &[Bytes]) -> Result<Vec<MetadataRecord<'_>>, String> {
     let records = values.iter().map(|value| MetadataRecord::decode(value));
     let records: Result<Vec<MetadataRecord<'_>>, _> = records.collect();
@@ -127,7 +127,7 @@ fn feature(name: &str, feature_level: i16) -> MetadataRecord<'_> {
     })
 }
 
-/// The features of a fresh cluster as the values of records, for its `bootstrap.checkpoint`.
+/// Encodes the initial feature levels as the record values of `bootstrap.checkpoint`.
 pub fn feature_values(features: &[(&str, i16)]) -> Vec<Bytes> {
     let builder = ottla_metadata::ImageBuilder::new();
     let mut draft = Draft::new(&builder, Offset(0));

@@ -11,7 +11,7 @@ use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext};
 use crate::{ApiError, Heartbeat, HeartbeatReply};
 
-/// What the broker is now.
+/// Returns the broker's state after the heartbeat.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
@@ -27,7 +27,7 @@ pub(crate) fn decide(
     if broker.fenced {
         should_shut_down = heartbeat.want_shutdown;
         let wants_unfence = !heartbeat.want_fence && !heartbeat.want_shutdown;
-        // One that was about to stop does so; it comes back by registering.
+        // A broker in controlled shutdown must register again to be unfenced.
         if caught_up && wants_unfence && !broker.in_controlled_shutdown {
             unfence(draft, ctx, &broker);
         }
@@ -36,7 +36,8 @@ pub(crate) fn decide(
     } else if heartbeat.want_fence {
         leave(draft, ctx, broker.id, false);
         fence(draft, broker.id, broker.epoch);
-        // Its process may be gone: who waits for it hears of it again, or waits in vain.
+        // The process may be dead, so stopping leaders must not wait for it until it sends another
+        // heartbeat.
         soft.sessions.forget(broker.id);
     }
     let fenced = draft
@@ -50,7 +51,7 @@ pub(crate) fn decide(
     })
 }
 
-/// A session has ended.
+/// Fences a broker whose session has expired.
 pub(crate) fn expire(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
@@ -65,7 +66,8 @@ pub(crate) fn expire(
     }
 }
 
-/// From the first wish on its partitions are handed over; once it leads none and everybody knows, it may stop.
+/// Advances a controlled shutdown, and returns whether the broker may stop. It may once it leads no
+/// partition and all active brokers have applied that change.
 fn shut_down(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
@@ -98,7 +100,7 @@ fn shut_down(
     {
         return false;
     }
-    // When all of them stop, there may be no other controller that lets them go.
+    // If all brokers are stopping, this may be the last controller that can release the others.
     if ctx.is_own(broker.id) && is_cluster_stopping(draft) {
         return false;
     }
@@ -107,7 +109,7 @@ fn shut_down(
     true
 }
 
-/// Whether every broker has stopped or is about to, and not only one is left.
+/// Whether all brokers are in controlled shutdown, and more than one is still running.
 fn is_cluster_stopping(draft: &Draft) -> bool {
     let mut brokers = draft.image().brokers();
     let left = draft.image().brokers().filter(|it| !it.fenced);

@@ -28,16 +28,19 @@ fn check_partition(image: &Image, name: &str, it: &Partition) {
     );
     let apart = it.elr.iter().all(|node| !it.isr.contains(node));
     assert!(apart, "{name} has a replica in both ISR and ELR");
-    // A leader that is about to stop goes on while nobody else has everything.
+    // A leader in controlled shutdown keeps leading while it is the only in-sync replica.
     let leads_on = |node| {
         let broker = image.broker(node);
         it.isr == [node] && it.leader == node && broker.is_some_and(|broker| !broker.fenced)
     };
     let may_lead = |node| is_active(image, node) || leads_on(node);
     let in_sync = it.isr.iter().all(|node| may_lead(*node));
-    // Without ELR the last one stays, for nobody else may lead.
-    let kept = image.feature(ELR_VERSION) == 0 && it.isr.len() == 1 && !it.has_leader();
-    assert!(in_sync || kept, "{name} has a fenced broker in its ISR");
+    // Without ELR the last replica stays in the ISR, because no other may lead.
+    let is_last_replica = image.feature(ELR_VERSION) == 0 && it.isr.len() == 1 && !it.has_leader();
+    assert!(
+        in_sync || is_last_replica,
+        "{name} has a fenced broker in its ISR"
+    );
     if it.has_leader() {
         assert!(
             it.isr.contains(&it.leader),

@@ -21,11 +21,11 @@ use crate::{
     register_broker, register_controller, unregister_broker, update_features,
 };
 
-/// The metadata to the tail of its log, and the decisions about it.
+/// The controller's hard state: the metadata up to the end of the log.
 #[derive(Clone, Debug, Default)]
 pub struct Controller {
     builder: ImageBuilder,
-    /// Where the next append will be.
+    /// The offset of the next append.
     next: Offset,
     replay_error: Option<ReplayError>,
 }
@@ -46,7 +46,7 @@ impl Controller {
         }
     }
 
-    /// The metadata to the tail: not all of it need be committed.
+    /// The metadata at the end of the log, including uncommitted records.
     pub fn image(&self) -> &Image {
         self.builder.image()
     }
@@ -125,7 +125,7 @@ impl Controller {
         }
     }
 
-    /// What administrators change. What they only want validated is decided like the real thing, on a draft that nobody appends.
+    /// Handles an admin request. With `validate_only`, it runs on a draft that is then discarded.
     fn handle_admin(
         &self,
         draft: &mut Draft,
@@ -203,11 +203,12 @@ impl Replicated for Controller {
     type Job = NoJob;
 
     fn begin(&self, now: Now, view: &ControllerView) -> (ControllerSoftState, Deadlines) {
-        // Each leader term draws from a stream of its own: the log has grown since the last one began.
+        // Each leader term gets its own random stream, because the log has grown since the last
+        // one.
         let rng = view.rng.child(self.next.0 as u64);
         let mut sessions = BrokerSessions::default();
         let mut deadlines = Vec::new();
-        // Whoever was here yesterday is taken to be here still, until its session says otherwise.
+        // Unfenced brokers count as alive until their first session with this controller expires.
         for broker in self.image().brokers().filter(|it| !it.fenced) {
             plant!(view.switch, "new-controller-expects-nobody" => break);
             sessions.touch(broker.id, &DecisionContext { now, view }, &mut deadlines);
@@ -234,7 +235,7 @@ impl Replicated for Controller {
         let mut decision = Decision::default();
         let ctx = DecisionContext { now, view };
         let mut draft = Draft::new(&self.builder, self.next);
-        // The first request may end a transaction, or be one.
+        // Bootstrap writes its own transaction records, so it must not be wrapped in a transaction.
         let max = match cause {
             Cause::Request(_, Request::Bootstrap { .. }) => usize::MAX,
             _ => limits::BATCH_BYTES.of(view.switch),

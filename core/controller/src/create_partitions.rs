@@ -1,4 +1,5 @@
-//! Adds partitions to topics, one topic at a time; all that can be done is written in one batch. Partitions are never taken away.
+//! CreatePartitions: adds partitions to topics. Each topic is validated separately, and the valid
+//! changes are written in one batch.
 //!
 //! Existing records stay where they are, although their keys may now map to other partitions.
 
@@ -16,7 +17,7 @@ use crate::soft::ControllerSoftState;
 use crate::view::DecisionContext;
 use crate::{ApiError, NewPartitions, limits};
 
-/// What became of each.
+/// Returns the result for each item of the request.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
@@ -103,7 +104,7 @@ fn add(
     Ok(())
 }
 
-/// By how many partitions a topic is to grow.
+/// The number of partitions to add.
 fn added_count(topic: &Topic, requested: i32) -> Result<usize, ApiError> {
     let name = &topic.name;
     let existing = topic.partitions.len();

@@ -20,10 +20,10 @@ use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
 use crate::{ApiError, CreatedTopic, NewTopic, internal_topics, limits};
 
-/// The log that keeps the metadata; its directory is beside those of the topics.
+/// The name of the metadata log, whose directory is next to those of the topics.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// What became of each.
+/// Returns the result for each item of the request.
 pub(crate) fn decide(
     draft: &mut Draft,
     soft: &mut ControllerSoftState,
@@ -80,7 +80,7 @@ fn create(
         name: topic.name.as_str().into(),
         topic_id: created.id,
     }));
-    // In the order in which the client gave them.
+    // The records follow the order of the request.
     for config in &topic.configs {
         let name = &config.0;
         let value = configs.get(name);
@@ -123,7 +123,7 @@ fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The replicas of each partition.
+/// Chooses or validates the replicas of each partition.
 fn place(
     image: &Image,
     rng: &mut Rng,

@@ -9,7 +9,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use crate::draft::Draft;
 use crate::{ApiError, DeletedTopic};
 
-/// What became of each.
+/// Returns the result for each item of the request.
 pub(crate) fn decide(draft: &mut Draft, topics: Vec<(Option<String>, Uuid)>) -> Vec<DeletedTopic> {
     let mut requested = BTreeSet::new();
     let mut duplicates = BTreeSet::new();

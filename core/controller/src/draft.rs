@@ -1,4 +1,4 @@
-//! Records on their way into a decision, and the image as it will be with them.
+//! Collects the records of a decision, and the image that results from them.
 //!
 //! Every record was applied to the draft's image before it is handed out.
 
@@ -8,7 +8,7 @@ use ottla_metadata::levels::{self, METADATA_VERSION};
 use ottla_metadata::{Image, ImageBuilder};
 use ottla_protocol::messages::{BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
 
-/// What is about to be decided.
+/// The records of a decision in progress.
 pub(crate) struct Draft {
     builder: ImageBuilder,
     first: Offset,
@@ -16,7 +16,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Nothing yet; the first record will be appended at `first`.
+    /// An empty draft whose first record will be appended at `first`.
     pub(crate) fn new(builder: &ImageBuilder, first: Offset) -> Draft {
         Draft {
             builder: builder.clone(),
@@ -25,17 +25,17 @@ impl Draft {
         }
     }
 
-    /// The image with everything that is in the draft.
+    /// The image with the draft's records applied.
     pub(crate) fn image(&self) -> &Image {
         self.builder.image()
     }
 
-    /// Where the first record of this decision will be.
+    /// The offset of the decision's first record.
     pub(crate) fn first_offset(&self) -> Offset {
         self.first
     }
 
-    /// Adds a record, if it says anything at the cluster's level.
+    /// Adds a record, unless the cluster's `metadata.version` can express none of it.
     pub(crate) fn push(&mut self, record: MetadataRecord<'_>) {
         let level = self.image().feature(METADATA_VERSION);
         let Some(value) = levels::value(record, level) else {
@@ -54,7 +54,8 @@ impl Draft {
         self.records
     }
 
-    /// C1: the records, and whether they must be one batch. More than `most` bytes are a transaction instead, if the cluster's level knows of any.
+    /// Returns the records, and whether they must be one batch. More than `max` bytes become a
+    /// metadata transaction instead, if `metadata.version` supports that.
     pub(crate) fn into_append(self, max: usize) -> (Vec<Bytes>, bool) {
         let level = self.image().feature(METADATA_VERSION);
         let size: usize = self.records.iter().map(Bytes::len).sum();

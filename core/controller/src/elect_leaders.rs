@@ -11,7 +11,8 @@ use crate::membership::{is_online, rules};
 use crate::view::DecisionContext;
 use crate::{ApiError, ElectionResult, ElectionType};
 
-/// What became of each partition; of all of them (`None`), only where something was to be done.
+/// Returns the result for each partition. A request for all partitions (`None`) omits those that
+/// need no election.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -38,7 +39,7 @@ pub(crate) fn decide(
     results
 }
 
-/// Another leader for one partition, or why not.
+/// Elects a leader for one partition.
 pub(crate) fn elect(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,

@@ -24,33 +24,34 @@ use ottla_protocol::messages::PartitionChangeRecord;
 use crate::placement::directory;
 use crate::reassignment::Assignment;
 
-/// What holds for the partition.
+/// The settings and conditions under which a partition's leader is elected.
 pub(crate) struct ElectionRules<'a> {
-    /// Nothing is committed with fewer replicas in sync.
+    /// `min.insync.replicas`.
     pub(crate) min_isr: usize,
-    /// Whether the cluster keeps eligible leader replicas.
+    /// Whether ELR is enabled.
     pub(crate) elr: bool,
-    /// Whether a replica that may lack records may lead when no other can.
+    /// Whether an out-of-sync replica may lead when no other can.
     pub(crate) unclean: bool,
     /// Whether a node may lead now.
     pub(crate) may_lead: &'a dyn Fn(NodeId) -> bool,
-    /// It may have lost what it had flushed last.
+    /// A broker that shut down uncleanly, and so may have lost its latest writes.
     pub(crate) stopped_uncleanly: Option<NodeId>,
     /// The brokers and their directories.
     pub(crate) image: &'a Image,
-    /// Which planted mistake is switched on.
+    /// The simulator's planted bug and limits.
     pub(crate) switch: Switch,
 }
 
 impl ElectionRules<'_> {
-    /// Whether a broker is about to stop, and still here.
+    /// Whether a broker is in controlled shutdown and not fenced yet.
     fn is_leaving(&self, node: NodeId) -> bool {
         let broker = self.image.broker(node);
         broker.is_some_and(|it| it.in_controlled_shutdown && !it.fenced)
     }
 }
 
-/// The change that follows from the ISR being `isr` from now on; `None` when nothing changes. It may be what ends a move.
+/// The record that sets the ISR to `isr`, or `None` if nothing changes. It may complete a
+/// reassignment.
 pub(crate) fn change(
     partition: &Partition,
     isr: &[NodeId],
@@ -64,7 +65,7 @@ pub(crate) fn change(
     }
 }
 
-/// The change that follows from other replicas, and this ISR.
+/// The record that sets a new assignment and ISR.
 pub(crate) fn change_to(
     partition: &Partition,
     assignment: Assignment,
@@ -77,7 +78,7 @@ pub(crate) fn change_to(
     }
 }
 
-/// With `None` the replicas stay who they are.
+/// Builds the change record. Without an `assignment`, the replicas stay the same.
 fn assign(
     partition: &Partition,
     assignment: Option<Assignment>,
@@ -132,7 +133,7 @@ fn assign(
     (record != PartitionChangeRecord::default()).then_some(record)
 }
 
-/// Who stays keeps his directory.
+/// The directories of the new assignment. Remaining replicas keep theirs.
 fn directories(partition: &Partition, replicas: &[NodeId], image: &Image) -> Vec<Uuid> {
     let known = |node: &NodeId| {
         let position = partition.replicas.iter().position(|it| it == node)?;
@@ -149,11 +150,11 @@ fn changed(from: &[NodeId], to: &[NodeId]) -> Option<Vec<i32>> {
 
 struct NextState<'a> {
     replicas: &'a [NodeId],
-    /// With fewer of them in sync nothing is committed.
+    /// The effective minimum ISR, capped by the replication factor.
     min_isr: usize,
     isr: Vec<NodeId>,
     leader: NodeId,
-    /// The new leader may lack what was committed: nobody is eligible for having it.
+    /// The new leader may lack committed records, so the ELR must be cleared.
     elected_uncleanly: bool,
     recovery_state: RecoveryState,
 }
@@ -208,7 +209,7 @@ impl NextState<'_> {
         }
     }
 
-    /// Who is not in the ISR, but has everything committed.
+    /// The replicas outside the ISR that still have all committed records.
     fn complete_replicas(&self, partition: &Partition, rules: &ElectionRules<'_>) -> Vec<NodeId> {
         if !rules.elr {
             return Vec::new();
@@ -231,7 +232,7 @@ impl NextState<'_> {
         }
     }
 
-    /// L3: who led last, until somebody leads again.
+    /// The last leader of a leaderless partition.
     fn last_known(&self, partition: &Partition, rules: &ElectionRules<'_>) -> Vec<NodeId> {
         if !rules.elr || self.leader != Partition::NO_LEADER {
             Vec::new()

@@ -4,7 +4,7 @@
 use ottla_metadata::FeatureRange;
 use ottla_metadata::levels::{METADATA_VERSION, READABLE, TRANSACTION_VERSION};
 
-/// With it a partition without ISR is elected among those that are known to have everything.
+/// The feature that enables eligible leader replicas (KIP-966).
 pub(crate) const ELR_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The initial features of a new cluster. The newer group protocols are off until they are served.
@@ -26,7 +26,8 @@ pub const READABLE_FEATURES: &[(&str, i16, i16)] = &[
     (TRANSACTION_VERSION, 0, 2),
 ];
 
-/// Why a broker that reads these cannot have a feature at this level, in a sentence's end. Who names none was registered by an early release.
+/// The end of an error message if `ranges` exclude the level. Early releases registered no ranges,
+/// and pass the check.
 pub(crate) fn unsupported(ranges: &[FeatureRange], name: &str, level: i16) -> Option<String> {
     let range = ranges.iter().find(|range| range.name == name);
     let (low, high) = range.map_or((0, 0), |range| (range.min, range.max));
@@ -39,7 +40,7 @@ pub(crate) fn unsupported(ranges: &[FeatureRange], name: &str, level: i16) -> Op
     })
 }
 
-/// A finalized level of these that cannot be read, in a sentence.
+/// An error message for the first finalized level that this release cannot read.
 pub(crate) fn unreadable<'a>(mut features: impl Iterator<Item = (&'a str, i16)>) -> Option<String> {
     features.find_map(|(name, level)| {
         let range = READABLE_FEATURES.iter().find(|range| range.0 == name);

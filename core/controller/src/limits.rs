@@ -11,7 +11,7 @@ pub const BATCH_BYTES: Limit = Limit::new("bytes of a metadata batch", 4 << 20, 
 /// the decision in one turn.
 pub const PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// Configs that one request may change, for the same reason. Kafka's own bound of records.
+/// Configs that one request may change, for the same reason. This is Kafka's limit on records.
 pub const CONFIGS_PER_REQUEST: usize = 10_000;
 
 /// Automatic leader elections per round, as in Kafka.

@@ -16,7 +16,7 @@ use crate::reassignment::without;
 use crate::soft::ControllerSoftState;
 use crate::view::DecisionContext;
 
-/// The broker of this number, if the request comes from its present life.
+/// The broker's registration, if `epoch` is its current broker epoch.
 pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Broker, ApiError> {
     match image.broker(node) {
         Some(broker) if broker.epoch == epoch => Ok(Broker::clone(broker)),
@@ -34,7 +34,7 @@ pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Brok
     }
 }
 
-/// It is fenced from now on.
+/// Writes the record that fences a broker.
 pub(crate) fn fence(draft: &mut Draft, node: NodeId, epoch: i64) {
     let change = BrokerRegistrationChangeRecord {
         broker_id: node.0,
@@ -45,7 +45,7 @@ pub(crate) fn fence(draft: &mut Draft, node: NodeId, epoch: i64) {
     draft.push(MetadataRecord::BrokerRegistrationChange(change));
 }
 
-/// It is active from now on: what has no leader may have one.
+/// Unfences a broker, and elects leaders for the partitions that have none.
 pub(crate) fn unfence(draft: &mut Draft, ctx: &DecisionContext<'_>, broker: &Broker) {
     let active = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
@@ -77,7 +77,8 @@ pub(crate) fn unfence(draft: &mut Draft, ctx: &DecisionContext<'_>, broker: &Bro
     });
 }
 
-/// It leads nothing and is in no ISR from now on; when it was stopped uncleanly, in no ELR either.
+/// Removes a broker from every leadership and ISR. After an unclean shutdown, also removes it from
+/// every ELR.
 pub(crate) fn leave(draft: &mut Draft, ctx: &DecisionContext<'_>, node: NodeId, uncleanly: bool) {
     let unclean = uncleanly.then_some(node);
     each_partition(draft, ctx, unclean, |partition, rules| {
@@ -100,8 +101,9 @@ pub(crate) fn leave(draft: &mut Draft, ctx: &DecisionContext<'_>, node: NodeId, 
     });
 }
 
-/// It is about to stop: it is in no ISR from now on, and others lead. Where nobody else has everything, but somebody is there who can come to have it, it goes
-/// on leading until then. (Apache Kafka leaves such a partition without a leader until the node is back.)
+/// Moves leadership away from a broker in controlled shutdown, and removes it from every ISR. If it
+/// is the only in-sync replica and a live follower can catch up, it keeps leading until then. Kafka
+/// leaves such a partition offline until the broker returns.
 pub(crate) fn hand_over(
     draft: &mut Draft,
     soft: &ControllerSoftState,
@@ -120,7 +122,7 @@ pub(crate) fn hand_over(
         }
         let others = without(&partition.isr, &[node]);
         let is_awaited = partition.replicas.iter().any(may_catch_up);
-        // While it is there nobody has to lead who lacks records.
+        // No unclean election is needed while the leader can wait for a follower.
         let clean = ElectionRules {
             unclean: rules.unclean && !is_awaited,
             ..*rules
@@ -130,7 +132,7 @@ pub(crate) fn hand_over(
     });
 }
 
-/// What lies in a directory that it has no more, it does not lead and does not keep in sync from now on.
+/// Removes the replicas in a broker's failed directories from leadership and from the ISR.
 pub(crate) fn leave_failed(draft: &mut Draft, ctx: &DecisionContext<'_>, node: NodeId) {
     let image = draft.image().clone();
     each_partition(draft, ctx, None, |partition, rules| {
@@ -143,7 +145,7 @@ pub(crate) fn leave_failed(draft: &mut Draft, ctx: &DecisionContext<'_>, node: N
     });
 }
 
-/// Asks about every partition and writes the changes.
+/// Calls `decide` for every partition, and writes the changes that it returns.
 fn each_partition(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -171,7 +173,7 @@ fn each_partition(
     }
 }
 
-/// What holds for the partitions of a topic.
+/// The election rules of a topic. The caller sets `may_lead`.
 pub(crate) fn rules<'a>(
     image: &'a Image,
     ctx: &DecisionContext<'_>,
@@ -191,16 +193,16 @@ pub(crate) fn rules<'a>(
     }
 }
 
-/// Where a replica is that was never placed.
+/// The directory ids of a replica that was never assigned a directory.
 const NO_DIRECTORY: [Uuid; 2] = [Uuid::ZERO, UNASSIGNED];
 
-/// Whether a broker is active and has the directory in which its replica lies.
+/// Whether a broker is active and its replica is in an online directory.
 pub(crate) fn is_online(image: &Image, partition: &Partition, node: NodeId) -> bool {
     let broker = image.broker(node);
     broker.is_some_and(|broker| broker.is_active() && partition.is_in_online_dir(broker))
 }
 
-/// A replica lies in this directory of the broker: where it was believed lost, it may lead now.
+/// Assigns a replica to a directory. A replica that was considered lost may now be elected.
 pub(crate) fn place(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -239,7 +241,7 @@ pub(crate) fn place(
     }));
 }
 
-/// A replica is gone, or cannot be used: it is neither in sync nor eligible, whatever it had promised, until it was copied again.
+/// Marks a replica as lost. It leaves the ISR and the ELR, and must catch up again.
 pub(crate) fn lose(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -281,7 +283,8 @@ pub(crate) fn lose(
     }
 }
 
-/// The directories of a partition whose replica on a node lies in `dir`; `None` when they say so already, or it has none there.
+/// The partition's directories with the replica on `node` in `dir`. `None` if it is already there
+/// or does not exist.
 fn moved(partition: &Partition, node: NodeId, dir: Uuid) -> Option<Vec<Uuid>> {
     let mut replicas = partition.replicas.iter();
     let position = replicas.position(|replica| *replica == node)?;
@@ -291,7 +294,7 @@ fn moved(partition: &Partition, node: NodeId, dir: Uuid) -> Option<Vec<Uuid>> {
     (recorded != dir).then_some(directories)
 }
 
-/// The directories of a partition that was never placed on a broker which has only one.
+/// The partition's directories with an unassigned replica put in its broker's only directory.
 fn own_directories(partition: &Partition, broker: &Broker) -> Option<Vec<Uuid>> {
     let [only] = broker.dirs.as_slice() else {
         return None;
@@ -299,7 +302,7 @@ fn own_directories(partition: &Partition, broker: &Broker) -> Option<Vec<Uuid>> 
     let mut replicas = partition.replicas.iter();
     let position = replicas.position(|replica| *replica == broker.id)?;
     let recorded = partition.directories.get(position)?;
-    // What lies in another one stays: an empty one would be made of it.
+    // A replica in another directory stays there. Reassigning it would create an empty replica.
     NO_DIRECTORY
         .contains(recorded)
         .then(|| moved(partition, broker.id, *only))?

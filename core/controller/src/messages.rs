@@ -21,79 +21,79 @@ pub enum Request {
         /// unavailable.
         records: Result<Vec<Bytes>, String>,
     },
-    /// This controller is here.
+    /// Registers a controller.
     RegisterController(ControllerNode),
-    /// A broker is here.
+    /// Registers a broker.
     RegisterBroker(Registration),
-    /// A broker is still here, and wants something.
+    /// Extends a broker's session, and may change its state.
     BrokerHeartbeat(Heartbeat),
-    /// Create topics.
+    /// Creates topics.
     CreateTopics {
-        /// Each name once.
+        /// The topics. A name must not occur twice.
         topics: Vec<NewTopic>,
-        /// Validate without applying.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     },
-    /// Delete topics.
+    /// Deletes topics.
     DeleteTopics {
         /// Each topic by name, or by id if it has no name.
         topics: Vec<(Option<String>, Uuid)>,
     },
-    /// Add partitions to topics.
+    /// Adds partitions to topics.
     CreatePartitions {
-        /// Each name once.
+        /// The topics. A name must not occur twice.
         topics: Vec<NewPartitions>,
-        /// Validate without applying.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     },
     /// Changes configs.
     AlterConfigs {
-        /// Each resource once.
+        /// The resources, without duplicates.
         resources: Vec<ConfigAlteration>,
-        /// Validate without applying.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     },
-    /// Raise or lower the levels of features, all of them or none.
+    /// Upgrades or downgrades feature levels atomically.
     UpdateFeatures {
-        /// Each feature once.
+        /// The updates, at most one per feature.
         updates: Vec<FeatureUpdate>,
-        /// The quorum's own level, which no record of the image has.
+        /// The quorum's `kraft.version`, which the image does not contain.
         kraft_version: i16,
         /// The nodes that replicate the metadata log.
         quorum: QuorumMembers,
-        /// Validate without applying.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     },
-    /// Other leaders for these partitions, or for all.
+    /// Elects leaders.
     ElectLeaders {
-        /// Which ones.
+        /// The election type.
         election: ElectionType,
-        /// Topic and index of each.
+        /// The topic and index of each partition; `None` means all.
         partitions: Option<Vec<(String, i32)>>,
     },
-    /// Partitions are to move to other brokers, or back.
+    /// Starts or cancels reassignments.
     AlterPartitionReassignments {
-        /// Which.
+        /// The reassignments.
         partitions: Vec<Reassignment>,
         /// Whether the replication factor may change.
         factor_may_change: bool,
     },
     /// Removes a broker permanently.
     UnregisterBroker(NodeId),
-    /// These log directories of the broker cannot be used any more.
+    /// Reports failed log directories.
     FailDirectories {
         /// The broker.
         broker: NodeId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
-        /// Their ids.
+        /// The directory ids.
         dirs: Vec<Uuid>,
     },
     /// Reports replicas whose log directory differs from the metadata.
     AssignReplicasToDirs {
         /// The broker.
         broker: NodeId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
         /// Topics and partitions, each with its directory.
         partitions: Vec<(Uuid, i32, Uuid)>,
@@ -102,22 +102,22 @@ pub enum Request {
     AlterPartition {
         /// The leader.
         broker: NodeId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
-        /// Each partition once.
+        /// The proposals, at most one per partition.
         partitions: Vec<IsrChange>,
     },
-    /// Lease producer ids to a broker.
+    /// Leases a block of producer ids to a broker.
     AllocateProducerIds {
         /// The broker.
         broker: NodeId,
-        /// Its epoch.
+        /// The broker epoch.
         epoch: i64,
     },
 }
 
 impl Request {
-    /// Whether it comes from an administrator, by way of a broker, and not from a node itself.
+    /// Whether this is an admin request, which a broker forwards for a client.
     pub(crate) fn is_admin(&self) -> bool {
         matches!(
             self,
@@ -141,7 +141,7 @@ impl Request {
         }
     }
 
-    /// Whether it only asks what would happen.
+    /// Whether the request must be validated but not applied.
     pub(crate) fn validate_only(&self) -> bool {
         match self {
             Request::CreateTopics { validate_only, .. }
@@ -162,10 +162,10 @@ pub struct QuorumMembers {
     pub observers: Vec<NodeId>,
 }
 
-/// Which leader an administrator wants.
+/// The type of a leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ElectionType {
-    /// The first of the replicas, when it is in sync.
+    /// Elects the first replica if it is in sync.
     Preferred,
     /// Elects any replica of a leaderless partition. It may be missing records.
     Unclean,
@@ -177,92 +177,92 @@ pub type ElectionResult = (String, i32, Result<(), ApiError>);
 /// A controller response: the variant named after the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// Whether the cluster was fresh.
+    /// Whether the cluster is new.
     Bootstrap(Result<bool, ApiError>),
-    /// Written.
+    /// Whether the request succeeded.
     RegisterController(Result<(), ApiError>),
     /// The broker's epoch.
     RegisterBroker(Result<i64, ApiError>),
     /// The broker's current state.
     BrokerHeartbeat(Result<HeartbeatReply, ApiError>),
-    /// Each name once.
+    /// The result for each distinct topic name.
     CreateTopics(Vec<(String, Result<CreatedTopic, ApiError>)>),
     /// Results in request order.
     DeleteTopics(Vec<DeletedTopic>),
-    /// Each name once.
+    /// The result for each distinct topic name.
     CreatePartitions(Vec<(String, Result<(), ApiError>)>),
     /// Results in request order.
     AlterConfigs(Vec<Result<(), ApiError>>),
-    /// Each partition.
+    /// The result for each partition.
     ElectLeaders(Vec<ElectionResult>),
     /// Results in request order.
     AlterPartitionReassignments(Vec<Result<(), ApiError>>),
     /// The result of the removal.
     UnregisterBroker(Result<(), ApiError>),
-    /// All of them, or none.
+    /// The result of all updates together.
     UpdateFeatures(Result<(), ApiError>),
-    /// Written.
+    /// Whether the request succeeded.
     FailDirectories(Result<(), ApiError>),
-    /// Written.
+    /// Whether the request succeeded.
     AssignReplicasToDirs(Result<(), ApiError>),
     /// Results in request order.
     AlterPartition(Result<Vec<IsrState>, ApiError>),
-    /// The ids that were leased.
+    /// Returns the leased ids.
     AllocateProducerIds(Result<Range<i64>, ApiError>),
     /// The entire request was rejected.
     Refused(ApiError),
 }
 
-/// The ISR that a partition's leader wants.
+/// A leader's proposal for a partition's ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
     /// The topic.
     pub topic_id: Uuid,
-    /// The partition's index in it.
+    /// The partition index.
     pub index: i32,
-    /// In which epoch it leads.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the leader knows.
     pub partition_epoch: i32,
-    /// The members, each with the broker epoch that the leader knows; -1 when it knows none.
+    /// The proposed ISR, with the broker epoch that the leader knows for each member, or -1.
     pub isr: Vec<(NodeId, i64)>,
 }
 
-/// The ISR as it is then.
+/// A partition's state after AlterPartition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrState {
     /// The topic.
     pub topic_id: Uuid,
-    /// The partition's index in it.
+    /// The partition index.
     pub index: i32,
     /// The error, if any. The other fields are then unknown.
     pub error: Option<ErrorCode>,
     /// The leader.
     pub leader: NodeId,
-    /// In which epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The members.
+    /// The ISR.
     pub isr: Vec<NodeId>,
-    /// The count of changes.
+    /// The partition epoch.
     pub partition_epoch: i32,
 }
 
-/// A broker as it registers.
+/// A broker's registration request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
     /// The node.
     pub id: NodeId,
     /// The incarnation id of the process.
     pub incarnation: Uuid,
-    /// Where clients and brokers find it; no controller's listeners.
+    /// The advertised listeners, without controller listeners.
     pub endpoints: Vec<Endpoint>,
     /// The supported features.
     pub features: Vec<FeatureRange>,
-    /// Where it stands.
+    /// The broker's rack.
     pub rack: Option<String>,
-    /// Its log directories.
+    /// The ids of the log directories.
     pub dirs: Vec<Uuid>,
-    /// The epoch under which it was stopped cleanly; -1 when it was not, or is new.
+    /// The broker epoch of the last clean shutdown; -1 for a new broker or an unclean shutdown.
     pub previous_epoch: i64,
 }
 
@@ -271,22 +271,22 @@ pub struct Registration {
 pub struct Heartbeat {
     /// The broker.
     pub broker: NodeId,
-    /// Its epoch.
+    /// The broker epoch.
     pub epoch: i64,
-    /// The last offset of the metadata log that it has applied.
+    /// The last offset of the metadata log that the broker has applied.
     pub metadata_offset: Offset,
-    /// It wants to be fenced.
+    /// Whether the broker asks to be fenced.
     pub want_fence: bool,
-    /// It wants to stop.
+    /// Whether the broker asks for a controlled shutdown.
     pub want_shutdown: bool,
 }
 
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
-    /// It has applied its own registration.
+    /// Whether the broker has applied its own registration.
     pub caught_up: bool,
-    /// It is fenced.
+    /// Whether the broker is fenced.
     pub fenced: bool,
     /// Whether the broker may shut down: it leads nothing, and the other brokers know it.
     pub should_shut_down: bool,
@@ -295,15 +295,15 @@ pub struct HeartbeatReply {
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; -1 is the default, or as many as are assigned.
+    /// The number of partitions; -1 uses the default or the manual assignment.
     pub partitions: i32,
-    /// How many replicas of each; -1 is the default, or as many as are assigned.
+    /// The replication factor; -1 uses the default or the manual assignment.
     pub replication_factor: i16,
-    /// The replicas of each partition, when the client places them itself.
+    /// The manual assignment, by partition index.
     pub assignments: Vec<(i32, Vec<i32>)>,
-    /// Its settings.
+    /// The topic configs.
     pub configs: Vec<(String, Option<String>)>,
 }
 
@@ -319,23 +319,23 @@ impl NewTopic {
     }
 }
 
-/// A topic that is to have more partitions.
+/// A request to add partitions to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPartitions {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many it is to have in all.
+    /// The new total number of partitions.
     pub count: i32,
-    /// The replicas of each new one, when the client places them itself.
+    /// The manual assignment of each new partition, if any.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
-/// Where a partition is to be.
+/// A request to reassign one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassignment {
     /// The topic's name.
     pub topic: String,
-    /// The partition's index in it.
+    /// The partition index.
     pub index: i32,
     /// The target replicas, preferred leader first. `None` cancels the reassignment.
     pub replicas: Option<Vec<i32>>,
@@ -344,57 +344,57 @@ pub struct Reassignment {
 /// The config changes for one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigAlteration {
-    /// Which.
+    /// The resource.
     pub resource: Resource,
     /// Whether unlisted configs revert to their defaults.
     pub replaces: bool,
-    /// By key, each once.
+    /// The changes, at most one per key.
     pub changes: Vec<(String, ConfigChange)>,
 }
 
 /// A change to one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// It has this value.
+    /// Sets the value.
     Set(String),
     /// Resets it to its default.
     Delete,
-    /// Its list has these entries, too.
+    /// Adds entries to a list.
     Append(String),
-    /// Its list has these entries no more.
+    /// Removes entries from a list.
     Subtract(String),
 }
 
-/// A feature that is to have another level.
+/// A request to change a feature level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// Which.
+    /// The feature name.
     pub name: String,
-    /// The level; 0: off.
+    /// The new level; 0 disables the feature.
     pub level: i16,
-    /// Which way it may go.
+    /// The allowed direction.
     pub change: FeatureChange,
 }
 
-/// Which way a feature's level may go.
+/// The direction in which a feature level may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeatureChange {
-    /// Up.
+    /// The level may only increase.
     Upgrade,
-    /// Down, if nothing is lost.
+    /// The level may decrease if no metadata is lost.
     SafeDowngrade,
-    /// Down, whatever is lost.
+    /// The level may decrease even if metadata is lost.
     UnsafeDowngrade,
 }
 
-/// A topic that was created, or would have been.
+/// A topic that was created or validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; zero when it was only validated.
+    /// The topic id; zero with `validate_only`.
     pub id: Uuid,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: i32,
-    /// How many replicas of each.
+    /// The replication factor.
     pub replication_factor: i16,
 }
 

@@ -144,7 +144,8 @@ fn rotated<'a>(brokers: &[&'a Broker], shift: usize) -> impl Iterator<Item = &'a
     tail.iter().chain(head).copied()
 }
 
-/// The client's own placement, judged: partitions from `first` on, of the given replication factor or all of the same.
+/// Validates a manual assignment. The partitions must be consecutive from `first`, and all must
+/// have `factor` replicas, or the same number if it is `None`.
 pub(crate) fn validate_assignments(
     image: &Image,
     first: i32,
@@ -178,7 +179,7 @@ pub(crate) fn validate_assignments(
     Ok(placed.into_values().collect())
 }
 
-/// The replicas that a client wants for one partition.
+/// Validates the manually assigned replicas of one partition.
 pub(crate) fn validate_replicas(
     image: &Image,
     replicas: &[i32],
@@ -215,7 +216,8 @@ pub(crate) fn is_active(image: &Image, node: NodeId) -> bool {
     image.broker(node).is_some_and(|broker| broker.is_active())
 }
 
-/// The directory in which a broker keeps a new replica: its only one, or one that it chooses and tells later.
+/// The directory of a new replica. A broker with multiple directories chooses one and reports it
+/// later.
 pub(crate) fn directory(image: &Image, node: NodeId) -> Uuid {
     match image.broker(node).map(|broker| broker.dirs.as_slice()) {
         Some([only]) => *only,
@@ -223,7 +225,7 @@ pub(crate) fn directory(image: &Image, node: NodeId) -> Uuid {
     }
 }
 
-/// A partition that begins with these replicas, the preferred leader first.
+/// The record of a new partition. `replicas` starts with the preferred leader.
 pub(crate) fn new_partition(
     image: &Image,
     topic_id: Uuid,
@@ -251,5 +253,5 @@ pub(crate) fn new_partition(
     }
 }
 
-/// Not placed yet.
+/// The directory id of a replica whose broker has yet to choose one.
 pub(crate) const UNASSIGNED: Uuid = Uuid::ONE;

@@ -15,19 +15,19 @@
 use ottla_machine::NodeId;
 use ottla_metadata::Partition;
 
-/// The brokers that are to keep a partition.
+/// The replicas of a partition, including any reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Assignment {
-    /// All of them, the preferred leader first; who is on his way out is last.
+    /// All replicas, with the preferred leader first and the removing replicas last.
     pub(crate) replicas: Vec<NodeId>,
-    /// Those on their way in.
+    /// The replicas that are being added.
     pub(crate) adding: Vec<NodeId>,
-    /// Those on their way out.
+    /// The replicas that are being removed.
     pub(crate) removing: Vec<NodeId>,
 }
 
 impl Assignment {
-    /// As it is.
+    /// The partition's current assignment.
     pub(crate) fn of(partition: &Partition) -> Assignment {
         Assignment {
             replicas: partition.replicas.clone(),
@@ -36,7 +36,7 @@ impl Assignment {
         }
     }
 
-    /// On the way to these replicas. Who is on his way in already is so still.
+    /// The assignment that moves the partition to `target`. A replica that is being added stays so.
     pub(crate) fn towards(partition: &Partition, target: &[NodeId]) -> Assignment {
         let settled = without(&partition.replicas, &partition.adding);
         let (mut adding, mut removing) = (
@@ -52,7 +52,7 @@ impl Assignment {
         }
     }
 
-    /// As it was before it moved.
+    /// The assignment from before the reassignment.
     pub(crate) fn reverted(partition: &Partition) -> Assignment {
         Assignment {
             replicas: without(&partition.replicas, &partition.adding),
@@ -61,12 +61,12 @@ impl Assignment {
         }
     }
 
-    /// Whether it moves.
+    /// Whether a reassignment is in progress.
     pub(crate) fn is_reassigning(&self) -> bool {
         !(self.adding.is_empty() && self.removing.is_empty())
     }
 
-    /// At rest, with what is left of the ISR, if that has all it must have.
+    /// The final assignment and its ISR, if `isr` allows the reassignment to complete.
     pub(crate) fn completed(
         &self,
         isr: &[NodeId],
@@ -91,7 +91,7 @@ impl Assignment {
     }
 }
 
-/// The first without the others.
+/// The elements of `nodes` that are not in `others`.
 pub(crate) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
     let left = nodes.iter().filter(|node| !others.contains(node));
     left.copied().collect()
@@ -105,7 +105,7 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// The replicas that are left when this ISR ends the move.
+    /// The final replicas, if this ISR completes the reassignment.
     fn ends(from: &[i32], to: &[i32], isr: &[i32], min_isr: usize) -> Option<Vec<NodeId>> {
         let partition = Partition {
             replicas: nodes(from),
@@ -133,9 +133,13 @@ mod tests {
             ends(&[1, 2, 3], &[1, 2], &[1, 2, 3], 2),
             Some(nodes(&[1, 2]))
         );
-        // Two copies go and one comes: all who stay must be in sync.
+        // The replication factor decreases, so all remaining replicas must be in sync.
         assert_eq!(ends(&[1, 2, 3], &[3, 4], &[1, 2, 4], 1), None);
-        assert_eq!(ends(&[1, 2], &[2, 1], &[1, 2], 1), None, "nobody moves");
+        assert_eq!(
+            ends(&[1, 2], &[2, 1], &[1, 2], 1),
+            None,
+            "only the order changes"
+        );
         assert_eq!(ends(&[1], &[2], &[1], 1), None);
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn decide(
     let is_new = draft.image().broker(broker.id).is_none();
     if let Some(old) = draft.image().broker(broker.id).cloned() {
         if old.incarnation == broker.incarnation {
-            // Its answer was lost: it is registered already.
+            // This is a retry after a lost response.
             soft.sessions.touch(broker.id, ctx, timers);
             return Ok(old.epoch);
         }
@@ -94,7 +94,8 @@ fn check_dirs(draft: &Draft, broker: &Registration) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// One of an older release would end at the first record that it cannot read.
+/// Rejects a broker that does not support the finalized levels. It would exit at the first record
+/// that it cannot read.
 fn check_features(draft: &Draft, broker: &Registration) -> Result<(), ApiError> {
     let mut features = draft.image().features();
     let found = features.find_map(|(name, level)| {
@@ -107,7 +108,7 @@ fn check_features(draft: &Draft, broker: &Registration) -> Result<(), ApiError> 
     found.map_or(Ok(()), |why| Err((ErrorCode::UnsupportedVersion, why)))
 }
 
-/// Ends the registration of an earlier life.
+/// Fences the previous incarnation of a broker.
 fn retire(
     draft: &mut Draft,
     soft: &ControllerSoftState,
@@ -115,8 +116,9 @@ fn retire(
     old: &Broker,
     new: &Registration,
 ) -> Result<(), ApiError> {
-    // Kafka waits until the earlier life's session ends (9 s). But a broker locks its directories: who has one of the earlier life's has outlived it,
-    // and only another machine that was given the same number has to wait.
+    // Kafka waits for the old session to expire (9 s). But a broker locks its directories, so a
+    // process that holds one proves that the old incarnation is dead. Only another machine with the
+    // same id has to wait.
     let outlives = ctx.is_own(old.id) || new.dirs.iter().any(|dir| old.dirs.contains(dir));
     if old.is_active() && soft.sessions.has(old.id) && !outlives {
         let why = format!(

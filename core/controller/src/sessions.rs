@@ -8,7 +8,7 @@ use ottla_machine::{NodeId, Offset};
 
 use crate::view::{Deadlines, DecisionContext, Timer};
 
-/// Contacts by broker.
+/// The sessions of live brokers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BrokerSessions {
     sessions: BTreeMap<NodeId, BrokerSession>,
@@ -16,14 +16,14 @@ pub(crate) struct BrokerSessions {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct BrokerSession {
-    /// How far it has applied the metadata.
+    /// The last metadata offset that the broker has applied.
     metadata_offset: Option<Offset>,
-    /// Until where everybody must have applied it before this broker may stop.
+    /// The offset that all active brokers must apply before this broker may shut down.
     leaves_at: Option<Offset>,
 }
 
 impl BrokerSessions {
-    /// It was heard of, or is taken to have been.
+    /// Starts or extends a broker's session.
     pub(crate) fn touch(
         &mut self,
         node: NodeId,
@@ -38,34 +38,34 @@ impl BrokerSessions {
         }
     }
 
-    /// It has applied the metadata to here.
+    /// Records the metadata offset that a broker has applied.
     pub(crate) fn applied(&mut self, node: NodeId, to: Offset) {
         self.sessions.entry(node).or_default().metadata_offset = Some(to);
     }
 
-    /// It is not expected to be heard of.
+    /// Ends a broker's session.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.sessions.remove(&node);
     }
 
-    /// Whether it is expected to be heard of.
+    /// Whether a broker has a session.
     pub(crate) fn has(&self, node: NodeId) -> bool {
         self.sessions.contains_key(&node)
     }
 
-    /// It wants to stop, and may once everybody has applied `to`.
+    /// Allows a broker to shut down once all active brokers have applied `to`.
     pub(crate) fn leaves(&mut self, node: NodeId, to: Offset) {
         self.sessions.entry(node).or_default().leaves_at = Some(to);
     }
 
-    /// What everybody must have applied before it may stop. After a change of the controller nobody remembers, so all
-    /// that is `known` now counts, and is remembered.
+    /// The offset that all active brokers must apply before `node` may shut down. A new controller
+    /// has none recorded, so it records `known`.
     pub(crate) fn leaves_at(&mut self, node: NodeId, known: Offset) -> Offset {
         let session = self.sessions.entry(node).or_default();
         *session.leaves_at.get_or_insert(known)
     }
 
-    /// Whether all of these have applied the metadata to `to`.
+    /// Whether all of `nodes` have applied the metadata up to `to`.
     pub(crate) fn have_applied(&self, nodes: impl IntoIterator<Item = NodeId>, to: Offset) -> bool {
         nodes.into_iter().all(|node| {
             let session = self.sessions.get(&node);

@@ -9,6 +9,6 @@ use crate::sessions::BrokerSessions;
 pub struct ControllerSoftState {
     pub(crate) rng: Rng,
     pub(crate) sessions: BrokerSessions,
-    /// Leaders are looked after from time to time.
+    /// Whether the periodic leader elections have started.
     pub(crate) balances_leaders: bool,
 }

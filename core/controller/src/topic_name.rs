@@ -2,7 +2,7 @@
 
 use crate::limits;
 
-/// Why a topic may not be called so.
+/// Validates a topic name, or returns an error message.
 pub fn check_topic_name(name: &str) -> Result<(), String> {
     let known = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'.' | b'_' | b'-');
     if name.is_empty() {

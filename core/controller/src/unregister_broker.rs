@@ -21,7 +21,7 @@ pub(crate) fn decide(
         let why = format!("Broker ID {node} is not currently registered");
         return Err((ErrorCode::BrokerIdNotRegistered, why));
     };
-    // Whoever comes back under its number need not have what it had.
+    // A broker that reuses the id may not have the data, so this counts as an unclean shutdown.
     leave(draft, ctx, node, true);
     draft.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
         broker_id: node.0,

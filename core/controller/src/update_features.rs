@@ -14,19 +14,19 @@ use crate::features::{ELR_VERSION, READABLE_FEATURES, unsupported};
 use crate::view::DecisionContext;
 use crate::{ApiError, FeatureChange, FeatureUpdate, QuorumMembers};
 
-/// The quorum's own: its level lies in the log's control records, where the quorum writes it once this has been judged.
+/// The controller only validates this feature. The quorum writes its level as a control record.
 const KRAFT_VERSION: &str = "kraft.version";
 
-/// The levels of metadata.version since which records say more.
+/// The levels of `metadata.version` at which the record formats changed.
 const FORMAT_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// The levels of metadata.version without which these features cannot be raised.
+/// The `metadata.version` that each of these features requires.
 const REQUIRED_METADATA_VERSIONS: [(&str, i16); 2] = [(ELR_VERSION, 23), (KRAFT_VERSION, 21)];
 
 /// The level of metadata.version from which Kafka's controllers register.
 const CONTROLLER_REGISTRATION: i16 = 15;
 
-/// Updates all of them, or none.
+/// Applies all updates, or none.
 pub(crate) fn decide(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -59,7 +59,7 @@ pub(crate) fn decide(
     Ok(())
 }
 
-/// Or why not, in a sentence.
+/// Validates one update, or returns an error message.
 fn validate_update(
     draft: &Draft,
     ctx: &DecisionContext<'_>,
@@ -95,7 +95,7 @@ fn validate_update(
         }
         Some(_) => {}
     }
-    // The quorum's own is for the voters to know.
+    // Only the voters must support `kraft.version`.
     for broker in draft.image().brokers().filter(|_| name != KRAFT_VERSION) {
         if let Some(why) = unsupported(&broker.features, name, level) {
             return invalid(format!("Broker {} {why}", broker.id));
@@ -184,7 +184,8 @@ fn lower_metadata_version(from: i16, to: i16, change: FeatureChange) -> Result<(
     ))
 }
 
-/// What one broker has set of it is gone, and all have one that does not depend on their files.
+/// Removes per-broker values of `min.insync.replicas`, and sets a cluster-wide one if there is
+/// none.
 fn agree_on_min_isr(draft: &mut Draft, ctx: &DecisionContext<'_>) {
     let name = "min.insync.replicas";
     let image = draft.image().clone();

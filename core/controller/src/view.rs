@@ -10,16 +10,16 @@ use crate::ElectionType;
 /// The external inputs of controller decisions.
 #[derive(Clone, Debug)]
 pub struct ControllerView {
-    /// The node it runs on.
+    /// The controller's node id.
     pub node: NodeId,
     /// Whether the node is also a broker in the same process. That broker is alive while the
     /// controller is, and its earlier incarnation cannot be, because the directory is locked.
     pub with_broker: bool,
     /// The node's settings.
     pub statics: Arc<StaticConfig>,
-    /// Where ids and places are drawn from.
+    /// Generates topic ids and replica placements.
     pub rng: Rng,
-    /// Which planted mistake is switched on.
+    /// The simulator's planted bug and limits.
     pub switch: Switch,
 }
 
@@ -28,14 +28,14 @@ pub struct ControllerView {
 pub enum Timer {
     /// A broker's session has expired.
     Session(NodeId),
-    /// Partitions may want other leaders.
+    /// The next round of automatic elections.
     Elect(ElectionType),
 }
 
 /// Deadlines to set or cancel.
 pub(crate) type Deadlines = Vec<(Timer, Option<Time>)>;
 
-/// When and where something is decided.
+/// The time and the external inputs of one decision.
 pub(crate) struct DecisionContext<'a> {
     pub(crate) now: Now,
     pub(crate) view: &'a ControllerView,

@@ -19,7 +19,8 @@ use crate::retained::{RetainedChange, retained_change};
 use crate::{Broker, ControllerNode, Image, Partition, Resource, Topic};
 
 impl Image {
-    /// Applies one record; `value` is the record as it stands in the log. Frames of transactions are [`crate::ImageBuilder`]'s.
+    /// Applies one record, whose encoded form is `value`. [`crate::ImageBuilder`] handles
+    /// transaction boundaries.
     pub(crate) fn apply(
         &mut self,
         record: &MetadataRecord<'_>,
@@ -173,7 +174,7 @@ impl Image {
         {
             self.collision_keys.remove_mut(&collision_key);
         }
-        // Its settings go with it; no record says so.
+        // Deleting a topic implicitly deletes its configs.
         self.configs.remove_mut(&Resource::topic(&topic.name));
         Ok(())
     }
@@ -197,11 +198,11 @@ impl Image {
         let Some(partition) = topic.partition_mut(index) else {
             return Err(format!("topic {} has no partition {index}", topic.name));
         };
-        // Where no other image shares it, it is changed where it lies.
+        // The partition is changed in place unless another image shares it.
         Arc::make_mut(partition).change(record)
     }
 
-    /// No name means all topics. One that is not there has nothing to clear.
+    /// An empty name means all topics. An unknown topic is ignored.
     fn clear_elr(&mut self, name: &str) -> Result<(), String> {
         let topics: Vec<Arc<Topic>> = match name {
             "" => self.topics().cloned().collect(),

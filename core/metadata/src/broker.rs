@@ -8,7 +8,7 @@ use ottla_protocol::messages::{
     BrokerRegistrationChangeRecord, RegisterBrokerRecord, RegisterControllerRecord,
 };
 
-/// Where a node listens.
+/// A listener of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// The listener's name.
@@ -21,14 +21,14 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
-/// Which levels of a feature a node can do.
+/// The levels of a feature that a node supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureRange {
     /// The feature.
     pub name: String,
     /// The lowest level.
     pub min: i16,
-    /// The highest.
+    /// The highest level.
     pub max: i16,
 }
 
@@ -37,35 +37,35 @@ pub struct FeatureRange {
 pub struct Broker {
     /// The node.
     pub id: NodeId,
-    /// The offset at which it registered: its epoch.
+    /// The broker epoch: the offset of the registration.
     pub epoch: i64,
-    /// The last epoch in which it was unfenced: all that it has promised it had promised by then.
+    /// The last broker epoch in which the broker was unfenced. It has acknowledged nothing since.
     pub served_epoch: i64,
     /// The incarnation id of the process.
     pub incarnation: Uuid,
-    /// Where clients and brokers find it.
+    /// The advertised listeners.
     pub endpoints: Vec<Endpoint>,
     /// The supported features.
     pub features: Vec<FeatureRange>,
-    /// Where it stands.
+    /// The broker's rack.
     pub rack: Option<String>,
-    /// It may lead nothing and be in no ISR.
+    /// Whether the broker is fenced, which excludes it from leadership and from every ISR.
     pub fenced: bool,
-    /// It is about to leave.
+    /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: bool,
-    /// Its log directories.
+    /// The ids of the online log directories.
     pub dirs: Vec<Uuid>,
-    /// Those that get no new partitions.
+    /// The directories that get no new partitions.
     pub cordoned_dirs: Vec<Uuid>,
 }
 
 impl Broker {
-    /// Whether it may lead and be in sync.
+    /// Whether the broker may lead partitions and join an ISR.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// `before`: what was registered under its number.
+    /// `before` is the previous registration with the same broker id.
     pub(crate) fn new(record: &RegisterBrokerRecord<'_>, before: Option<&Broker>) -> Broker {
         let endpoint = |endpoint: &BrokerEndpoint<'_>| Endpoint {
             name: endpoint.name.clone().into_owned(),
@@ -158,7 +158,7 @@ pub struct ControllerNode {
     pub id: NodeId,
     /// The incarnation id of the process.
     pub incarnation: Uuid,
-    /// Where it listens.
+    /// The controller's listeners.
     pub endpoints: Vec<Endpoint>,
     /// The supported features.
     pub features: Vec<FeatureRange>,

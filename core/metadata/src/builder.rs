@@ -8,23 +8,23 @@
 //!
 //! - The image never contains part of a transaction.
 //! - Offsets only increase.
-//! - An inconsistent record leaves the fold unchanged.
+//! - An inconsistent record leaves the builder unchanged.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::messages::MetadataRecord;
 
 use crate::{Image, ReplayError};
 
-/// An image on its way through the log.
+/// Builds an [`Image`] by applying records in log order.
 #[derive(Clone, Debug, Default)]
 pub struct ImageBuilder {
     image: Image,
-    /// The image and the changes of the transaction that is open.
+    /// The image including the changes of the open transaction.
     open: Option<Image>,
 }
 
 impl ImageBuilder {
-    /// Nothing folded yet.
+    /// A builder for an empty log.
     pub fn new() -> ImageBuilder {
         ImageBuilder::default()
     }
@@ -65,7 +65,7 @@ impl ImageBuilder {
         self.open.is_some()
     }
 
-    /// Takes a record in, as its value stands in the log.
+    /// Applies one encoded record.
     pub fn apply(
         &mut self,
         offset: Offset,
@@ -108,7 +108,7 @@ impl ImageBuilder {
         Ok(())
     }
 
-    /// The log went on to `offset` without changing anything: a control batch.
+    /// Advances to `offset` without changing the metadata, as for a control batch.
     pub fn advance_to(&mut self, offset: Offset, epoch: LeaderEpoch) {
         let current = self.current();
         assert!(

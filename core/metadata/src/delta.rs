@@ -10,13 +10,13 @@ use crate::{Image, Resource, Topic};
 /// A change to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicChange {
-    /// It is new.
+    /// The topic was created.
     Created(Arc<Topic>),
-    /// Some of its partitions are new or other ones.
+    /// Partitions were added or changed.
     Changed {
-        /// As it was.
+        /// The topic before the change.
         from: Arc<Topic>,
-        /// As it is.
+        /// The topic after the change.
         to: Arc<Topic>,
     },
     /// The topic was deleted. A recreated topic of the same name is a different topic.
@@ -30,9 +30,9 @@ pub struct Delta {
     pub topics: Vec<TopicChange>,
     /// The resources whose configs changed.
     pub configs: Vec<Resource>,
-    /// Brokers that registered, changed or went.
+    /// The brokers that were registered, changed or unregistered.
     pub brokers: Vec<NodeId>,
-    /// Whether a feature's level is another one.
+    /// Whether any feature level changed.
     pub features: bool,
 }
 
@@ -73,7 +73,7 @@ impl Delta {
     }
 }
 
-/// Walks two maps side by side and shows what only one has, or both have differently.
+/// Merges two sorted maps, and calls `show` for each key whose value differs or is missing in one.
 fn differences<'a, K: Ord + 'a, V: PartialEq + 'a>(
     old: impl Iterator<Item = (&'a K, &'a Arc<V>)>,
     new: impl Iterator<Item = (&'a K, &'a Arc<V>)>,

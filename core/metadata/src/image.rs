@@ -1,5 +1,5 @@
-//! The cluster's metadata as of one record of the metadata log. [`crate::ImageBuilder`] builds it. It is
-//! immutable, and clones share all data.
+//! The cluster's metadata as of one record of the metadata log. [`crate::ImageBuilder`] builds it.
+//! It is immutable, and clones share all data.
 //!
 //! - Every topic can be found by id and by name, and these indexes contain nothing else.
 
@@ -22,7 +22,7 @@ pub(crate) type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
 pub mod resource_type {
     /// A topic, by its name.
     pub const TOPIC: i8 = 2;
-    /// A broker, by its number as text; the empty name is the default of all.
+    /// A broker, by its id. The empty name means the cluster-wide default.
     pub const BROKER: i8 = 4;
     /// The loggers of a broker.
     pub const BROKER_LOGGER: i8 = 8;
@@ -35,9 +35,9 @@ pub mod resource_type {
 /// A config resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Resource {
-    /// One of [`resource_type`]; others are kept.
+    /// One of [`resource_type`]. Unknown types are retained.
     pub kind: i8,
-    /// Which.
+    /// The resource name.
     pub name: String,
 }
 
@@ -58,7 +58,7 @@ impl Resource {
         }
     }
 
-    /// The default of all brokers.
+    /// The cluster-wide default for brokers.
     pub fn cluster() -> Resource {
         Resource {
             kind: resource_type::BROKER,
@@ -71,7 +71,7 @@ impl Resource {
 /// not be used further.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayError {
-    /// Where it is.
+    /// The offset of the record.
     pub offset: Offset,
     /// The error message.
     pub why: String,
@@ -101,7 +101,7 @@ pub struct Image {
     pub(crate) controllers: Map<NodeId, Arc<ControllerNode>>,
     pub(crate) topics: Map<Uuid, Arc<Topic>>,
     pub(crate) names: Map<Arc<str>, Uuid>,
-    /// Names with `.` or `_`, by what they look like where both are the same (metrics).
+    /// Topic names that contain `.` or `_`, by their collision key.
     pub(crate) collision_keys: Map<String, Arc<str>>,
     pub(crate) configs: Map<Resource, Arc<BTreeMap<String, String>>>,
     pub(crate) producer_ids: Option<ProducerIds>,
@@ -135,7 +135,7 @@ impl Default for Image {
 }
 
 impl Image {
-    /// Nothing yet.
+    /// An empty image.
     pub fn new() -> Image {
         Image::default()
     }
@@ -152,7 +152,7 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// The registered brokers, by number.
+    /// The registered brokers, by id.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.brokers.values()
     }
@@ -162,7 +162,7 @@ impl Image {
         self.brokers.get(&node)
     }
 
-    /// The registered controllers, by number.
+    /// The registered controllers, by id.
     pub fn controllers(&self) -> impl Iterator<Item = &Arc<ControllerNode>> {
         self.controllers.values()
     }
@@ -204,7 +204,7 @@ impl Image {
         self.configs.get(resource).map(|values| &**values)
     }
 
-    /// Everything that is configured.
+    /// All resources that have configs.
     pub fn configs(&self) -> impl Iterator<Item = (&Resource, &BTreeMap<String, String>)> {
         self.configs
             .iter()
@@ -231,19 +231,19 @@ impl Image {
         self.producer_ids.map_or(0, |ids| ids.next)
     }
 
-    /// Records that are kept without being served, as they came.
+    /// The encoded records of features that Ottla does not serve.
     pub fn retained(&self) -> impl Iterator<Item = (&RetainedKey, &Bytes)> {
         self.retained.iter()
     }
 
-    /// How many ACLs are among them: a cluster that has any was meant to be protected.
+    /// The number of retained ACLs. A cluster that has any expects authorization.
     pub fn acls(&self) -> usize {
         self.retained()
             .filter(|(retained, _)| retained.record == ACCESS_CONTROL_ENTRY)
             .count()
     }
 
-    /// The invariants of the replicated metadata. Kafka's own directories keep them too.
+    /// Asserts the image's invariants, which Kafka's metadata also satisfies.
     pub fn check(&self) {
         assert_eq!(
             self.topics.size(),
@@ -261,7 +261,7 @@ impl Image {
     }
 }
 
-/// What a name looks like where `.` and `_` are the same; `None` when it has neither.
+/// The name as it appears in Kafka's metrics; `None` if it has no `.` or `_`.
 pub(crate) fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }
@@ -277,7 +277,7 @@ impl fmt::Debug for Image {
     }
 }
 
-/// Two images are equal when they say the same of the cluster, whatever offsets they say it at.
+/// Compares the metadata, ignoring the offset and the epoch.
 impl PartialEq for Image {
     fn eq(&self, other: &Image) -> bool {
         self.features == other.features

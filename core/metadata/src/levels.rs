@@ -8,7 +8,7 @@ use ottla_protocol::messages::{
     BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
 
-/// The feature that is the level.
+/// The feature that selects the record formats.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The feature for the transaction protocol: 1 has flexible records, 2 an epoch per transaction
 /// (KIP-890).

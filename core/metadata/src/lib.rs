@@ -1,7 +1,8 @@
 //! Cluster metadata: the state built from the records of `__cluster_metadata`.
 //!
-//! A [`ImageBuilder`] applies records in log order and produces an immutable [`Image`] that is cheap to
-//! clone. A [`Delta`] is the difference between two images. [`config`] defines Kafka's configs.
+//! An [`ImageBuilder`] applies records in log order and produces an immutable [`Image`] that is
+//! cheap to clone. A [`Delta`] is the difference between two images. [`config`] defines Kafka's
+//! configs.
 #![forbid(unsafe_code)]
 
 pub mod config;

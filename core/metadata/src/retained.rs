@@ -8,15 +8,15 @@ use ottla_protocol::messages::{ClientQuotaRecord, MetadataRecord};
 pub struct RetainedKey {
     /// 10 delegation token, 11 SCRAM credential, 14 client quota, 18 ACL, 21 ZooKeeper migration.
     pub record: u16,
-    /// Its identity among those.
+    /// The subject, such as an ACL id or a user name.
     pub of: Vec<u8>,
 }
 
-/// What a record does to what is kept.
+/// The effect of a record on the retained records.
 pub(crate) enum RetainedChange {
-    /// It is kept, in place of an older one.
+    /// Retains the record, replacing any with the same key.
     Put(RetainedKey),
-    /// One is forgotten; whether it must be there.
+    /// Removes a record. The flag is set if it must exist.
     Remove(RetainedKey, bool),
 }
 
@@ -32,11 +32,11 @@ impl RetainedKey {
 pub(crate) const DELEGATION_TOKEN: u16 = 10;
 pub(crate) const SCRAM_CREDENTIAL: u16 = 11;
 pub(crate) const CLIENT_QUOTA: u16 = 14;
-/// The number of an ACL's record.
+/// The record type of an ACL.
 pub(crate) const ACCESS_CONTROL_ENTRY: u16 = 18;
 pub(crate) const ZK_MIGRATION_STATE: u16 = 21;
 
-/// What this record does to what is kept; `None` when it is one that is served.
+/// The effect of `record` on the retained records; `None` if the image parses its type.
 pub(crate) fn retained_change(record: &MetadataRecord<'_>) -> Option<RetainedChange> {
     use MetadataRecord as R;
     let scram = |name: &str, mechanism: i8| {
@@ -70,7 +70,7 @@ pub(crate) fn retained_change(record: &MetadataRecord<'_>) -> Option<RetainedCha
     })
 }
 
-/// The entity's parts in order of their types, so that the same entity is the same key however it was written.
+/// Sorts the entity's parts by type, so that their order in the record does not matter.
 fn quota_key(quota: &ClientQuotaRecord<'_>) -> RetainedKey {
     let mut parts: Vec<(&str, Option<&str>)> = quota
         .entity
@@ -93,7 +93,7 @@ fn quota_key(quota: &ClientQuotaRecord<'_>) -> RetainedKey {
     RetainedKey::new(CLIENT_QUOTA, of)
 }
 
-/// With its length, so that no two lists of texts look the same.
+/// Appends a string with a length prefix, which keeps concatenations unambiguous.
 fn push(of: &mut Vec<u8>, text: &str) {
     of.extend_from_slice(&(text.len() as u64).to_be_bytes());
     of.extend_from_slice(text.as_bytes());

@@ -23,7 +23,7 @@ use crate::retained::{
 };
 use crate::{Image, Partition, Resource, RetainedKey};
 
-/// Parts of an image.
+/// The sections of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SnapshotSection {
     Features,
@@ -31,7 +31,7 @@ enum SnapshotSection {
     Topics,
     Configs,
     ProducerIds,
-    /// What is kept of this record's number.
+    /// The retained records of one type.
     Retained(u16),
 }
 
@@ -49,17 +49,17 @@ const ORDER: [SnapshotSection; 10] = [
     SnapshotSection::Retained(ZK_MIGRATION_STATE),
 ];
 
-/// What of the part under way has been printed.
+/// The last item that was written in the current section.
 #[derive(Clone, Debug)]
 enum SnapshotCursor {
     Nothing,
-    /// This topic, and so many of its partitions.
+    /// A topic, and the number of its partitions that were written.
     Topic(Arc<str>, usize),
     Config(Resource),
     Retained(RetainedKey),
 }
 
-/// The values of the records that make an image, on their way.
+/// Generates the record values of an image's snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotRecords {
     image: Image,
@@ -69,7 +69,7 @@ pub struct SnapshotRecords {
 }
 
 impl SnapshotRecords {
-    /// The next ones: about `most`, or `most_bytes` long. None only at the end.
+    /// The next records, up to about `max_records` or `max_bytes`. Empty only at the end.
     pub fn slice(&mut self, max_records: usize, max_bytes: usize) -> Vec<Bytes> {
         let (mut records, mut bytes, mut seen) = (Vec::new(), 0, 0);
         while let Some(part) = ORDER.get(self.part)
@@ -86,12 +86,12 @@ impl SnapshotRecords {
         records
     }
 
-    /// Whether all of them were given.
+    /// Whether all records have been returned.
     pub fn is_finished(&self) -> bool {
         self.part == ORDER.len()
     }
 
-    /// The next few records of a part; whether there were any.
+    /// Writes the next records of a section. Returns `false` once the section is finished.
     fn step(&mut self, part: SnapshotSection, records: &mut Vec<Bytes>) -> bool {
         match part {
             SnapshotSection::Features => {
@@ -109,11 +109,11 @@ impl SnapshotRecords {
                 self.image.push_producer_ids(records);
                 false
             }
-            SnapshotSection::Retained(record) => self.step_kept(record, records),
+            SnapshotSection::Retained(record) => self.step_retained(record, records),
         }
     }
 
-    /// The next partition of the topic under way, or the next topic.
+    /// Writes the next partition of the current topic, or else the next topic.
     fn step_topic(&mut self, records: &mut Vec<Bytes>) -> bool {
         let mut after = Bound::Unbounded;
         if let SnapshotCursor::Topic(name, written) = &mut self.cursor {
@@ -160,8 +160,8 @@ impl SnapshotRecords {
         true
     }
 
-    /// P2.
-    fn step_kept(&mut self, record: u16, records: &mut Vec<Bytes>) -> bool {
+    /// Writes the next retained record of type `record`.
+    fn step_retained(&mut self, record: u16, records: &mut Vec<Bytes>) -> bool {
         let after = match &self.cursor {
             SnapshotCursor::Retained(retained) => Bound::Excluded(retained.clone()),
             _ => Bound::Included(RetainedKey {
@@ -183,7 +183,7 @@ impl SnapshotRecords {
 }
 
 impl Image {
-    /// The values of the records that make this image, a slice at a time.
+    /// The snapshot records of this image, generated in slices.
     pub fn records(&self, switch: Switch) -> SnapshotRecords {
         SnapshotRecords {
             image: self.clone(),
@@ -193,7 +193,7 @@ impl Image {
         }
     }
 
-    /// How everything is written.
+    /// The `metadata.version` at which records are encoded.
     fn level(&self) -> i16 {
         self.feature(METADATA_VERSION)
     }
@@ -217,7 +217,8 @@ impl Image {
 
     fn push_nodes(&self, records: &mut Vec<Bytes>) {
         for broker in self.brokers() {
-            // Of one that has not served since it came back, the records say so as the log does: by its earlier registration.
+            // If the broker has not been unfenced since it registered, an earlier registration
+            // comes first, as in the log, so that replay restores `served_epoch`.
             let served = RegisterBrokerRecord {
                 broker_epoch: broker.served_epoch,
                 ..broker.record()

@@ -18,20 +18,21 @@ use crate::broker::Broker;
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its identity, which survives nothing: a topic recreated under the same name is another one.
+    /// The topic id. A topic that is recreated under the same name gets a new one.
     pub id: Uuid,
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// Its partitions, by their number.
+    /// The partitions, by index.
     pub partitions: Vec<Arc<Partition>>,
-    /// Partitions whose predecessors have not come yet: a snapshot may be in any order.
+    /// Partitions whose predecessors have not been applied yet, because a snapshot may be
+    /// unordered.
     pub(crate) ahead: BTreeMap<i32, Arc<Partition>>,
 }
 
 /// Whether a partition was elected cleanly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecoveryState {
-    /// It was, or the leader has recovered since.
+    /// The leader was elected cleanly, or has recovered since.
     #[default]
     Recovered,
     /// The leader was elected uncleanly and has not reported recovery.
@@ -55,23 +56,23 @@ pub struct Partition {
     pub replicas: Vec<NodeId>,
     /// The directory of each replica, in the order of `replicas`.
     pub directories: Vec<Uuid>,
-    /// The replicas that have everything committed.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// Those that left the ISR but have everything committed all the same.
+    /// The eligible leader replicas: outside the ISR, but with all committed records.
     pub elr: Vec<NodeId>,
     /// The last leader before the partition had no replica left to elect.
     pub last_known_elr: Vec<NodeId>,
-    /// Replicas on their way out.
+    /// The replicas that a reassignment is removing.
     pub removing: Vec<NodeId>,
-    /// Replicas on their way in.
+    /// The replicas that a reassignment is adding.
     pub adding: Vec<NodeId>,
     /// The leader, or -1.
     pub leader: NodeId,
-    /// The leader's leader term.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Counts the changes.
+    /// Increases with every change.
     pub partition_epoch: i32,
-    /// Whether it was elected cleanly.
+    /// Whether the leader was elected cleanly.
     pub recovery_state: RecoveryState,
 }
 
@@ -107,7 +108,7 @@ impl Partition {
     pub(crate) fn new(record: &PartitionRecord) -> Result<Partition, String> {
         let mut directories = record.directories.clone();
         if directories.is_empty() {
-            // Version 0 knows no directories: not assigned yet.
+            // Version 0 has no directories, so they are unassigned.
             directories = vec![Uuid::ZERO; record.replicas.len()];
         }
         let partition = Partition {
@@ -132,8 +133,8 @@ impl Partition {
         Ok(partition)
     }
 
-    /// Takes a change in, or nothing of it when it does not fit. What it does not name is not touched: a start folds all changes since
-    /// the last snapshot.
+    /// Applies a change completely, or not at all if it is invalid. Unchanged fields are not
+    /// copied, because startup replays every change since the last snapshot.
     pub(crate) fn change(&mut self, change: &PartitionChangeRecord) -> Result<(), String> {
         let recovery_state = match change.leader_recovery_state {
             UNCHANGED_STATE => self.recovery_state,
@@ -198,9 +199,9 @@ fn check_directories(replicas: &[NodeId], directories: &[Uuid]) -> Result<(), St
     Ok(())
 }
 
-/// [`PartitionChangeRecord`]'s way to leave the leader alone.
+/// The leader id in a [`PartitionChangeRecord`] that means "unchanged".
 pub(crate) const UNCHANGED_LEADER: i32 = -2;
-/// Its way to leave the recovery state alone.
+/// The recovery state that means "unchanged".
 pub(crate) const UNCHANGED_STATE: i8 = -1;
 
 impl Topic {
@@ -238,7 +239,7 @@ impl Topic {
         self.ahead.get_mut(&index)
     }
 
-    /// One of what `numbered` shows, without walking past the others.
+    /// The `nth` item of `numbered`, without iterating over the earlier partitions.
     pub(crate) fn nth(&self, nth: usize) -> Option<(i32, &Arc<Partition>)> {
         match self.partitions.get(nth) {
             Some(partition) => Some((nth as i32, partition)),
@@ -249,7 +250,7 @@ impl Topic {
         }
     }
 
-    /// Every partition with its number.
+    /// Every partition with its index.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (i32, &Arc<Partition>)> {
         let led = self.partitions.iter().enumerate();
         led.map(|(index, partition)| (index as i32, partition))

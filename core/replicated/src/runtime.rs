@@ -1,8 +1,8 @@
 //! Runs one replicated state machine.
 //!
 //! The owner of the log (the shard or the quorum) passes in causes, and the runtime appends records
-//! through the owner's [`Tail`]. It returns responses either immediately in an [`StepOutcome`], or in
-//! [`CommitOutcome`] once their records are committed.
+//! through the owner's [`Tail`]. It returns responses either immediately in an [`StepOutcome`], or
+//! in [`CommitOutcome`] once their records are committed.
 //!
 //! The runtime is *idle* while it follows the log and *leading* during a leader term. It is *stale*
 //! after a term that replayed records which may never be committed.
@@ -366,7 +366,8 @@ impl<R: Replicated> Runtime<R> {
             return;
         };
         for (ticket, response, release) in replies {
-            // A decision without records may still speak of what is not committed yet, so it waits for all of it.
+            // A decision without records may still speak of what is not committed yet, so it waits
+            // for all of it.
             let after = match (release, appended) {
                 (Release::Now, _) => None,
                 (Release::After(offset), _) => Some(offset),

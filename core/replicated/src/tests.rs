@@ -16,7 +16,7 @@ struct Counter {
 }
 
 #[derive(Debug)]
-enum Ask {
+enum CounterRequest {
     Add(Vec<i64>),
     Read,
     ReadLatest,
@@ -34,7 +34,7 @@ struct Told {
 struct Asked(u32);
 
 impl Replicated for Counter {
-    type Request = Ask;
+    type Request = CounterRequest;
     type Response = Told;
     type Record = i64;
     type View = ();
@@ -57,14 +57,16 @@ impl Replicated for Counter {
     ) -> Decision<Counter> {
         let mut decision = Decision::default();
         match cause {
-            Cause::Request(ticket, ask) => {
+            Cause::Request(ticket, send) => {
                 soft.0 += 1;
-                let (added, release) = match &ask {
-                    Ask::Add(amounts) => (amounts.clone(), Release::WithRecords),
-                    Ask::Read => (Vec::new(), self.last.map_or(Release::Now, Release::After)),
-                    Ask::ReadLatest => (Vec::new(), Release::WithRecords),
-                    Ask::Peek => (Vec::new(), Release::Now),
-                    Ask::ResetAt(at) => {
+                let (added, release) = match &send {
+                    CounterRequest::Add(amounts) => (amounts.clone(), Release::WithRecords),
+                    CounterRequest::Read => {
+                        (Vec::new(), self.last.map_or(Release::Now, Release::After))
+                    }
+                    CounterRequest::ReadLatest => (Vec::new(), Release::WithRecords),
+                    CounterRequest::Peek => (Vec::new(), Release::Now),
+                    CounterRequest::ResetAt(at) => {
                         decision.timers.push(("reset", Some(*at)));
                         (vec![1], Release::WithRecords)
                     }
@@ -118,7 +120,7 @@ impl Tail<i64> for Log {
 }
 
 /// Responses and rejections, by ticket number.
-type Answers = (Vec<(u32, Told)>, Vec<(u32, AppendRejection)>);
+type Responses = (Vec<(u32, Told)>, Vec<(u32, AppendRejection)>);
 
 struct World {
     runtime: Runtime<Counter>,
@@ -157,9 +159,9 @@ impl World {
     }
 
     /// Sends a request and returns the immediate results.
-    fn ask(&mut self, ask: Ask) -> Answers {
+    fn send(&mut self, send: CounterRequest) -> Responses {
         self.asked += 1;
-        let cause = Cause::Request(ticket(self.asked), ask);
+        let cause = Cause::Request(ticket(self.asked), send);
         let outcome = self
             .runtime
             .step(at(0), &(), cause, &mut self.log, &mut NullEmit);
@@ -173,7 +175,7 @@ impl World {
         by_slot(outcome.replies)
     }
 
-    /// Checks R1 by replaying the log from the start.
+    /// Checks that hard state equals the replay of the log.
     fn check(&self) {
         self.runtime.check();
         let mut again = Counter::default();
@@ -194,8 +196,11 @@ fn by_slot<T>(list: Vec<(Ticket, T)>) -> Vec<(u32, T)> {
 #[test]
 fn responses_wait_for_their_records_and_are_released_in_order() {
     let mut world = World::leading();
-    assert_eq!(world.ask(Ask::Add(vec![1, 2])), (vec![], vec![]));
-    assert_eq!(world.ask(Ask::Add(vec![4])), (vec![], vec![]));
+    assert_eq!(
+        world.send(CounterRequest::Add(vec![1, 2])),
+        (vec![], vec![])
+    );
+    assert_eq!(world.send(CounterRequest::Add(vec![4])), (vec![], vec![]));
     assert_eq!(world.runtime.state().sum, 7);
     assert_eq!(world.commit(1), vec![], "half of a decision is not enough");
     assert_eq!(world.commit(2), vec![(1, told(3, 1))]);
@@ -206,29 +211,32 @@ fn responses_wait_for_their_records_and_are_released_in_order() {
 #[test]
 fn a_read_waits_for_the_last_write_of_its_key_only() {
     let mut world = World::leading();
-    assert_eq!(world.ask(Ask::Read).0, vec![(1, told(0, 1))]);
-    world.ask(Ask::Add(vec![5]));
-    assert_eq!(world.ask(Ask::Read), (vec![], vec![]));
-    assert_eq!(world.ask(Ask::Peek).0, vec![(4, told(5, 4))]);
+    assert_eq!(world.send(CounterRequest::Read).0, vec![(1, told(0, 1))]);
+    world.send(CounterRequest::Add(vec![5]));
+    assert_eq!(world.send(CounterRequest::Read), (vec![], vec![]));
+    assert_eq!(world.send(CounterRequest::Peek).0, vec![(4, told(5, 4))]);
     let both = vec![(2, told(5, 2)), (3, told(5, 3))];
     assert_eq!(world.commit(1), both);
-    // After(offset) of something committed long ago leaves at once.
-    assert_eq!(world.ask(Ask::Read).0, vec![(5, told(5, 5))]);
+    // A response that waits for an already committed offset is released immediately.
+    assert_eq!(world.send(CounterRequest::Read).0, vec![(5, told(5, 5))]);
 }
 
 #[test]
 fn response_without_records_waits_for_the_log_end() {
     let mut world = World::leading();
-    assert_eq!(world.ask(Ask::ReadLatest).0, vec![(1, told(0, 1))]);
-    world.ask(Ask::Add(vec![5]));
-    assert_eq!(world.ask(Ask::ReadLatest), (vec![], vec![]));
+    assert_eq!(
+        world.send(CounterRequest::ReadLatest).0,
+        vec![(1, told(0, 1))]
+    );
+    world.send(CounterRequest::Add(vec![5]));
+    assert_eq!(world.send(CounterRequest::ReadLatest), (vec![], vec![]));
     assert_eq!(world.commit(1).len(), 2);
 }
 
 #[test]
 fn rejected_append_changes_nothing() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![5]));
+    world.send(CounterRequest::Add(vec![5]));
     for refused in [
         AppendRejection::Full,
         AppendRejection::TooLarge,
@@ -236,10 +244,10 @@ fn rejected_append_changes_nothing() {
     ] {
         world.log.refuse = Some(refused);
         let mine = world.asked + 1;
-        let asked = world.ask(Ask::ResetAt(Time::ZERO));
+        let asked = world.send(CounterRequest::ResetAt(Time::ZERO));
         assert_eq!(asked, (vec![], vec![(mine, refused)]));
         assert_eq!(world.runtime.state().sum, 5);
-        let peek = world.ask(Ask::Peek).0;
+        let peek = world.send(CounterRequest::Peek).0;
         assert_eq!(peek[0].1.sum, 5, "what needs no append still works");
     }
     let reset = Some(Time::ZERO);
@@ -251,7 +259,7 @@ fn rejected_append_changes_nothing() {
 #[test]
 fn timers_fire_and_can_be_cancelled() {
     let mut world = World::leading();
-    world.ask(Ask::ResetAt(at(50).mono));
+    world.send(CounterRequest::ResetAt(at(50).mono));
     assert_eq!(world.runtime.deadline(), Some(at(50).mono));
     let early = world
         .runtime
@@ -270,9 +278,9 @@ fn timers_fire_and_can_be_cancelled() {
 #[test]
 fn ending_a_term_returns_parked_tickets_and_drops_soft_state() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![1]));
-    world.ask(Ask::Add(vec![2]));
-    world.ask(Ask::Read);
+    world.send(CounterRequest::Add(vec![1]));
+    world.send(CounterRequest::Add(vec![2]));
+    world.send(CounterRequest::Read);
     world.commit(1);
     assert_eq!(world.runtime.parked(), 2);
     assert_eq!(world.runtime.end(), [ticket(2), ticket(3)]);
@@ -280,7 +288,7 @@ fn ending_a_term_returns_parked_tickets_and_drops_soft_state() {
     assert_eq!(world.runtime.deadline(), None);
     assert!(world.runtime.is_stale(), "offset 1 may never be committed");
 
-    // The next leader cut offset 1 off; the committed prefix is loaded anew.
+    // The next leader truncated offset 1, so the committed prefix is reloaded.
     world.log.records.truncate(1);
     world.runtime.restart(Counter::default(), Offset(0));
     let entry = Entry::Record {
@@ -297,13 +305,13 @@ fn ending_a_term_returns_parked_tickets_and_drops_soft_state() {
     );
     assert_eq!(world.runtime.begin(at(9), &()).calls, [Offset(0)]);
     world.asked = 9;
-    assert_eq!(world.ask(Ask::Peek).0, vec![(10, told(1, 1))]);
+    assert_eq!(world.send(CounterRequest::Peek).0, vec![(10, told(1, 1))]);
 }
 
 #[test]
 fn fully_committed_term_ends_without_stale_state() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![1]));
+    world.send(CounterRequest::Add(vec![1]));
     world.commit(1);
     assert_eq!(world.runtime.end(), []);
     assert!(!world.runtime.is_stale());
@@ -320,7 +328,7 @@ fn fully_committed_term_ends_without_stale_state() {
 #[test]
 fn commit_is_reported_once_per_advance() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![1, 2, 3]));
+    world.send(CounterRequest::Add(vec![1, 2, 3]));
     assert_eq!(
         world.runtime.on_high_watermark(Offset(2)).calls,
         [Offset(1)]
@@ -335,24 +343,27 @@ fn commit_is_reported_once_per_advance() {
 #[test]
 fn request_is_rejected_when_too_many_responses_are_parked() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![1]));
+    world.send(CounterRequest::Add(vec![1]));
     for slot in 0..limits::PARKED as u32 {
-        let cause = Cause::Request(ticket(slot), Ask::Read);
+        let cause = Cause::Request(ticket(slot), CounterRequest::Read);
         let outcome = world
             .runtime
             .step(at(0), &(), cause, &mut world.log, &mut NullEmit);
         assert!(outcome.replies.is_empty());
     }
-    assert_eq!(world.ask(Ask::Peek).1, vec![(2, AppendRejection::Full)]);
+    assert_eq!(
+        world.send(CounterRequest::Peek).1,
+        vec![(2, AppendRejection::Full)]
+    );
     assert_eq!(world.commit(1).len(), limits::PARKED);
-    assert_eq!(world.ask(Ask::Peek).0.len(), 1);
+    assert_eq!(world.send(CounterRequest::Peek).0.len(), 1);
 }
 
 #[test]
 #[should_panic(expected = "beyond the log end offset")]
 fn a_high_watermark_beyond_the_end_is_a_bug() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![1]));
+    world.send(CounterRequest::Add(vec![1]));
     world.commit(2);
 }
 
@@ -360,7 +371,7 @@ fn a_high_watermark_beyond_the_end_is_a_bug() {
 #[should_panic(expected = "stale hard state")]
 fn a_stale_state_is_not_used_again() {
     let mut world = World::leading();
-    world.ask(Ask::Add(vec![1]));
+    world.send(CounterRequest::Add(vec![1]));
     world.runtime.end();
     let outcome = world.runtime.begin(at(0), &());
     assert!(outcome.calls.is_empty());

@@ -1,4 +1,4 @@
-//! Brokers come, go, and die; partitions get and lose their leaders.
+//! Broker registration, fencing and shutdown, and the elections that they cause.
 
 use ottla_controller::{NewTopic, Registration, Request, Response, feature_values};
 use ottla_machine::{NodeId, Offset};
@@ -45,7 +45,7 @@ fn invalid_registration_is_rejected() {
     let mut validate = |change: &dyn Fn(&mut Registration)| {
         let mut request = registration(TWO, 9, -1);
         change(&mut request);
-        match world.ask(Request::RegisterBroker(request)) {
+        match world.send(Request::RegisterBroker(request)) {
             Response::RegisterBroker(result) => code(&result),
             other => panic!("{other:?}"),
         }
@@ -86,7 +86,8 @@ fn duplicate_broker_id_waits_for_the_session_to_expire() {
         dirs: vec![Uuid([7; 16])],
         ..registration(TWO, 2, -1)
     };
-    let register = |world: &mut World| match world.ask(Request::RegisterBroker(elsewhere.clone())) {
+    let register = |world: &mut World| match world.send(Request::RegisterBroker(elsewhere.clone()))
+    {
         Response::RegisterBroker(epoch) => code(&epoch),
         other => panic!("{other:?}"),
     };
@@ -96,7 +97,7 @@ fn duplicate_broker_id_waits_for_the_session_to_expire() {
     world.wait(1);
     assert_eq!(world.image().broker(TWO).map(|it| it.fenced), Some(true));
     assert_eq!(register(&mut world), ErrorCode::None);
-    // The broker of this process has no session, however long it is silent.
+    // The controller's own broker has no session, so it never expires.
     world.wait(1_000_000);
     assert_eq!(world.image().broker(ONE).map(|it| it.fenced), Some(false));
 }
@@ -167,9 +168,9 @@ fn broker_is_fenced_and_unfenced_on_request() {
     let mut world = World::one_broker(&[]);
     let id = world.topic("t", &[&[1]]);
     let epoch = world.image().broker(ONE).map(|it| it.epoch).unwrap();
-    let mut wish = alive(ONE, epoch, Offset(99));
-    wish.want_fence = true;
-    assert!(world.beat(wish).unwrap().fenced);
+    let mut heartbeat_request = alive(ONE, epoch, Offset(99));
+    heartbeat_request.want_fence = true;
+    assert!(world.beat(heartbeat_request).unwrap().fenced);
     let partition = world.partition(id, 0);
     assert!(!partition.has_leader());
     assert_eq!((partition.isr, partition.elr), (vec![], vec![ONE]));
@@ -180,7 +181,8 @@ fn broker_is_fenced_and_unfenced_on_request() {
     assert_eq!(partition.recovery_state, RecoveryState::Recovered);
 }
 
-/// With min.insync.replicas 2, what leaves a small ISR stays eligible; what was stopped uncleanly does not.
+/// With min.insync.replicas=2, a replica that leaves a small ISR stays eligible unless it shut down
+/// uncleanly.
 #[test]
 fn elr_contains_replicas_with_all_committed_records() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
@@ -193,7 +195,7 @@ fn elr_contains_replicas_with_all_committed_records() {
         (vec![ONE], vec![TWO], vec![])
     );
     assert_eq!(world.partition(id, 0).leader, ONE);
-    // Node 1 is killed and comes back: neither in sync nor eligible, but node 2 is, and is elected when it returns.
+    // Node 1 restarts after a kill and is not eligible. Node 2 is, and is elected when it returns.
     world.join(ONE, 2, -1);
     let partition = world.partition(id, 0);
     assert_eq!(lists(&partition), (vec![], vec![TWO], vec![ONE]));
@@ -211,7 +213,7 @@ fn elr_contains_replicas_with_all_committed_records() {
     );
 }
 
-/// It had registered, and heard of it too late to write it down.
+/// The broker registered, but was killed before it stored its new epoch.
 #[test]
 fn broker_killed_before_unfencing_stays_eligible() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
@@ -244,7 +246,7 @@ fn oversized_decision_becomes_a_metadata_transaction() {
         assert!(world.create(vec![topic])[0].1.is_ok());
     }
     let before = world.log.values.len();
-    // It was killed: every partition loses its leader.
+    // The broker was killed, so every partition loses its leader.
     world.join(ONE, 2, -1);
     let written = &world.log.values[before..];
     assert!(written.len() > 100_000);
@@ -289,10 +291,10 @@ fn unclean_election_only_where_it_is_allowed() {
         ..NewTopic::with_defaults("careless")
     };
     let careless = world.create(vec![topic])[0].1.clone().unwrap().id;
-    // Node 1 leaves the ISR (its life ends), node 2 leads alone, then is gone too.
-    let mut wish = alive(ONE, 9, Offset(99));
-    wish.want_fence = true;
-    world.beat(wish).unwrap();
+    // Node 1 shuts down and leaves the ISR. Node 2 leads alone, and then fails too.
+    let mut heartbeat_request = alive(ONE, 9, Offset(99));
+    heartbeat_request.want_fence = true;
+    world.beat(heartbeat_request).unwrap();
     world.wait(9_000);
     for id in [careful, careless] {
         assert!(!world.partition(id, 0).has_leader());
@@ -311,7 +313,7 @@ fn without_elr_the_last_replica_stays_in_sync() {
     let mut world = World::over(ottla_controller::Controller::new(), 3, &[]);
     let records = Ok(feature_values(&[("metadata.version", 30)]));
     assert_eq!(
-        world.ask(Request::Bootstrap { records }),
+        world.send(Request::Bootstrap { records }),
         Response::Bootstrap(Ok(true))
     );
     assert_eq!(
@@ -339,22 +341,22 @@ fn replica_keeps_its_assigned_directory() {
     world.beat(leaving(ONE, epoch, Offset(99))).unwrap();
     let mut request = registration(ONE, 2, epoch);
     request.dirs = vec![DIR2];
-    let Response::RegisterBroker(Ok(epoch)) = world.ask(Request::RegisterBroker(request)) else {
+    let Response::RegisterBroker(Ok(epoch)) = world.send(Request::RegisterBroker(request)) else {
         panic!("refused");
     };
-    world.turn_page();
+    world.clear_written();
     world.beat(alive(ONE, epoch, Offset(99))).unwrap();
     assert_eq!(world.partition(id, 0).directories, [DIR]);
     assert!(!world.partition(id, 0).has_leader(), "nobody has it");
-    // Until the broker has found it here.
+    // The replica stays offline until the broker reports its directory.
     let found = |epoch| Request::AssignReplicasToDirs {
         broker: ONE,
         epoch,
         partitions: vec![(id, 0, DIR2), (id, 7, DIR2), (DIR, 0, DIR2)],
     };
-    let refused = world.ask(found(epoch - 1));
+    let refused = world.send(found(epoch - 1));
     assert!(matches!(refused, Response::AssignReplicasToDirs(Err(_))));
-    let placed = world.ask(found(epoch));
+    let placed = world.send(found(epoch));
     assert_eq!(placed, Response::AssignReplicasToDirs(Ok(())));
     assert_eq!(world.partition(id, 0).directories, [DIR2]);
     assert_eq!(world.partition(id, 0).leader, ONE);
@@ -369,7 +371,7 @@ fn failed_directory_affects_only_its_partitions() {
     };
     let join = |world: &mut World, life, epoch| {
         let Response::RegisterBroker(Ok(epoch)) =
-            world.ask(Request::RegisterBroker(both(life, epoch)))
+            world.send(Request::RegisterBroker(both(life, epoch)))
         else {
             panic!("refused");
         };
@@ -388,7 +390,7 @@ fn failed_directory_affects_only_its_partitions() {
         epoch,
         partitions: vec![(id, 0, DIR), (id, 1, DIR2), (id, 2, Uuid([9; 16]))],
     };
-    assert_eq!(world.ask(placed), Response::AssignReplicasToDirs(Ok(())));
+    assert_eq!(world.send(placed), Response::AssignReplicasToDirs(Ok(())));
     assert_eq!(world.partition(id, 1).directories, [DIR2]);
     assert_eq!(world.partition(id, 2).directories, [Uuid::ONE]);
     let failed = Request::FailDirectories {
@@ -396,12 +398,12 @@ fn failed_directory_affects_only_its_partitions() {
         epoch,
         dirs: vec![DIR2],
     };
-    assert_eq!(world.ask(failed), Response::FailDirectories(Ok(())));
+    assert_eq!(world.send(failed), Response::FailDirectories(Ok(())));
     let leads = |world: &World| [0, 1, 2].map(|index| world.partition(id, index).has_leader());
     assert_eq!(leads(&world), [true, false, true]);
-    // It is still gone after the next start, then it is back.
+    // The directory is still missing after one restart, and returns after the next.
     let Response::RegisterBroker(Ok(epoch)) =
-        world.ask(Request::RegisterBroker(registration(ONE, 2, -1)))
+        world.send(Request::RegisterBroker(registration(ONE, 2, -1)))
     else {
         panic!("refused");
     };
@@ -414,7 +416,7 @@ fn failed_directory_affects_only_its_partitions() {
 #[test]
 fn controller_registers_once_per_incarnation() {
     let mut world = World::fresh(&[]);
-    world.turn_page();
+    world.clear_written();
     let node = ControllerNode {
         id: NodeId(1),
         incarnation: Uuid([1; 16]),
@@ -422,7 +424,7 @@ fn controller_registers_once_per_incarnation() {
         features: Vec::new(),
     };
     for _ in 0..2 {
-        let answer = world.ask(Request::RegisterController(node.clone()));
+        let answer = world.send(Request::RegisterController(node.clone()));
         assert_eq!(answer, Response::RegisterController(Ok(())));
     }
     assert!(matches!(

@@ -1,4 +1,4 @@
-//! Administrators ask for other leaders.
+//! Preferred and unclean leader elections.
 
 use ottla_controller::{ElectionType, Request, Response};
 use ottla_machine::{Entry, NodeId, Offset, Replicated};
@@ -16,7 +16,7 @@ fn elect(
 ) -> Vec<(i32, ErrorCode)> {
     let named = named.map(|indexes| indexes.iter().map(|index| ("t".to_owned(), *index)));
     let partitions = named.map(Iterator::collect);
-    match world.ask(Request::ElectLeaders {
+    match world.send(Request::ElectLeaders {
         election,
         partitions,
     }) {
@@ -66,7 +66,7 @@ fn a_preferred_leader_in_sync_takes_over() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[1, 2]]);
-    // Its first replica was away, and is in sync again.
+    // The preferred replica was down, and is in sync again.
     let record = MetadataRecord::PartitionChange(PartitionChangeRecord {
         topic_id: id,
         partition_id: 0,
@@ -105,7 +105,7 @@ fn leaders_are_rebalanced_after_a_rolling_restart() {
         !leaders(&world).contains(&three),
         "who was last leads nothing"
     );
-    // Two is in sync again, three is not yet.
+    // Node 2 is in sync again, but node 3 is not yet.
     let isr = |world: &mut World, index, nodes: &[NodeId]| {
         let partition = world.partition(id, index);
         let leader = partition.leader;
@@ -117,7 +117,7 @@ fn leaders_are_rebalanced_after_a_rolling_restart() {
             partition_epoch: partition.partition_epoch,
             isr: nodes.iter().map(|node| (*node, -1)).collect(),
         };
-        world.ask(Request::AlterPartition {
+        world.send(Request::AlterPartition {
             broker: leader,
             epoch,
             partitions: vec![change],
@@ -148,7 +148,7 @@ fn enabling_unclean_election_gives_an_offline_partition_a_leader() {
     let two = world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[2, 1]]);
     let partition = world.partition(id, 0);
-    world.ask(Request::AlterPartition {
+    world.send(Request::AlterPartition {
         broker: TWO,
         epoch: two,
         partitions: vec![ottla_controller::IsrChange {
@@ -161,7 +161,7 @@ fn enabling_unclean_election_gives_an_offline_partition_a_leader() {
     });
     world.wait(10_000);
     assert!(!world.partition(id, 0).has_leader(), "one lacks records");
-    world.ask(Request::AlterConfigs {
+    world.send(Request::AlterConfigs {
         resources: vec![ottla_controller::ConfigAlteration {
             resource: ottla_metadata::Resource::topic("t"),
             replaces: false,

@@ -1,4 +1,4 @@
-//! The levels of features go up, and down where nothing is lost.
+//! Feature upgrades and safe downgrades.
 
 use ottla_controller::{
     FeatureChange, FeatureUpdate, QuorumMembers, Registration, Request, Response,
@@ -32,7 +32,7 @@ fn update_among(
         quorum,
         validate_only: false,
     };
-    match world.ask(request) {
+    match world.send(request) {
         Response::UpdateFeatures(result) => {
             let code = code(&result);
             (code, result.err().map_or(String::new(), |it| it.1))
@@ -87,11 +87,11 @@ fn features_are_upgraded_and_downgraded() {
     }
 }
 
-/// Its level is written by the quorum: here it is only judged.
+/// The quorum writes this level. The controller only validates it.
 #[test]
 fn kraft_version_depends_on_metadata_version() {
     let mut world = World::one_broker(&[]);
-    world.turn_page();
+    world.clear_written();
     let mut raise = |beside: Option<i16>| {
         let of = |(name, level, change): (&str, i16, FeatureChange)| FeatureUpdate {
             name: name.to_owned(),
@@ -106,7 +106,7 @@ fn kraft_version_depends_on_metadata_version() {
             quorum: QuorumMembers::default(),
             validate_only: false,
         };
-        world.ask(request)
+        world.send(request)
     };
     assert_eq!(raise(None), Response::UpdateFeatures(Ok(())));
     let Response::UpdateFeatures(Err((_, why))) = raise(Some(20)) else {
@@ -120,7 +120,7 @@ fn kraft_version_depends_on_metadata_version() {
 fn level_must_be_supported_by_every_controller_in_the_quorum() {
     let mut world = World::one_broker(&[]);
     let (older, unregistered) = (NodeId(7), NodeId(8));
-    world.ask(Request::RegisterController(ControllerNode {
+    world.send(Request::RegisterController(ControllerNode {
         id: older,
         incarnation: Uuid([7; 16]),
         endpoints: Vec::new(),
@@ -159,7 +159,7 @@ fn level_must_be_supported_by_every_controller_in_the_quorum() {
 #[test]
 fn feature_updates_are_atomic() {
     let mut world = World::one_broker(&[]);
-    world.turn_page();
+    world.clear_written();
     let down = FeatureChange::SafeDowngrade;
     let (code, _) = update(&mut world, &[(ELR, 0, down), ("no.such.feature", 1, down)]);
     assert_eq!(code, ErrorCode::InvalidUpdateVersion);
@@ -192,7 +192,7 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
         validate_only: false,
     };
     let both = Response::AlterConfigs(vec![Ok(()), Ok(())]);
-    assert_eq!(world.ask(request), both, "it is free without an ELR");
+    assert_eq!(world.send(request), both, "it is free without an ELR");
     update(&mut world, &[(ELR, 1, FeatureChange::Upgrade)]);
     let cluster = world.image().config(&Resource::cluster());
     assert_eq!(
@@ -216,7 +216,7 @@ fn level_must_be_supported_by_every_broker() {
             features: features.into(),
             ..registration(id, 1, -1)
         };
-        match world.ask(Request::RegisterBroker(broker)) {
+        match world.send(Request::RegisterBroker(broker)) {
             Response::RegisterBroker(result) => code(&result),
             other => panic!("{other:?}"),
         }

@@ -1,4 +1,4 @@
-//! Beside Kafka's own controller: over the metadata of its directories, the same requests make the same records.
+//! Given the metadata of Kafka's own directories, the same requests must produce Kafka's records.
 
 use std::io::Read;
 
@@ -16,7 +16,7 @@ use crate::world::{ONE, World, alive, leaving};
 const CLEAN: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-clean.tar.gz");
 const CRASHED: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-crashed.tar.gz");
 
-/// The values of the metadata log with their offsets, and its end.
+/// The record values of the metadata log with their offsets, and its end offset.
 fn log(archive: &[u8]) -> (Vec<(i64, Bytes)>, i64) {
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(archive));
     let mut entries = archive.entries().unwrap().map(|entry| entry.unwrap());
@@ -59,7 +59,7 @@ fn loaded(values: &[(i64, Bytes)], upto: i64) -> Controller {
     runtime.state().clone()
 }
 
-/// Kafka walks its topics in the order of a hash map, so what it says of partitions is sorted here, on both sides.
+/// Kafka iterates over topics in hash order, so partition records are sorted on both sides.
 fn sorted(mut records: Vec<MetadataRecord<'_>>) -> Vec<MetadataRecord<'_>> {
     records.sort_by_key(|record| match record {
         MetadataRecord::PartitionChange(change) => (change.topic_id, change.partition_id),
@@ -68,8 +68,11 @@ fn sorted(mut records: Vec<MetadataRecord<'_>>) -> Vec<MetadataRecord<'_>> {
     records
 }
 
-/// What Kafka wrote in these offsets; not its signs of life.
-fn kafkas(values: &[(i64, Bytes)], offsets: std::ops::Range<i64>) -> Vec<MetadataRecord<'_>> {
+/// The records that Kafka wrote at these offsets, without NoOp records.
+fn kafka_records(
+    values: &[(i64, Bytes)],
+    offsets: std::ops::Range<i64>,
+) -> Vec<MetadataRecord<'_>> {
     let records = values.iter().filter(|(offset, _)| offsets.contains(offset));
     let records = records.map(|(_, value)| MetadataRecord::decode(value).unwrap());
     let records = records.filter(|record| !matches!(record, MetadataRecord::NoOp(_)));
@@ -93,12 +96,13 @@ fn nothing_to_bootstrap(world: &mut World) {
     let request = Request::Bootstrap {
         records: Ok(Vec::new()),
     };
-    assert_eq!(world.ask(request), Response::Bootstrap(Ok(false)));
+    assert_eq!(world.send(request), Response::Bootstrap(Ok(false)));
 }
 
 #[test]
 fn restart_after_clean_shutdown_matches_kafka() {
-    // The crashed directory is the clean one, started again: its first records are that start's.
+    // The crashed directory is the clean one after a restart, so it contains that restart's
+    // records.
     let (values, _) = log(CRASHED);
     let after = loaded(&values, 314);
     let registered = Broker::clone(after.image().broker(ONE).unwrap());
@@ -107,17 +111,17 @@ fn restart_after_clean_shutdown_matches_kafka() {
 
     let mut world = World::over(loaded(&values, 312), 312, &[]);
     nothing_to_bootstrap(&mut world);
-    let answer = world.ask(Request::RegisterController((**controller).clone()));
+    let answer = world.send(Request::RegisterController((**controller).clone()));
     assert_eq!(answer, Response::RegisterController(Ok(())));
-    let answer = world.ask(Request::RegisterBroker(request(&registered, 13)));
+    let answer = world.send(Request::RegisterBroker(request(&registered, 13)));
     assert_eq!(answer, Response::RegisterBroker(Ok(313)));
-    assert_eq!(world.written(), kafkas(&values, 312..314));
+    assert_eq!(world.written(), kafka_records(&values, 312..314));
 
-    world.turn_page();
+    world.clear_written();
     world.beat(alive(ONE, 313, Offset(313))).unwrap();
-    let mut expected = kafkas(&values, 314..328);
+    let mut expected = kafka_records(&values, 314..328);
     let unfence = |record: &MetadataRecord<'_>| matches!(record, MetadataRecord::BrokerRegistrationChange(change) if change.fenced == -1);
-    // Kafka says the two changes of the registration in either order.
+    // Kafka writes the two registration changes in either order.
     let at = expected.iter().position(unfence).unwrap();
     let first = expected.remove(at);
     expected.insert(0, first);
@@ -138,7 +142,7 @@ fn clean_shutdown_matches_kafka() {
     assert!(!first.should_shut_down && !first.fenced);
     let second = world.beat(leaving(ONE, 13, Offset(309))).unwrap();
     assert!(second.should_shut_down && second.fenced);
-    assert_eq!(sorted(world.written()), kafkas(&values, 298..312));
+    assert_eq!(sorted(world.written()), kafka_records(&values, 298..312));
     assert_eq!(world.log.batches, [12, 1]);
     world.replayed_over(loaded(&values, 298));
     assert_eq!(world.image(), loaded(&values, 400).image());
@@ -151,8 +155,8 @@ fn restart_after_kill_matches_kafka_without_the_session_wait() {
     nothing_to_bootstrap(&mut world);
     let mut again = Broker::clone(world.image().broker(ONE).unwrap());
     again.incarnation.0[0] ^= 1;
-    // No marker told the epoch of a clean stop.
-    let answer = world.ask(Request::RegisterBroker(request(&again, -1)));
+    // There was no clean shutdown marker with an epoch.
+    let answer = world.send(Request::RegisterBroker(request(&again, -1)));
     assert_eq!(answer, Response::RegisterBroker(Ok(end)));
     assert_eq!(
         world.log.batches.len(),
@@ -189,7 +193,7 @@ fn clean_shutdown_marker_with_matching_epoch_makes_restart_clean() {
     let mut again = Broker::clone(world.image().broker(ONE).unwrap());
     again.incarnation.0[0] ^= 1;
     let epoch = again.epoch;
-    let answer = world.ask(Request::RegisterBroker(request(&again, epoch)));
+    let answer = world.send(Request::RegisterBroker(request(&again, epoch)));
     assert_eq!(answer, Response::RegisterBroker(Ok(end)));
     let last = world.runtime.end_offset();
     world.beat(alive(ONE, end, last)).unwrap();
@@ -197,7 +201,7 @@ fn clean_shutdown_marker_with_matching_epoch_makes_restart_clean() {
     assert!(partitions.all(|it| it.leader == ONE && it.recovery_state == RecoveryState::Recovered));
 }
 
-/// The same record, about no topic in particular.
+/// The same record without its topic id.
 fn of_no_topic(record: MetadataRecord<'_>) -> MetadataRecord<'_> {
     match record {
         MetadataRecord::Topic(topic) => MetadataRecord::Topic(TopicRecord {
@@ -228,10 +232,11 @@ fn internal_topics_are_created_as_kafka_creates_them() {
         nothing_to_bootstrap(&mut world);
         let topic = internal_topic(name, &world.view.statics).unwrap();
         assert!(world.create(vec![topic])[0].1.is_ok());
-        let kafkas = values.iter().filter(|(offset, _)| offsets.contains(offset));
-        let kafkas = kafkas.map(|(_, value)| of_no_topic(MetadataRecord::decode(value).unwrap()));
+        let kafka_records = values.iter().filter(|(offset, _)| offsets.contains(offset));
+        let kafka_records =
+            kafka_records.map(|(_, value)| of_no_topic(MetadataRecord::decode(value).unwrap()));
         let ours = world.written().into_iter().map(of_no_topic);
-        assert_eq!(ours.collect::<Vec<_>>(), kafkas.collect::<Vec<_>>());
+        assert_eq!(ours.collect::<Vec<_>>(), kafka_records.collect::<Vec<_>>());
         assert_eq!(world.log.batches, [offsets.count()]);
     }
 }

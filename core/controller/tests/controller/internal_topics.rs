@@ -66,7 +66,7 @@ fn catch_up(world: &mut World, index: i32) {
             isr: partition.replicas.iter().map(|id| (*id, -1)).collect(),
         }],
     };
-    let response = world.ask(request);
+    let response = world.send(request);
     let accepted =
         matches!(&response, Response::AlterPartition(Ok(states)) if states[0].error.is_none());
     assert!(accepted, "{response:?}");

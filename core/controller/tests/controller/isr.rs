@@ -1,4 +1,4 @@
-//! Leaders say who is in sync with them.
+//! AlterPartition, and its interaction with controlled shutdown.
 
 use ottla_controller::{IsrChange, IsrState, Request, Response};
 use ottla_machine::NodeId;
@@ -6,7 +6,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::world::{ONE, TWO, World, alive, leaving};
 
-/// What the leader of the first partition wants, by what is known of it.
+/// Proposes an ISR as the leader of partition 0, with the current epochs.
 fn alter(
     world: &mut World,
     id: Uuid,
@@ -28,7 +28,7 @@ fn alter(
         epoch,
         partitions: vec![wanted],
     };
-    match world.ask(request) {
+    match world.send(request) {
         Response::AlterPartition(Ok(mut states)) => states.remove(0),
         other => panic!("{other:?}"),
     }
@@ -83,7 +83,7 @@ fn invalid_isr_proposals_are_rejected() {
         validate(&stranger, &|_| {}),
         Some(ErrorCode::InvalidRequest)
     );
-    // In another life than the leader thinks, and when it is gone.
+    // A replica is ineligible with a stale broker epoch, and when it is fenced.
     let earlier = [(ONE, -1), (TWO, two - 1)];
     assert_eq!(
         validate(&earlier, &|_| {}),
@@ -94,7 +94,7 @@ fn invalid_isr_proposals_are_rejected() {
     assert_eq!(gone.error, Some(ErrorCode::IneligibleReplica));
 }
 
-/// Nodes 1 and 2 have a partition, only node 1 has everything, and is about to stop.
+/// A partition on nodes 1 and 2. Only node 1 is in sync, and it is in controlled shutdown.
 fn alone_and_leaving() -> (World, Uuid, [i64; 2]) {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
@@ -118,7 +118,7 @@ fn stopping_leader_leads_until_a_follower_catches_up() {
     assert_eq!(both.error, Some(ErrorCode::NewLeaderElected));
     let partition = world.partition(id, 0);
     assert_eq!((partition.leader, partition.isr), (TWO, vec![TWO]));
-    // Everybody has to know it first.
+    // All active brokers must apply the change first.
     let seen = world.runtime.end_offset().plus(-1);
     let wait = world.beat(leaving(ONE, one, seen)).unwrap();
     assert!(!wait.should_shut_down);
@@ -148,7 +148,8 @@ fn stopping_leader_does_not_wait_for_dead_followers() {
         let (mut world, id, [one, two]) = alone_and_leaving();
         let seen = world.runtime.end_offset();
         match is_killed {
-            // As the controller itself says it when nobody listens there any more.
+            // The controller sends this heartbeat itself when the broker's listener refuses
+            // connections.
             true => {
                 let mut gone = alive(TWO, two, seen);
                 gone.want_fence = true;

@@ -1,16 +1,16 @@
-//! The controller by transcripts: requests in, records and answers out. Every step is replayed from nothing and compared, and
-//! the invariants are checked after it.
+//! Tests the controller with requests in, and records and responses out. After every step, the log
+//! is replayed from the start and compared, and the invariants are checked.
 
+mod bootstrap;
 mod brokers;
-mod changes;
+mod configs;
 mod elections;
 mod features;
 mod golden;
 mod internal_topics;
 mod isr;
-mod moves;
 mod placement;
-mod terms;
+mod random_walk;
+mod reassignments;
 mod topics;
-mod walk;
 mod world;

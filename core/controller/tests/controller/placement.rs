@@ -15,7 +15,7 @@ fn register(world: &mut World, id: NodeId, rack: Option<&str>, active: bool) {
         rack: rack.map(str::to_owned),
         ..registration(id, 1, -1)
     });
-    let Response::RegisterBroker(Ok(epoch)) = world.ask(request) else {
+    let Response::RegisterBroker(Ok(epoch)) = world.send(request) else {
         panic!("broker {id} was not registered");
     };
     if active {
@@ -39,7 +39,7 @@ fn grow(world: &mut World, count: i32) {
         count,
         assignments: None,
     }];
-    let response = world.ask(Request::CreatePartitions {
+    let response = world.send(Request::CreatePartitions {
         topics,
         validate_only: false,
     });

@@ -1,4 +1,4 @@
-//! Topics are created and deleted; producer ids are leased.
+//! Topic creation and deletion, and producer id blocks.
 
 use ottla_controller::{CreatedTopic, NewTopic, Request, Response, internal_topic, limits};
 use ottla_machine::NodeId;
@@ -33,7 +33,7 @@ fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     }
 }
 
-/// Creates one topic: the code, and how many partitions and replicas.
+/// Creates one topic. Returns the error code, the partition count and the replication factor.
 fn create(world: &mut World, topic: NewTopic) -> (ErrorCode, Option<(i32, i16)>) {
     let name = topic.name.clone();
     let results = world.create(vec![topic]);
@@ -50,7 +50,7 @@ fn create(world: &mut World, topic: NewTopic) -> (ErrorCode, Option<(i32, i16)>)
 #[test]
 fn topic_creation_writes_topic_config_and_partition_records() {
     let mut world = World::one_broker(&[]);
-    world.turn_page();
+    world.clear_written();
     let configs = [
         ("retention.ms", Some("5")),
         ("min.insync.replicas", Some("1")),
@@ -111,7 +111,7 @@ fn omitted_topic_fields_use_defaults() {
 fn invalid_topics_are_rejected() {
     let mut world = World::one_broker(&[]);
     assert_eq!(create(&mut world, topic("a.b", 1, 1)).0, ErrorCode::None);
-    // As many as fit a request: what is compared pair by pair would keep everybody waiting for minutes.
+    // The largest list that fits in a request. A quadratic check would block the node for minutes.
     let many: Vec<i32> = (1..1_000_000).collect();
     assert_eq!(
         create(&mut world, assigned("many", &[(0, &many)])).0,
@@ -201,7 +201,7 @@ fn invalid_topics_are_rejected() {
 #[test]
 fn topics_of_a_request_are_validated_independently() {
     let mut world = World::one_broker(&[]);
-    world.turn_page();
+    world.clear_written();
     let results = world.create(vec![
         topic("good", 1, 1),
         topic("twice", 1, 1),
@@ -247,7 +247,7 @@ fn validate_only_writes_no_records() {
     let mut world = World::one_broker(&[]);
     let count = world.log.values.len();
     let topics = vec![topic("good", 4, 1), topic("bad", 0, 1)];
-    let answer = world.ask(Request::CreateTopics {
+    let answer = world.send(Request::CreateTopics {
         topics,
         validate_only: true,
     });
@@ -297,7 +297,7 @@ fn replicas_are_spread() {
         leaders[partition.leader.0 as usize] += 1;
     }
     assert_eq!(leaders, [0, 2, 2, 2]);
-    // A fenced broker gets replicas only where there are not enough others, and is not in sync.
+    // A fenced broker gets replicas only if there are too few others, and is not in the ISR.
     world.wait(9_000);
     let id = world.create(vec![topic("u", 2, 2)])[0]
         .1
@@ -354,8 +354,8 @@ fn topics_are_deleted_by_name_or_by_id() {
         name("x"),
         name("x"),
     ];
-    world.turn_page();
-    let Response::DeleteTopics(results) = world.ask(Request::DeleteTopics { topics }) else {
+    world.clear_written();
+    let Response::DeleteTopics(results) = world.send(Request::DeleteTopics { topics }) else {
         panic!("not answered");
     };
     let codes: Vec<ErrorCode> = results.iter().map(|(_, _, it)| code(it)).collect();
@@ -393,7 +393,7 @@ fn the_same_topic_by_name_and_by_id_is_deleted_once() {
     let mut world = World::one_broker(&[]);
     let id = world.topic("a", &[&[1]]);
     let topics = vec![(Some("a".to_owned()), Uuid::ZERO), (None, id)];
-    let Response::DeleteTopics(results) = world.ask(Request::DeleteTopics { topics }) else {
+    let Response::DeleteTopics(results) = world.send(Request::DeleteTopics { topics }) else {
         panic!("not answered");
     };
     assert_eq!(code(&results[0].2), ErrorCode::None);
@@ -404,7 +404,7 @@ fn the_same_topic_by_name_and_by_id_is_deleted_once() {
 fn producer_ids_are_leased_in_blocks() {
     let mut world = World::one_broker(&[]);
     let epoch = world.image().broker(ONE).map(|it| it.epoch).unwrap();
-    let mut lease = |broker, epoch| match world.ask(Request::AllocateProducerIds { broker, epoch })
+    let mut lease = |broker, epoch| match world.send(Request::AllocateProducerIds { broker, epoch })
     {
         Response::AllocateProducerIds(block) => block,
         other => panic!("{other:?}"),
@@ -422,7 +422,7 @@ fn an_internal_topic_fits_one_batch() {
     let statics = StaticConfig::new();
     assert_eq!(internal_topic("mine", &statics), None);
     let mut world = World::one_broker(&[]);
-    world.turn_page();
+    world.clear_written();
     let topic = internal_topic("__consumer_offsets", &statics).unwrap();
     assert_eq!(create(&mut world, topic), (ErrorCode::None, Some((50, 1))));
     assert_eq!(world.log.batches, [54]);

@@ -1,4 +1,4 @@
-//! A controller, its log, and a voice that speaks its records.
+//! The test harness: a controller, its log, and a text form of its records.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ pub const DIR: Uuid = Uuid([0xd1; 16]);
 pub const DIR2: Uuid = Uuid([0xd2; 16]);
 
 impl World {
-    /// A leader term on a log that was loaded to here.
+    /// Starts a leader term on a loaded log.
     pub fn over(controller: Controller, next: i64, settings: &[(&str, &str)]) -> World {
         let mut statics = StaticConfig::new();
         for (name, value) in settings {
@@ -93,13 +93,13 @@ impl World {
         world
     }
 
-    /// A fresh cluster whose log begins with a control batch of three records.
+    /// A new cluster whose log starts with a control batch of three records.
     pub fn fresh(settings: &[(&str, &str)]) -> World {
         let mut world = World::over(Controller::new(), 3, settings);
         let request = Request::Bootstrap {
             records: Ok(feature_values(FRESH_FEATURES)),
         };
-        assert_eq!(world.ask(request), Response::Bootstrap(Ok(true)));
+        assert_eq!(world.send(request), Response::Bootstrap(Ok(true)));
         world
     }
 
@@ -119,15 +119,16 @@ impl World {
         self.runtime.state().image()
     }
 
-    /// Asks and commits what comes of it.
-    pub fn ask(&mut self, request: Request) -> Response {
-        let (answer, refused) = self.say(request);
+    /// Sends a request and commits its records.
+    pub fn send(&mut self, request: Request) -> Response {
+        let (answer, refused) = self.try_send(request);
         assert_eq!(refused, None);
         answer.unwrap()
     }
 
-    /// Asks, and commits; the answer, or why the log took nothing.
-    pub fn say(&mut self, request: Request) -> (Option<Response>, Option<AppendRejection>) {
+    /// Sends a request and commits. Returns the response, or the reason that the append was
+    /// rejected.
+    pub fn try_send(&mut self, request: Request) -> (Option<Response>, Option<AppendRejection>) {
         self.tickets += 1;
         let ticket = Ticket {
             request: 0,
@@ -146,7 +147,7 @@ impl World {
         (replies.pop().map(|(_, response)| response), refused)
     }
 
-    /// Time passes.
+    /// Advances the clock.
     pub fn wait(&mut self, ms: i64) {
         self.now = at(self.now.wall.0 + ms);
         let before = self.image().clone();
@@ -166,7 +167,7 @@ impl World {
         passed.replies
     }
 
-    /// Replay of everything that this world wrote, over `controller`, gives the state.
+    /// Checks that replaying the written records on `controller` gives the current state.
     pub fn replayed_over(&self, controller: Controller) {
         let mut again = Runtime::new(controller, Offset(self.log.start));
         for (index, record) in self.log.values.iter().enumerate() {
@@ -188,8 +189,8 @@ impl World {
         self.log.values.iter().map(|value| decode(value)).collect()
     }
 
-    /// Forgets what was written so far; the log goes on.
-    pub fn turn_page(&mut self) {
+    /// Discards the captured records. The log is unaffected.
+    pub fn clear_written(&mut self) {
         self.log.start += self.log.values.len() as i64;
         self.log.values.clear();
         self.log.batches.clear();
@@ -197,20 +198,20 @@ impl World {
 
     pub fn register(&mut self, id: NodeId, life: u8, previous_epoch: i64) -> Result<i64, ApiError> {
         let request = Request::RegisterBroker(registration(id, life, previous_epoch));
-        match self.ask(request) {
+        match self.send(request) {
             Response::RegisterBroker(epoch) => epoch,
             other => panic!("{other:?}"),
         }
     }
 
     pub fn beat(&mut self, beat: Heartbeat) -> Result<HeartbeatReply, ApiError> {
-        match self.ask(Request::BrokerHeartbeat(beat)) {
+        match self.send(Request::BrokerHeartbeat(beat)) {
             Response::BrokerHeartbeat(answer) => answer,
             other => panic!("{other:?}"),
         }
     }
 
-    /// Registers and is active at once.
+    /// Registers and unfences a broker.
     pub fn join(&mut self, id: NodeId, life: u8, previous_epoch: i64) -> i64 {
         let epoch = self.register(id, life, previous_epoch).unwrap();
         let answer = self
@@ -224,7 +225,7 @@ impl World {
         &mut self,
         topics: Vec<NewTopic>,
     ) -> Vec<(String, Result<ottla_controller::CreatedTopic, ApiError>)> {
-        match self.ask(Request::CreateTopics {
+        match self.send(Request::CreateTopics {
             topics,
             validate_only: false,
         }) {
@@ -292,7 +293,7 @@ pub fn leaving(broker: NodeId, epoch: i64, metadata_offset: Offset) -> Heartbeat
     }
 }
 
-/// The code of a refusal; NONE where there was none.
+/// The error code of a result; NONE on success.
 pub fn code<T>(result: &Result<T, ApiError>) -> ErrorCode {
     match result {
         Ok(_) => ErrorCode::None,

@@ -47,7 +47,7 @@ impl Replicated for Groups {
         match cause {
             Cause::Request(ticket, request) => on_request(soft, &mut turn, ticket, request),
             Cause::Expired(timer) => on_timer(soft, &mut turn, timer),
-            // A topic is gone: so are its commits.
+            // A topic may have been deleted, and its offsets must be removed.
             Cause::ViewChanged => {
                 soft.deletion_cursor = ScanCursor::default();
                 turn.continue_next_turn(Timer::Deletion);

@@ -44,7 +44,7 @@ fn write_tombstones<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &
         });
     }
     modern::write_tombstones(turn, group, stored, |_| true);
-    // Also of a group that had commits alone: Apache Kafka has made a group of them, which it forgets by this record.
+    // Kafka creates a simple group for standalone commits, and only this tombstone removes it.
     if stored.metadata.is_some() || stored.modern.is_none() {
         turn.append(Record::Group {
             group: Arc::clone(group),

@@ -48,7 +48,7 @@ fn description<E>(
         members: Vec::new(),
     };
     Some(match (state, live) {
-        // The log says all there is to say.
+        // The group's record has the complete description.
         (ClassicGroupState::Stable | ClassicGroupState::Empty, _) => {
             let Some(metadata) = metadata else {
                 return Some(none);
@@ -93,8 +93,8 @@ fn description<E>(
     })
 }
 
-/// A member keeps the assignment of the generation before until the next one is assigned. A rebalance that follows on one that never came so
-/// far takes it away.
+/// A member keeps the previous generation's assignment until the next one is stored. It has none if
+/// the previous generation was never assigned.
 fn assigned_before(
     metadata: Option<&ClassicGroupMetadata>,
     live: &ClassicGroup,

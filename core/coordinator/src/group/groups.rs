@@ -17,9 +17,9 @@ use super::stored::{self, OffsetsByTopic, StoredGroup};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Groups {
     groups: BTreeMap<Arc<str>, StoredGroup>,
-    /// What open transactions have committed, by producer and group.
+    /// The offsets committed in open transactions, by producer and group.
     pending: BTreeMap<ProducerId, BTreeMap<Arc<str>, OffsetsByTopic>>,
-    /// Where the last record is that left nothing of its group.
+    /// The offset of the last record that removed a group.
     last_removal: Option<Offset>,
 }
 
@@ -47,7 +47,7 @@ impl Groups {
             .any(|partitions| partitions.contains_key(&partition))
     }
 
-    /// Of which partitions it has commits, those of open transactions included.
+    /// The partitions for which the group has offsets, including those in open transactions.
     pub(super) fn committed_partitions(&self, group: &str) -> BTreeSet<(Arc<str>, i32)> {
         let stored = self.group(group).map(|stored| &stored.topics);
         let pending = self.pending.values().filter_map(|groups| groups.get(group));
@@ -77,7 +77,7 @@ impl Groups {
         stored
     }
 
-    /// G3.
+    /// The group that a commit belongs to. The commit creates a classic group if there is none.
     fn entry_for_commit(&mut self, group: &Arc<str>, offset: Offset) -> &mut StoredGroup {
         let stored = self.groups.entry(Arc::clone(group));
         stored.or_insert_with(|| StoredGroup {

@@ -17,12 +17,12 @@ use super::stored::StoredGroup;
 use super::turn::Turn;
 use super::view::Timer;
 
-/// A list in the making.
+/// A listing in progress.
 #[derive(Clone, Debug)]
 pub(super) struct GroupScan {
     states: Vec<String>,
     kinds: Vec<String>,
-    /// The last group that was looked at.
+    /// The last group that was scanned.
     after: Option<Arc<str>>,
     found: Vec<GroupListing>,
 }
@@ -44,7 +44,7 @@ pub(super) fn list<E: Emit>(
     scan_slice(classic, listings, turn, ticket, listing);
 }
 
-/// The next groups of a list.
+/// Scans the next slice of groups.
 pub(super) fn continue_listing<E: Emit>(
     classic: &ClassicGroups,
     listings: &mut BTreeMap<Ticket, GroupScan>,
@@ -84,7 +84,7 @@ fn scan_slice<E: Emit>(
         listing.after = Some(Arc::clone(group));
     }
     if logged.peek().is_none() && live.peek().is_none() {
-        // Of all groups at once: it waits for all that is not committed.
+        // The response covers all groups, so it waits for every uncommitted record.
         return turn.respond_with_records(ticket, Response::Listed(listing.found));
     }
     listings.insert(ticket, listing);

@@ -14,33 +14,33 @@ use crate::transaction::Producer;
 pub struct MemberIdentity {
     /// The group.
     pub group: Arc<str>,
-    /// The generation that the member believes in; -1 for none.
+    /// The generation id, or -1.
     pub generation: i32,
-    /// Its id; empty for none.
+    /// The member id, or an empty string.
     pub member: Arc<str>,
-    /// Its static id.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
 }
 
 /// A request to the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Be a member of the next generation.
+    /// Joins the next generation.
     Join(Box<JoinGroup>),
-    /// Hand in or fetch the assignment of this generation.
+    /// Submits or fetches the assignment of this generation.
     Sync(Box<SyncGroup>),
-    /// Still here.
+    /// Extends a member's session.
     Heartbeat(MemberIdentity),
-    /// Members go.
+    /// Removes members.
     Leave {
         /// The group.
         group: Arc<str>,
-        /// Member id, perhaps empty, and static id of each.
+        /// The member id, which may be empty, and the group instance id of each member.
         members: Vec<(Arc<str>, Option<Arc<str>>)>,
     },
-    /// Commit offsets.
+    /// Commits offsets.
     Commit(Box<CommitOffsets>),
-    /// Read committed offsets.
+    /// Reads committed offsets.
     FetchOffsets {
         /// The group.
         group: Arc<str>,
@@ -49,25 +49,25 @@ pub enum Request {
         /// Whether a pending transactional commit is an error.
         require_stable: bool,
     },
-    /// Forget committed offsets.
+    /// Deletes committed offsets.
     DeleteOffsets {
         /// The group.
         group: Arc<str>,
-        /// Of which partitions.
+        /// The partitions, by topic.
         topics: Vec<(Arc<str>, Vec<i32>)>,
     },
-    /// Describe a classic group.
+    /// Describes a classic group.
     Describe(Arc<str>),
-    /// Describe a group of consumers (KIP-848).
+    /// Describes a consumer group (KIP-848).
     DescribeConsumers(Arc<str>),
-    /// List the groups.
+    /// Lists the groups.
     List {
-        /// Only in these states; empty is all. Lower case.
+        /// The states to include, in lower case. Empty means all.
         states: Vec<String>,
-        /// Only of these types; empty is all. Lower case.
+        /// The group types to include, in lower case. Empty means all.
         kinds: Vec<String>,
     },
-    /// Delete an empty group with its offsets.
+    /// Deletes an empty group and its offsets.
     Delete(Arc<str>),
 }
 
@@ -76,25 +76,25 @@ pub enum Request {
 pub struct JoinGroup {
     /// The group.
     pub group: Arc<str>,
-    /// Its id; empty for a new member.
+    /// The member id; empty for a new member.
     pub member: Arc<str>,
-    /// Its static id.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// Its client's id.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is.
+    /// The client's address.
     pub client_host: Arc<str>,
-    /// How long it may be silent, milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// How long a rebalance waits for it, milliseconds.
+    /// The rebalance timeout, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// `consumer`, `connect`, ..
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: Arc<str>,
     /// The supported protocols with their metadata, in order of preference.
     pub protocols: Vec<(Arc<str>, Bytes)>,
-    /// Whether a new member must come again with the id it is given (version 4).
+    /// Whether a new member must rejoin with its assigned id (from version 4).
     pub requires_member_id: bool,
-    /// Whether it understands that the leader need not assign (version 9).
+    /// Whether the client supports SkipAssignment (from version 9).
     pub can_skip_assignment: bool,
 }
 
@@ -103,11 +103,11 @@ pub struct JoinGroup {
 pub struct SyncGroup {
     /// The sender.
     pub identity: MemberIdentity,
-    /// The protocol type that it believes in.
+    /// The protocol type that the member expects.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol that it believes in.
+    /// The protocol that the member expects.
     pub protocol: Option<Arc<str>>,
-    /// The leader's decision: an assignment per member id.
+    /// The assignment of each member id. Only the leader sends it.
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
@@ -116,7 +116,7 @@ pub struct SyncGroup {
 pub struct CommitOffsets {
     /// The sender.
     pub identity: MemberIdentity,
-    /// Whether the client knows GROUP_ID_NOT_FOUND (version 9).
+    /// Whether the client supports GROUP_ID_NOT_FOUND (from version 9).
     pub knows_group_not_found: bool,
     /// The retention in milliseconds; -1 uses the broker's setting.
     pub retention_ms: i64,
@@ -140,42 +140,42 @@ pub struct Transactional {
 pub struct NewCommit {
     /// The topic.
     pub topic: Arc<str>,
-    /// Its id.
+    /// The topic id.
     pub topic_id: Uuid,
     /// The partition.
     pub partition: i32,
-    /// The next record to be read.
+    /// The offset of the next record to consume.
     pub offset: i64,
-    /// The epoch of the one before; -1 unknown.
+    /// The leader epoch of the last consumed record, or -1.
     pub leader_epoch: i32,
-    /// The client's note.
+    /// The client's metadata string.
     pub metadata: Box<str>,
 }
 
 /// A group coordinator response: the variant named after the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// Of `Join`.
+    /// The result of `Join`.
     Joined(Box<JoinGroupResult>),
-    /// Of `Sync`.
+    /// The result of `Sync`.
     Synced(Result<SyncGroupResult, ErrorCode>),
-    /// Of `Heartbeat`.
+    /// The result of `Heartbeat`.
     Heartbeat(Result<(), ErrorCode>),
-    /// Of `Leave`: per member, in order.
+    /// The result of `Leave` for each member, in request order.
     Left(Vec<ErrorCode>),
-    /// Of `Commit`: per offset, in order.
+    /// The result of `Commit` for each offset, in request order.
     Committed(Result<Vec<OffsetResult>, ErrorCode>),
-    /// Of `FetchOffsets`.
+    /// The result of `FetchOffsets`.
     Offsets(Vec<FetchedTopic>),
-    /// Of `DeleteOffsets`: per partition, in order.
+    /// The result of `DeleteOffsets` for each partition, in request order.
     OffsetsDeleted(Result<Vec<OffsetResult>, ErrorCode>),
-    /// Of `Describe`.
+    /// The result of `Describe`.
     Described(Result<Box<ClassicGroupDescription>, DescribeError>),
-    /// Of `DescribeConsumers`.
+    /// The result of `DescribeConsumers`.
     ConsumersDescribed(Result<Box<ConsumerGroupDescription>, DescribeError>),
-    /// Of `List`.
+    /// The result of `List`.
     Listed(Vec<GroupListing>),
-    /// Of `Delete`.
+    /// The result of `Delete`.
     Deleted(Result<(), ErrorCode>),
     /// The entire request was rejected.
     Refused(ErrorCode),
@@ -191,24 +191,24 @@ pub struct OffsetResult {
     pub topic_id: Uuid,
     /// The partition.
     pub partition: i32,
-    /// NONE, or why not.
+    /// The error, if any.
     pub error: ErrorCode,
 }
 
 /// The JoinGroup response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JoinGroupResult {
-    /// NONE, or why not.
+    /// The error, if any.
     pub error: Option<ErrorCode>,
     /// The new generation; -1 with an error.
     pub generation: i32,
-    /// The type of all members.
+    /// The group's protocol type.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol that all have.
+    /// The selected protocol.
     pub protocol: Option<Arc<str>>,
     /// The group leader; empty on error.
     pub leader: Arc<str>,
-    /// The leader need not assign: the assignment stands.
+    /// Whether the leader must skip the assignment, because the stored one still applies.
     pub skip_assignment: bool,
     /// The member's id.
     pub member: Arc<str>,
@@ -219,9 +219,9 @@ pub struct JoinGroupResult {
 /// The SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncGroupResult {
-    /// The type of all members.
+    /// The group's protocol type.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol that all have.
+    /// The selected protocol.
     pub protocol: Option<Arc<str>>,
     /// The member's assignment.
     pub assignment: Bytes,
@@ -233,16 +233,16 @@ pub type FetchedTopic = (Arc<str>, Vec<(i32, Result<FetchedOffset, ErrorCode>)>)
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedOffset {
-    /// The next record to be read; -1 when nothing was committed.
+    /// The offset of the next record to consume; -1 if none was committed.
     pub offset: i64,
-    /// The epoch of the one before; -1 unknown.
+    /// The leader epoch of the last consumed record, or -1.
     pub leader_epoch: i32,
-    /// The client's note.
+    /// The client's metadata string.
     pub metadata: Box<str>,
 }
 
 impl FetchedOffset {
-    /// Nothing was committed.
+    /// The result for a partition without a committed offset.
     pub fn none() -> FetchedOffset {
         FetchedOffset {
             offset: -1,
@@ -252,14 +252,14 @@ impl FetchedOffset {
     }
 }
 
-/// Where a group is.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClassicGroupState {
     /// The group has no members.
     Empty,
     /// Members must rejoin.
     PreparingRebalance,
-    /// All have joined; the leader's assignment is not stored yet.
+    /// All members have joined, but the leader's assignment is not stored yet.
     CompletingRebalance,
     /// The assignment is stored.
     Stable,
@@ -277,21 +277,21 @@ impl ClassicGroupState {
     }
 }
 
-/// Why a group is not described.
+/// The reason that a group cannot be described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DescribeError {
     /// The group does not exist.
     NotFound,
-    /// It is of another kind.
+    /// The group has another type.
     OtherKind,
 }
 
-/// A classic group, described.
+/// The description of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupDescription {
-    /// Where it is.
+    /// The group's state.
     pub state: ClassicGroupState,
-    /// `consumer`, ..; empty when no member was ever here.
+    /// The protocol type; empty if the group has never had a member.
     pub protocol_type: Arc<str>,
     /// The protocol of a stable group.
     pub protocol: Arc<str>,
@@ -299,16 +299,16 @@ pub struct ClassicGroupDescription {
     pub members: Vec<DescribedMember>,
 }
 
-/// A member, described.
+/// The description of a member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// Its id.
+    /// The member id.
     pub id: Arc<str>,
-    /// Its static id.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// Its client's id.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is.
+    /// The client's address.
     pub client_host: Arc<str>,
     /// The member's metadata; set only in a stable group.
     pub metadata: Bytes,
@@ -316,29 +316,29 @@ pub struct DescribedMember {
     pub assignment: Bytes,
 }
 
-/// A group in a list.
+/// One group of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Its name.
+    /// The group id.
     pub group: Arc<str>,
-    /// `consumer`, ..
+    /// The protocol type, such as `consumer`.
     pub protocol_type: Arc<str>,
-    /// Where it is, as Kafka calls it.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
-    /// Which protocol it speaks.
+    /// The group type.
     pub kind: GroupType,
 }
 
-/// Where a group of consumers is.
+/// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupState {
     /// The group has no members.
     Empty,
-    /// It has changed since it was last assigned.
+    /// The target assignment is older than the group epoch.
     Assigning,
     /// Some members have not reached their target assignment.
     Reconciling,
-    /// All have.
+    /// All members have reached their target assignment.
     Stable,
 }
 
@@ -354,14 +354,14 @@ impl ConsumerGroupState {
     }
 }
 
-/// A group of consumers (KIP-848), described.
+/// The description of a consumer group (KIP-848).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupDescription {
-    /// Where it is.
+    /// The group's state.
     pub state: ConsumerGroupState,
-    /// How often it has changed.
+    /// The group epoch.
     pub epoch: i32,
-    /// Of which epoch its assignment is.
+    /// The group epoch from which the target assignment was computed.
     pub assignment_epoch: i32,
     /// The assignor that most members prefer, if any has a preference.
     pub assignor: Option<Arc<str>>,
@@ -369,29 +369,29 @@ pub struct ConsumerGroupDescription {
     pub members: Vec<ConsumerGroupMember>,
 }
 
-/// A member of a group of consumers, described.
+/// The description of a member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerGroupMember {
-    /// Its id.
+    /// The member id.
     pub id: Arc<str>,
-    /// Its static id.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
     /// The member's rack.
     pub rack: Option<Arc<str>>,
-    /// Which assignment it has taken up.
+    /// The member epoch.
     pub epoch: i32,
-    /// Its client's id.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is.
+    /// The client's address.
     pub client_host: Arc<str>,
-    /// The topics that it wants by name.
+    /// The subscribed topic names.
     pub topics: Vec<Arc<str>>,
-    /// .. and by a pattern.
+    /// The subscribed topic regex.
     pub pattern: Option<Arc<str>>,
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub is_classic: bool,
-    /// The partitions that it has taken up, by topic.
+    /// The current assignment, by topic.
     pub assigned: Vec<(Uuid, Vec<i32>)>,
-    /// The partitions that it is to have.
+    /// The target assignment, by topic.
     pub target: Vec<(Uuid, Vec<i32>)>,
 }

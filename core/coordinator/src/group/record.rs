@@ -9,10 +9,10 @@ use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberM
 use ottla_protocol::messages::{GroupMetadataKey, GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use ottla_protocol::{DecodeError, EncodeError, Reader, Uuid};
 
-/// Which protocol a group speaks.
+/// The protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupType {
-    /// JoinGroup and SyncGroup; or only commits.
+    /// A group that uses JoinGroup and SyncGroup, or only commits offsets.
     Classic,
     /// KIP-848.
     Consumer,
@@ -34,10 +34,10 @@ impl GroupType {
     }
 }
 
-/// One record.
+/// A record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
-    /// Types 0 and 1: an offset was committed, or is forgotten.
+    /// Types 0 and 1: a committed offset, or its tombstone.
     Commit {
         /// The group.
         group: Arc<str>,
@@ -48,22 +48,22 @@ pub enum Record {
         /// The committed offset.
         commit: Option<CommittedOffset>,
     },
-    /// Type 2: a classic group as it is now, or is no more.
+    /// Type 2: a classic group's metadata, or its tombstone.
     Group {
         /// The group.
         group: Arc<str>,
         /// The group metadata.
         metadata: Option<Arc<ClassicGroupMetadata>>,
     },
-    /// A record of a group of another kind, kept as it is.
+    /// A record of a consumer, share or streams group, retained unparsed.
     Modern {
         /// The group.
         group: Arc<str>,
-        /// Of which kind.
+        /// The group type.
         kind: GroupType,
         /// The record's subject.
         subject: RecordSubject,
-        /// Its key.
+        /// The encoded key.
         key: Bytes,
         /// The value, unless deleted. For types that are never queried, it only marks presence.
         value: Option<Bytes>,
@@ -79,7 +79,7 @@ pub enum RecordSubject {
     Group,
     /// A member.
     Member,
-    /// Something else.
+    /// Any other subject, such as subscription metadata.
     Other,
     /// A member's current or target assignment.
     Assignment,
@@ -88,53 +88,53 @@ pub enum RecordSubject {
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next record to be read.
+    /// The offset of the next record to consume.
     pub offset: i64,
-    /// The epoch of the one before; -1 unknown.
+    /// The leader epoch of the last consumed record, or -1.
     pub leader_epoch: i32,
-    /// The client's note.
+    /// The client's metadata string.
     pub metadata: Box<str>,
-    /// When it was committed, wall time in milliseconds.
+    /// The wall time of the commit, in milliseconds.
     pub commit_timestamp: i64,
     /// The expiration time; -1 uses the broker's retention.
     pub expire_timestamp: i64,
-    /// The topic's id; zero unknown.
+    /// The topic id; zero if unknown.
     pub topic_id: Uuid,
-    /// Where the record is. Not written.
+    /// The offset of the record. It is set on replay and not stored.
     pub at: Offset,
 }
 
 /// The stored metadata of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicGroupMetadata {
-    /// `consumer`, ..; empty when no member was ever here.
+    /// The protocol type; empty if the group has never had a member.
     pub protocol_type: Arc<str>,
     /// The generation.
     pub generation: i32,
-    /// The protocol that all members have.
+    /// The selected protocol.
     pub protocol: Option<Arc<str>>,
     /// The leader that computed the assignment.
     pub leader: Option<Arc<str>>,
-    /// Since when it is in its state, wall time in milliseconds; -1 unknown.
+    /// The wall time of the last state change in milliseconds, or -1.
     pub since: i64,
-    /// Its members.
+    /// The members.
     pub members: Vec<StoredMember>,
 }
 
 /// A member as stored in the group's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredMember {
-    /// Its id.
+    /// The member id.
     pub id: Arc<str>,
-    /// Its static id.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// Its client's id.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is.
+    /// The client's address.
     pub client_host: Arc<str>,
-    /// How long a rebalance waits for it, milliseconds.
+    /// The rebalance timeout, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent, milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
     /// The member's metadata for the group's protocol.
     pub subscription: Bytes,
@@ -159,17 +159,17 @@ pub(super) const CONSUMER: &str = "consumer";
 
 /// The version in which Kafka 4.3.1 writes a classic group.
 const GROUP_VERSION: i16 = 3;
-/// .. a commit ..
+/// The version in which it writes a committed offset.
 const COMMIT_VERSION: i16 = 4;
-/// .. and a commit with a time of its own to expire.
+/// The version in which it writes a committed offset with an expiration time.
 const EXPIRING_COMMIT_VERSION: i16 = 1;
 
 impl Record {
-    /// Reads a record.
+    /// Decodes a record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, DecodeError> {
         let mut reader = Reader::new(key);
         if let Some((kind, subject)) = modern_record_type(reader.i16()?) {
-            // Whatever else is in the key: it begins with the group.
+            // Every key type starts with the group id.
             return Ok(Record::Modern {
                 group: (*reader.string(false)?).into(),
                 kind,
@@ -218,7 +218,7 @@ impl Record {
         })
     }
 
-    /// Writes a record: key and value.
+    /// Encodes the key and the value.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Record::Commit {
@@ -242,7 +242,7 @@ impl Record {
                 });
                 let expires = commit.as_ref().is_some_and(|it| it.expire_timestamp >= 0);
                 if expires {
-                    // That version knows nothing newer.
+                    // This version lacks the newer fields.
                     let value = value.map(|value| OffsetCommitValue {
                         leader_epoch: -1,
                         topic_id: Uuid::ZERO,
@@ -259,13 +259,13 @@ impl Record {
                 let value = metadata.as_deref().map(group_value);
                 GroupRecord::GroupMetadata(key, value).encode(GROUP_VERSION)
             }
-            // Of what is only kept nothing is written but its end.
+            // The coordinator writes only tombstones for modern groups.
             Record::Modern { key, .. } => Ok((key.clone(), None)),
             Record::Unknown => Ok((Bytes::new(), None)),
         }
     }
 
-    /// The group it is about.
+    /// The group that the record belongs to.
     pub fn group(&self) -> Option<&Arc<str>> {
         match self {
             Record::Commit { group, .. }
@@ -276,7 +276,7 @@ impl Record {
     }
 }
 
-/// The types of record that belong to groups of other kinds.
+/// Classifies the record types of consumer, share and streams groups.
 fn modern_record_type(record_type: i16) -> Option<(GroupType, RecordSubject)> {
     Some(match record_type {
         3 => (GroupType::Consumer, RecordSubject::Group),
@@ -300,7 +300,7 @@ fn metadata(value: GroupMetadataValue<'_>) -> ClassicGroupMetadata {
         client_id: (*member.client_id).into(),
         client_host: (*member.client_host).into(),
         rebalance_timeout_ms: match member.rebalance_timeout {
-            // Version 0 knows one time only.
+            // Version 0 has no rebalance timeout.
             -1 => member.session_timeout,
             timeout => timeout,
         },

@@ -8,7 +8,7 @@ use ottla_machine::Offset;
 
 use super::record::{ClassicGroupMetadata, CommittedOffset, GroupType, RecordSubject};
 
-/// Commits by topic and partition.
+/// Committed offsets by topic and partition.
 pub type OffsetsByTopic = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
 
 /// One group.
@@ -19,18 +19,18 @@ pub struct StoredGroup {
     pub is_classic: bool,
     /// The classic group's record.
     pub metadata: Option<Arc<ClassicGroupMetadata>>,
-    /// Its commits.
+    /// The committed offsets.
     pub topics: OffsetsByTopic,
     /// The offset of the group's latest record.
     pub changed: Offset,
-    /// The records of a group of another kind.
+    /// The records of a consumer, share or streams group.
     pub modern: Option<Box<ModernGroup>>,
 }
 
 /// A non-classic group: the data needed to list and delete it, and to describe a consumer group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModernGroup {
-    /// Which.
+    /// The group type.
     pub kind: GroupType,
     /// The record values, by subject and key.
     pub records: BTreeMap<(RecordSubject, Bytes), Bytes>,
@@ -44,7 +44,7 @@ impl ModernGroup {
             .any(|(subject, _)| *subject == RecordSubject::Member)
     }
 
-    /// Whether it becomes a classic group when a classic member joins: one of consumers that nobody is in.
+    /// Whether a classic member can take the group over, which requires an empty consumer group.
     pub(super) fn is_convertible(&self) -> bool {
         self.kind == GroupType::Consumer && !self.has_members()
     }
@@ -61,7 +61,7 @@ impl StoredGroup {
         }
     }
 
-    /// Which protocol it speaks.
+    /// The group type.
     pub fn kind(&self) -> GroupType {
         self.modern
             .as_ref()
@@ -73,12 +73,12 @@ impl StoredGroup {
         self.modern.is_some()
     }
 
-    /// The commit of a partition.
+    /// The committed offset of a partition.
     pub fn commit(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.topics.get(topic)?.get(&partition)
     }
 
-    /// Whether nothing is left of it.
+    /// Whether no record of the group remains.
     pub(super) fn is_empty(&self) -> bool {
         !self.is_classic && self.topics.is_empty() && self.modern.is_none()
     }
@@ -114,7 +114,7 @@ impl StoredGroup {
             })
         });
         modern.kind = kind;
-        // A group of commits alone has become one of this kind.
+        // A simple group has been converted to this type.
         self.is_classic = self.metadata.is_some();
         modern.records.insert((subject, key.clone()), value.clone());
     }

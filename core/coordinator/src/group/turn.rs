@@ -10,13 +10,13 @@ use super::record::{ClassicGroupMetadata, Record};
 use super::stored::StoredGroup;
 use super::view::{GroupView, Timer};
 
-/// One decision in the making.
+/// The context of one decision.
 pub(super) struct Turn<'a, E> {
-    /// When.
+    /// The current time.
     pub now: Now,
     /// The external inputs.
     pub view: &'a GroupView,
-    /// The groups as the log has them.
+    /// The hard state before this decision.
     pub hard: &'a Groups,
     /// The output so far.
     pub decision: Decision<Groups>,
@@ -49,7 +49,7 @@ impl<'a, E> Turn<'a, E> {
         self.decision.records.push(record);
     }
 
-    /// A classic group as it is to be from now on.
+    /// Appends a classic group's metadata.
     pub fn store(&mut self, group: &Arc<str>, metadata: ClassicGroupMetadata) {
         self.append(Record::Group {
             group: Arc::clone(group),
@@ -57,7 +57,7 @@ impl<'a, E> Turn<'a, E> {
         });
     }
 
-    /// A deadline so many milliseconds from now.
+    /// Sets a deadline `after_ms` milliseconds from now.
     pub fn schedule(&mut self, timer: Timer, after_ms: i64) {
         self.schedule_at(timer, self.now.mono.after_ms(after_ms));
     }

@@ -15,11 +15,11 @@ pub struct GroupView {
     pub settings: Arc<GroupCoordinatorConfig>,
     /// Generates member ids. Each incarnation and partition has its own stream.
     pub rng: Rng,
-    /// Which planted mistake is switched on, and the bounds.
+    /// The simulator's planted bug and limits.
     pub switch: Switch,
 }
 
-/// The node's settings about groups. Names are Kafka's.
+/// The node's group coordinator settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCoordinatorConfig {
     /// `group.min.session.timeout.ms`.
@@ -28,7 +28,7 @@ pub struct GroupCoordinatorConfig {
     pub max_session_timeout_ms: i32,
     /// `group.consumer.session.timeout.ms`.
     pub consumer_session_timeout_ms: i64,
-    /// `group.max.size`.
+    /// Whether `group.max.size` allows `member` to join.
     pub max_size: usize,
     /// `group.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay_ms: i64,
@@ -41,7 +41,7 @@ pub struct GroupCoordinatorConfig {
 }
 
 impl GroupCoordinatorConfig {
-    /// Types them.
+    /// Reads the settings from the static configuration.
     pub fn new(statics: &StaticConfig) -> GroupCoordinatorConfig {
         let int = |name: &str| i32::try_from(statics.integer(name)).unwrap_or(i32::MAX);
         let size = |name: &str| usize::try_from(statics.integer(name)).unwrap_or(0);
@@ -64,17 +64,17 @@ impl GroupCoordinatorConfig {
 /// The keys of group deadlines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A member of a group has been silent for too long, or has not come again with its id.
+    /// The session timeout of a member, or of a pending member id.
     Member(Arc<str>, Arc<str>),
-    /// A group waits no longer for members to join.
+    /// The end of a group's wait for JoinGroup requests.
     Join(Arc<str>),
-    /// A group waits no longer for members to fetch their assignment.
+    /// The end of a group's wait for SyncGroup requests.
     Sync(Arc<str>),
     /// The next expiration check.
     Expiry,
-    /// Commits of topics that are no more are looked for.
+    /// Continues the scan for offsets of deleted topics.
     Deletion,
-    /// The members that the log knows are taken up.
+    /// Restores the next groups from the log.
     Restore,
     /// The session timeout of a consumer group's members, which cannot send heartbeats here.
     ConsumerSession(Arc<str>),

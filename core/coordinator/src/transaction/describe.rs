@@ -13,7 +13,7 @@ use super::state::Transaction;
 use super::turn::{Disposition, Turn};
 use super::view::Timer;
 
-/// A list in the making.
+/// A listing in progress.
 #[derive(Clone, Debug)]
 pub(super) struct TransactionListing {
     filter: TransactionFilter,
@@ -78,7 +78,7 @@ pub(super) fn continue_listing<E: Emit>(
         listings.insert(ticket, listing);
         return turn.continue_next_turn(Timer::List(ticket));
     }
-    // All that they say is to be committed.
+    // The response covers all ids, so it waits for every uncommitted record.
     turn.respond(
         ticket,
         Response::Listed(listing.found),

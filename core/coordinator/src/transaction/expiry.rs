@@ -12,7 +12,7 @@ use super::state::TransactionStatus;
 use super::turn::Turn;
 use super::view::Timer;
 
-/// Looks at some of them, and comes back for the others.
+/// Scans one slice of transactional ids, and schedules the next.
 pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'_, E>) {
     let from = soft
         .expiry_cursor

@@ -6,10 +6,10 @@ use ottla_machine::Limit;
 /// as long as a flush, and a client retries after CONCURRENT_TRANSACTIONS.
 pub const MARKER_WAIT_MS: i64 = 1_000;
 
-/// When something is written again that could not be written: the disk was full.
+/// The delay before a failed append, such as on a full disk, is retried.
 pub const RETRY_MS: i64 = 1_000;
 
-/// Transactional ids of one list that are looked at in one go.
+/// Transactional ids scanned per slice of one listing.
 pub const LISTED: Limit = Limit::new("transactions listed in one go", 256, 1);
 
 /// Transactional ids checked for expiration per slice.

@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 
 use super::state::{Partitions, Transaction};
 
-/// A producer as it calls itself: id and epoch.
+/// A producer id and epoch.
 pub type Producer = (ProducerId, i16);
 
 /// A request to the transaction coordinator. `id` is the transactional id.
@@ -15,9 +15,9 @@ pub type Producer = (ProducerId, i16);
 pub enum Request {
     /// A producer acquires the id and fences its previous holder.
     InitProducerId {
-        /// Which.
+        /// The transactional id.
         id: Arc<str>,
-        /// How long its transactions may last, milliseconds.
+        /// The transaction timeout, in milliseconds.
         timeout_ms: i32,
         /// The producer's current id and epoch (KIP-360); `None` for a new producer.
         known: Option<Producer>,
@@ -26,51 +26,51 @@ pub enum Request {
     },
     /// Adds partitions to a transaction. Results are in request order.
     AddPartitions {
-        /// Which.
+        /// The transactional id.
         id: Arc<str>,
         /// The producer.
         producer: Producer,
-        /// To which.
+        /// The partitions to add.
         partitions: Partitions,
-        /// By which `transaction.version` the client works.
+        /// The `transaction.version` that the client uses.
         version: i16,
     },
-    /// Whether these partitions are in the transaction.
+    /// Checks whether partitions are in the transaction.
     Verify {
-        /// Which.
+        /// The transactional id.
         id: Arc<str>,
         /// The producer.
         producer: Producer,
-        /// Which.
+        /// The partitions to verify.
         partitions: Partitions,
     },
-    /// A transaction ends.
+    /// Commits or aborts a transaction.
     End {
-        /// Which.
+        /// The transactional id.
         id: Arc<str>,
         /// The producer.
         producer: Producer,
-        /// Committed, or aborted.
+        /// `true` for a commit, `false` for an abort.
         commit: bool,
-        /// By which `transaction.version` the client works.
+        /// The `transaction.version` that the client uses.
         version: i16,
         /// An unused producer id, in case the current one's epochs are exhausted.
         fresh: Option<ProducerId>,
     },
-    /// One transaction.
+    /// Describes one transaction.
     Describe(Arc<str>),
-    /// All of them.
+    /// Lists the transactions that match the filter.
     List(TransactionFilter),
 }
 
-/// Which transactions are listed.
+/// The filters of ListTransactions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionFilter {
-    /// Only in these states; empty is all.
+    /// The states to include. Empty means all.
     pub states: Vec<String>,
-    /// Only of these producers; empty is all.
+    /// The producer ids to include. Empty means all.
     pub producers: Vec<ProducerId>,
-    /// Only those that go on for longer, milliseconds; below 0 is all.
+    /// Includes only transactions older than this many milliseconds. A negative value means all.
     pub duration_ms: i64,
 }
 
@@ -81,13 +81,13 @@ pub enum Response {
     Producer(Producer),
     /// The partitions are in the transaction.
     Added,
-    /// Whether they are, each with its topic and its index.
+    /// Each topic and partition, and whether it is in the transaction.
     Verified(Vec<(Arc<str>, i32, bool)>),
-    /// As it is.
+    /// The transaction's state.
     Described(Arc<Transaction>),
     /// The requested transactions, by transactional id.
     Listed(Vec<(Arc<str>, Arc<Transaction>)>),
-    /// Why not.
+    /// The entire request was rejected.
     Refused(ErrorCode),
 }
 
@@ -96,16 +96,16 @@ pub enum Response {
 pub struct Markers {
     /// The transactional id.
     pub id: Arc<str>,
-    /// Where the decision is.
+    /// The offset of the PrepareCommit or PrepareAbort record.
     pub at: Offset,
     /// The transaction's producer.
     pub producer: Producer,
-    /// Committed, or aborted.
+    /// `true` for a commit, `false` for an abort.
     pub commit: bool,
-    /// Which leader of the log has decided it.
+    /// The leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
-    /// By which `transaction.version`.
+    /// The `transaction.version` of the markers.
     pub version: i16,
-    /// Where to.
+    /// The partitions that need a marker.
     pub partitions: Partitions,
 }

@@ -11,19 +11,19 @@ use ottla_protocol::{DecodeError, EncodeError};
 
 use super::state::{Partitions, Transaction, TransactionStatus};
 
-/// One record: a transactional id as it is now, or is no more.
+/// The state of a transactional id, or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The transactional id; `None` for an unknown record type.
     pub id: Option<Arc<str>>,
     /// The transaction's state.
     pub transaction: Option<Arc<Transaction>>,
-    /// In which version it is written: 0 until `transaction.version` is 1.
+    /// The record version: 0 below `transaction.version` 1.
     pub version: i16,
 }
 
 impl Record {
-    /// Reads a record.
+    /// Decodes a record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, DecodeError> {
         let version = value
             .and_then(<[u8]>::first_chunk)
@@ -45,7 +45,7 @@ impl Record {
         })
     }
 
-    /// Writes a record: key and value.
+    /// Encodes the key and the value.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let key = TransactionLogKey {
             transactional_id: self.id.as_deref().unwrap_or_default().into(),
@@ -93,7 +93,7 @@ fn written(transaction: &Transaction) -> TransactionLogValue<'_> {
         producer_epoch: transaction.epoch,
         transaction_timeout_ms: transaction.timeout_ms,
         transaction_status: transaction.status as i8,
-        // Kafka writes none of a transaction that is empty.
+        // Kafka writes null for an empty transaction.
         transaction_partitions: (transaction.status != TransactionStatus::Empty)
             .then(|| partitions.collect()),
         transaction_last_update_timestamp_ms: transaction.updated_ms,

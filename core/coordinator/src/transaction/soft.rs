@@ -13,18 +13,19 @@ use super::messages::{Producer, Request};
 pub struct TransactionSoftState {
     /// The epoch of this leader term.
     pub(super) epoch: LeaderEpoch,
-    /// Of whatever was decided before, the markers were asked for.
+    /// Markers have been requested for all transactions prepared before this offset.
     pub(super) markers_from: Offset,
-    /// Whose markers are all there, and where the decision was; until it is written that they are.
+    /// Transactions whose markers are written but whose completion is not, with the offset at which
+    /// each was prepared.
     pub(super) markers_written: BTreeMap<Arc<str>, Offset>,
-    /// Who waits for a transaction that is decided.
+    /// The requests that wait for a prepared transaction to complete.
     pub(super) waiting: BTreeMap<Arc<str>, VecDeque<(Ticket, Request)>>,
     /// The producer id and epoch before the last bump, unless a new producer caused it. The client
     /// may not know of the bump, so InitProducerId accepts them (KIP-360).
     pub(super) last_producers: BTreeMap<Arc<str>, Producer>,
-    /// Where the search for ids that nobody uses goes on.
+    /// The position of the scan for expired transactional ids.
     pub(super) expiry_cursor: Option<Arc<str>>,
-    /// Lists that are longer than one look.
+    /// ListTransactions requests that need more than one slice.
     pub(super) listings: BTreeMap<Ticket, TransactionListing>,
 }
 
@@ -49,7 +50,7 @@ impl TransactionSoftState {
         };
     }
 
-    /// Everybody who waits for something else than a record.
+    /// The requests that wait for markers, or for the next slice of a listing.
     pub(super) fn waiting(&self) -> Vec<Ticket> {
         let waiting = self.waiting.values().flatten().map(|(ticket, _)| *ticket);
         waiting.chain(self.listings.keys().copied()).collect()

@@ -21,29 +21,29 @@ use std::sync::Arc;
 
 use ottla_machine::{Offset, ProducerId};
 
-/// The last epoch that a producer can be given: one more must be left to fence it with.
+/// The highest epoch that a producer can get. One more is reserved for fencing it.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// "No producer", as Kafka writes it.
+/// Kafka's value for an absent producer id.
 pub(super) const NO_PRODUCER: ProducerId = ProducerId(-1);
 
 /// The partitions of a transaction, by topic.
 pub type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 
-/// Where a transaction is. Kafka's names and numbers.
+/// The status of a transaction, with Kafka's names and numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionStatus {
-    /// Nothing was written in it.
+    /// The producer has not added a partition yet.
     Empty,
-    /// It has partitions.
+    /// The transaction has partitions and no outcome.
     Ongoing,
-    /// It is decided; markers are on their way.
+    /// The commit is final, and its markers are being written.
     PrepareCommit,
-    /// It is decided; markers are on their way.
+    /// The abort is final, and its markers are being written.
     PrepareAbort,
-    /// Every partition knows.
+    /// Every partition has its commit marker.
     CompleteCommit,
-    /// Every partition knows.
+    /// Every partition has its abort marker.
     CompleteAbort,
 }
 
@@ -70,7 +70,7 @@ impl TransactionStatus {
         }
     }
 
-    /// Whether markers are on their way.
+    /// Whether the markers are being written.
     pub fn is_prepared(self) -> bool {
         matches!(
             self,
@@ -83,7 +83,7 @@ impl TransactionStatus {
         !matches!(self, TransactionStatus::Empty | TransactionStatus::Ongoing)
     }
 
-    /// Decided so.
+    /// The prepared status for an outcome.
     pub(super) fn prepare(commit: bool) -> TransactionStatus {
         match commit {
             true => TransactionStatus::PrepareCommit,
@@ -95,32 +95,32 @@ impl TransactionStatus {
 /// The stored state of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// Its producer.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub epoch: i16,
     /// The previous producer id, or -1.
     pub previous_producer_id: ProducerId,
-    /// The producer after this one, when the epochs of this one are used up; -1 otherwise.
+    /// The producer id that replaces an exhausted one once the markers are written, or -1.
     pub next_producer_id: ProducerId,
-    /// How long a transaction may last, milliseconds.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// Where it is.
+    /// The transaction's status.
     pub status: TransactionStatus,
     /// The partitions that the transaction may have written to.
     pub partitions: Partitions,
-    /// When it began, wall time in milliseconds; -1 when it has not.
+    /// The wall time at which the transaction started in milliseconds, or -1.
     pub started_ms: i64,
-    /// When this was written, wall time in milliseconds.
+    /// The wall time of this record, in milliseconds.
     pub updated_ms: i64,
-    /// By which `transaction.version` its client ends it.
+    /// The `transaction.version` that the client uses.
     pub version: i16,
-    /// Where its record is. Not written.
+    /// The offset of the record. It is set on replay and not stored.
     pub at: Offset,
 }
 
 impl Transaction {
-    /// A transactional id that was not there.
+    /// The state of a new transactional id.
     pub(super) fn new(producer_id: ProducerId, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
             producer_id,
@@ -183,7 +183,7 @@ impl Transaction {
         }
     }
 
-    /// Whether all of these are in it.
+    /// Whether the transaction includes all of `partitions`.
     pub(super) fn contains_all(&self, partitions: &Partitions) -> bool {
         partitions.iter().all(|(topic, indexes)| {
             let known = self.partitions.get(topic);
@@ -201,7 +201,7 @@ impl Transaction {
         }
     }
 
-    /// These partitions are in it from now on.
+    /// The state after adding `partitions`, which starts a transaction if none is ongoing.
     pub(super) fn with_partitions(
         &self,
         partitions: &Partitions,
@@ -225,8 +225,8 @@ impl Transaction {
         }
     }
 
-    /// It is decided. With `bump_epoch` the producer may not go on: from `transaction.version` 2 on every transaction has an epoch of its own,
-    /// before that only one that is taken from its producer.
+    /// The state with its outcome fixed. From `transaction.version` 2 every transaction bumps the
+    /// epoch; before that, only an abort that fences the producer does.
     pub(super) fn prepared(
         &self,
         commit: bool,
@@ -245,7 +245,7 @@ impl Transaction {
         }
     }
 
-    /// Every partition has its marker.
+    /// The state after every partition has its marker.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
         let rotates = self.next_producer_id != NO_PRODUCER;
         let (producer_id, epoch) = self.next_producer();
@@ -267,7 +267,7 @@ impl Transaction {
         }
     }
 
-    /// With what its producer goes on.
+    /// The id and epoch with which the producer continues.
     pub(super) fn next_producer(&self) -> (ProducerId, i16) {
         match self.next_producer_id {
             NO_PRODUCER => (self.producer_id, self.epoch),

@@ -19,13 +19,13 @@ pub(super) enum Disposition {
     AwaitMarkers,
 }
 
-/// One decision in the making.
+/// The context of one decision.
 pub(super) struct Turn<'a, E> {
-    /// When.
+    /// The current time.
     pub now: Now,
     /// The external inputs.
     pub view: &'a TransactionView,
-    /// The transactions as the log has them.
+    /// The hard state before this decision.
     pub hard: &'a Transactions,
     /// The output so far.
     pub decision: Decision<Transactions>,
@@ -39,11 +39,11 @@ impl<E> Turn<'_, E> {
         self.now.wall.0
     }
 
-    /// A transactional id as it is to be from now on.
+    /// Appends the new state of a transactional id.
     pub fn store(&mut self, id: &Arc<str>, transaction: Transaction) {
         let version = i16::from(self.view.transaction_version() > 0);
         let transaction = match version {
-            // That version knows nothing of what is newer.
+            // Version 0 lacks these fields.
             0 => Transaction {
                 previous_producer_id: NO_PRODUCER,
                 next_producer_id: NO_PRODUCER,
@@ -55,7 +55,7 @@ impl<E> Turn<'_, E> {
         self.append(id, Some(transaction), version);
     }
 
-    /// Nothing is known of it any more.
+    /// Appends a tombstone for a transactional id.
     pub fn delete(&mut self, id: &Arc<str>) {
         self.append(id, None, 0);
     }

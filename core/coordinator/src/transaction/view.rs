@@ -14,9 +14,9 @@ pub struct TransactionView {
     pub image: Arc<Image>,
     /// The node's settings.
     pub settings: Arc<TransactionCoordinatorConfig>,
-    /// In which epoch this node leads the log.
+    /// The leader epoch of the coordinator's partition.
     pub epoch: LeaderEpoch,
-    /// Which planted mistake is switched on, and the bounds.
+    /// The simulator's planted bug and limits.
     pub switch: Switch,
 }
 
@@ -27,7 +27,7 @@ impl TransactionView {
     }
 }
 
-/// The node's settings about transactions. Names are Kafka's.
+/// The node's transaction coordinator settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionCoordinatorConfig {
     /// `transaction.max.timeout.ms`.
@@ -39,7 +39,7 @@ pub struct TransactionCoordinatorConfig {
 }
 
 impl TransactionCoordinatorConfig {
-    /// Types them.
+    /// Reads the settings from the static configuration.
     pub fn new(statics: &StaticConfig) -> TransactionCoordinatorConfig {
         let max = i32::try_from(statics.integer("transaction.max.timeout.ms"));
         TransactionCoordinatorConfig {
@@ -54,7 +54,7 @@ impl TransactionCoordinatorConfig {
 /// The keys of transaction deadlines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A transaction lasts too long.
+    /// The transaction timeout.
     Timeout(Arc<str>),
     /// Writes the completion once every partition has its marker.
     Completion(Arc<str>),

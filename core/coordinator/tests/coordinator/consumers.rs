@@ -1,4 +1,4 @@
-//! Groups of consumers (KIP-848), described by the records that another broker has left.
+//! Consumer groups (KIP-848), described from the records that Kafka wrote.
 
 use ottla_coordinator::{
     ClassicGroupState, ConsumerGroupDescription, ConsumerGroupMember, ConsumerGroupState,
@@ -38,7 +38,7 @@ fn group(epoch: i32, assignment_epoch: i32) -> Vec<GroupRecord<'static>> {
     ]
 }
 
-/// A member that wants topic t, has its partition 0 since an epoch, and is to have 0 and 1.
+/// A member that subscribes to topic t, owns partition 0, and has partitions 0 and 1 as its target.
 fn member(id: &'static str, epoch: i32, state: i8) -> Vec<GroupRecord<'static>> {
     let member = ConsumerGroupMemberMetadataValue {
         client_id: "c".into(),
@@ -102,7 +102,7 @@ fn over(records: impl IntoIterator<Item = GroupRecord<'static>>) -> World {
 }
 
 fn described(world: &mut World, group: &str) -> Result<ConsumerGroupDescription, DescribeError> {
-    let ticket = world.ask(Request::DescribeConsumers(group.into()));
+    let ticket = world.send(Request::DescribeConsumers(group.into()));
     match world.told(ticket) {
         Response::ConsumersDescribed(described) => described.map(|it| *it),
         other => panic!("{other:?}"),
@@ -192,7 +192,7 @@ fn deleted_groups_and_other_group_types_are_not_described() {
     assert_eq!(described(&mut classic, "g"), Err(DescribeError::OtherKind));
     let ticket = world.join(consumer(""));
     world.joined(ticket);
-    let ticket = world.ask(Request::Describe("g".into()));
+    let ticket = world.send(Request::Describe("g".into()));
     let told = world.told(ticket);
     assert_eq!(told, Response::Described(Err(DescribeError::OtherKind)));
 }
@@ -229,7 +229,7 @@ fn inherited_members_expire_and_a_classic_member_takes_over() {
     let before = world.log.records.len();
     world.pass(1_000);
     world.commit();
-    // Apache Kafka does not load a log in which a member goes before what it reads: current, target, member.
+    // Kafka requires tombstones in this order: current assignment, target assignment, member.
     let kinds = |from: usize| -> Vec<(u8, bool)> {
         let records = world.log.records[from..].iter();
         records

@@ -1,9 +1,9 @@
-//! Groups over their runtime: what members ask, what they are told, and what is left of it after a crash.
+//! Tests the coordinators on their runtime: requests, responses, and the state after a crash.
 
-mod commits;
 mod consumers;
-mod lists;
+mod list_groups;
 mod members;
-mod statics;
+mod offsets;
+mod static_members;
 mod transactions;
 mod world;

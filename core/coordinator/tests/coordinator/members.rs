@@ -1,4 +1,4 @@
-//! Members come, stay, go; rebalances begin and end.
+//! Classic group membership and rebalances.
 
 use ottla_coordinator::{
     ClassicGroupState, JoinGroup, JoinGroupResult, Request, Response, partition_of,
@@ -10,7 +10,7 @@ use crate::world::{World, consumer, subscription};
 
 #[test]
 fn group_partition_matches_javas_hash() {
-    // "polygenelubricants" hashes to the least integer, which has no positive twin.
+    // "polygenelubricants" hashes to `i32::MIN`, which has no absolute value.
     assert_eq!(partition_of("polygenelubricants", 50), 0);
     assert_eq!(partition_of("g", 50), 103 % 50);
     assert_eq!(partition_of("", 50), 0);
@@ -169,7 +169,7 @@ fn member_that_does_not_rejoin_in_time_is_removed() {
         protocols: vec![("range".into(), subscription(&["u"]))],
         ..consumer(&ids[0])
     });
-    // One still sends heartbeats and never joins.
+    // One member keeps sending heartbeats but never rejoins.
     for _ in 0..12 {
         assert_eq!(
             world.heartbeat(&ids[1], 1),
@@ -207,7 +207,7 @@ fn member_that_never_syncs_is_removed() {
     let leader = world.joined(tickets[0]).leader.to_string();
     let other = ids.iter().find(|id| **id != leader).unwrap().clone();
     let waiting = world.sync(&other, 1, &[]);
-    // The leader lives, but never assigns (KAFKA-12890).
+    // The leader is alive, but never sends an assignment (KAFKA-12890).
     for _ in 0..12 {
         assert_eq!(world.heartbeat(&leader, 1), Ok(()));
         world.pass(5_000);
@@ -348,7 +348,7 @@ fn members_survive_a_crash_until_their_sessions_expire() {
 fn generation_never_decreases_after_a_crash() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
-    // Told and never stored, twice: the leader joins again and again and never assigns.
+    // Two generations are announced but never stored: the leader keeps rejoining without assigning.
     let mut told = 1;
     for _ in 0..3 {
         let ticket = world.join(JoinGroup {
@@ -360,7 +360,7 @@ fn generation_never_decreases_after_a_crash() {
     }
     assert_eq!(told, 4, "as Apache Kafka counts");
     let mut world = world.crash(&[]);
-    // What was told and never assigned is nobody's, and goes on by itself.
+    // A loaded generation without an assignment starts a rebalance by itself.
     assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     assert_eq!(
         world.heartbeat(&ids[0], 1),
@@ -423,7 +423,7 @@ fn a_group_is_deleted_when_it_is_empty() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     let delete = |world: &mut World| {
-        let ticket = world.ask(Request::Delete("g".into()));
+        let ticket = world.send(Request::Delete("g".into()));
         world.commit();
         world.told(ticket)
     };
@@ -455,7 +455,7 @@ fn session_restarts_when_a_long_sync_wait_is_aborted() {
         world.pass(9_000);
         assert_eq!(world.heartbeat(&leader, 1), Ok(()));
     }
-    // The leader is missed; the other has waited for 28 s in a session of 10.
+    // The leader expires. The other member has waited 28 s with a session timeout of 10 s.
     world.pass(10_000);
     assert_eq!(world.synced(ticket), Err(ErrorCode::RebalanceInProgress));
     world.pass(9_999);

@@ -1,4 +1,4 @@
-//! Transactions over their runtime: who may write with an id, how it ends, and what a crash leaves of it.
+//! The transaction coordinator: fencing, outcomes and recovery.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl World {
         let mut world = World::new();
         world.init(None);
         if status == TransactionStatus::Ongoing {
-            world.say(add(FIRST));
+            world.send_and_commit(add(FIRST));
         }
         let mut transaction = world.runtime.state().get("tx").expect("stored").clone();
         (transaction.producer_id, transaction.epoch) = producer;
@@ -137,7 +137,7 @@ impl World {
         self.calls.extend(passed.calls);
     }
 
-    fn ask(&mut self, request: Request) -> u32 {
+    fn send(&mut self, request: Request) -> u32 {
         self.tickets += 1;
         let ticket = Ticket {
             request: 0,
@@ -153,7 +153,7 @@ impl World {
         self.tickets
     }
 
-    /// Everything is durable.
+    /// Commits the whole log.
     fn commit(&mut self) {
         let end = self.runtime.end_offset();
         let passed = self.runtime.on_high_watermark(end);
@@ -172,7 +172,7 @@ impl World {
         self.commit();
     }
 
-    /// Ids are looked at now.
+    /// Runs the expiration scan.
     fn expire(&mut self) {
         let cause = Cause::Expired(Timer::Expiry);
         let (now, view) = (self.now, &self.view);
@@ -183,7 +183,7 @@ impl World {
         self.commit();
     }
 
-    /// The partitions have their markers.
+    /// Reports that the markers are written.
     fn mark(&mut self) -> Markers {
         let markers = self.calls.remove(0);
         let cause = Cause::Returned(markers.clone());
@@ -197,15 +197,15 @@ impl World {
         markers
     }
 
-    fn say(&mut self, request: Request) -> Response {
-        let ticket = self.ask(request);
+    fn send_and_commit(&mut self, request: Request) -> Response {
+        let ticket = self.send(request);
         self.commit();
         self.told.remove(&ticket).expect("an answer")
     }
 
     fn init(&mut self, known: Option<Producer>) -> Response {
         let fresh = ProducerId(100 + i64::from(self.tickets));
-        self.say(init(known, fresh))
+        self.send_and_commit(init(known, fresh))
     }
 
     fn status(&self) -> TransactionStatus {
@@ -252,16 +252,16 @@ const SECOND: Producer = (ProducerId(100), 1);
 fn transaction_completes_when_all_markers_are_written() {
     let mut world = World::new();
     assert_eq!(world.init(None), Response::Producer(FIRST));
-    assert_eq!(world.say(add(FIRST)), Response::Added);
-    let ticket = world.ask(end(FIRST, true, 2));
+    assert_eq!(world.send_and_commit(add(FIRST)), Response::Added);
+    let ticket = world.send(end(FIRST, true, 2));
     assert!(
         world.calls.is_empty() && !world.told.contains_key(&ticket),
         "not durable yet"
     );
     world.commit();
     assert_eq!(world.told[&ticket], Response::Producer(SECOND));
-    // The next one waits for the markers, and no longer.
-    let next = world.ask(add(SECOND));
+    // The next transaction waits only for the markers.
+    let next = world.send(add(SECOND));
     world.commit();
     assert!(!world.told.contains_key(&next));
     let markers = world.mark();
@@ -275,7 +275,7 @@ fn transaction_completes_when_all_markers_are_written() {
         (&Response::Added, TransactionStatus::Ongoing)
     );
     assert_eq!(
-        world.say(end(FIRST, true, 2)),
+        world.send_and_commit(end(FIRST, true, 2)),
         Response::Refused(ErrorCode::ProducerFenced)
     );
 }
@@ -284,26 +284,42 @@ fn transaction_completes_when_all_markers_are_written() {
 fn retried_request_gets_the_same_response() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
+    world.send_and_commit(add(FIRST));
     for _ in 0..2 {
-        assert_eq!(world.say(end(FIRST, false, 2)), Response::Producer(SECOND));
+        assert_eq!(
+            world.send_and_commit(end(FIRST, false, 2)),
+            Response::Producer(SECOND)
+        );
     }
     let refused = Response::Refused(ErrorCode::InvalidTxnState);
-    assert_eq!(world.say(end(FIRST, true, 2)), refused, "it was aborted");
-    world.mark();
-    assert_eq!(world.say(end(FIRST, false, 2)), Response::Producer(SECOND));
     assert_eq!(
-        world.say(end(SECOND, true, 2)),
+        world.send_and_commit(end(FIRST, true, 2)),
+        refused,
+        "it was aborted"
+    );
+    world.mark();
+    assert_eq!(
+        world.send_and_commit(end(FIRST, false, 2)),
+        Response::Producer(SECOND)
+    );
+    assert_eq!(
+        world.send_and_commit(end(SECOND, true, 2)),
         refused,
         "nothing was written"
     );
     let third = (ProducerId(100), 2);
-    assert_eq!(world.say(end(SECOND, false, 2)), Response::Producer(third));
+    assert_eq!(
+        world.send_and_commit(end(SECOND, false, 2)),
+        Response::Producer(third)
+    );
     assert!(world.calls.is_empty(), "nobody has to know of it");
-    // A client from before keeps its epoch.
-    world.say(add(third));
+    // An older client keeps its epoch.
+    world.send_and_commit(add(third));
     for _ in 0..2 {
-        assert_eq!(world.say(end(third, true, 0)), Response::Producer(third));
+        assert_eq!(
+            world.send_and_commit(end(third, true, 0)),
+            Response::Producer(third)
+        );
     }
 }
 
@@ -311,18 +327,18 @@ fn retried_request_gets_the_same_response() {
 fn new_producer_fences_the_old_one_and_aborts_its_transaction() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
-    let ticket = world.ask(init(None, ProducerId(7)));
+    world.send_and_commit(add(FIRST));
+    let ticket = world.send(init(None, ProducerId(7)));
     world.commit();
     assert!(!world.told.contains_key(&ticket), "it is being aborted");
     let fenced = Response::Refused(ErrorCode::ProducerFenced);
-    assert_eq!(world.say(add(FIRST)), fenced);
+    assert_eq!(world.send_and_commit(add(FIRST)), fenced);
     assert!(!world.mark().commit);
     assert_eq!(
         world.told[&ticket],
         Response::Producer((ProducerId(100), 2))
     );
-    // KIP-360: who was fenced may not go on; who has not heard the answer may ask again.
+    // KIP-360: a fenced producer is rejected, but a producer that missed the response may retry.
     assert_eq!(world.init(Some(FIRST)), fenced);
     let third = (ProducerId(100), 2);
     for _ in 0..2 {
@@ -339,12 +355,15 @@ fn a_fenced_producer_is_not_given_the_epoch_of_an_older_client() {
     let mut world = World::new();
     world.init(None);
     world.init(None);
-    world.say(add(SECOND));
-    // It keeps its epoch, which is the one that the fenced producer would have next.
-    assert_eq!(world.say(end(SECOND, false, 1)), Response::Producer(SECOND));
+    world.send_and_commit(add(SECOND));
+    // It keeps its epoch, which equals the next epoch of the fenced producer.
+    assert_eq!(
+        world.send_and_commit(end(SECOND, false, 1)),
+        Response::Producer(SECOND)
+    );
     world.mark();
     assert_eq!(
-        world.say(end(FIRST, false, 2)),
+        world.send_and_commit(end(FIRST, false, 2)),
         Response::Refused(ErrorCode::ProducerFenced)
     );
 }
@@ -353,10 +372,10 @@ fn a_fenced_producer_is_not_given_the_epoch_of_an_older_client() {
 fn transaction_is_aborted_after_its_timeout() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
+    world.send_and_commit(add(FIRST));
     world.pass(59_999);
     assert!(world.calls.is_empty());
-    // The disk is full just then.
+    // The disk is full when the timeout fires.
     world.log.refuse = Some(AppendRejection::Full);
     world.pass(1);
     assert_eq!(world.status(), TransactionStatus::Ongoing);
@@ -366,7 +385,7 @@ fn transaction_is_aborted_after_its_timeout() {
     world.mark();
     assert_eq!(world.status(), TransactionStatus::CompleteAbort);
     assert_eq!(
-        world.say(add(FIRST)),
+        world.send_and_commit(add(FIRST)),
         Response::Refused(ErrorCode::ProducerFenced)
     );
 }
@@ -375,7 +394,7 @@ fn transaction_is_aborted_after_its_timeout() {
 fn expiration_scan_aborts_a_transaction_after_a_wall_clock_jump() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
+    world.send_and_commit(add(FIRST));
     world.now.wall.0 += 59_000;
     world.expire();
     assert_eq!(world.status(), TransactionStatus::Ongoing);
@@ -389,7 +408,7 @@ fn expiration_scan_aborts_a_transaction_after_a_wall_clock_jump() {
 fn setting_the_wall_clock_back_does_not_extend_a_transaction() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
+    world.send_and_commit(add(FIRST));
     world.now.wall.0 -= 5_000_000;
     world.pass(61_000);
     assert_eq!(world.status(), TransactionStatus::PrepareAbort);
@@ -399,9 +418,9 @@ fn setting_the_wall_clock_back_does_not_extend_a_transaction() {
 fn new_term_aborts_an_overdue_transaction_after_a_delay() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
+    world.send_and_commit(add(FIRST));
     world.now.wall.0 += 70_000;
-    // On a full disk leader terms follow each other: none may try at once.
+    // On a full disk each failed write starts a new leader term, so none may retry immediately.
     let mut world = World::at(world.log.clone(), world.now);
     world.pass(999);
     assert_eq!(world.status(), TransactionStatus::Ongoing);
@@ -413,8 +432,8 @@ fn new_term_aborts_an_overdue_transaction_after_a_delay() {
 fn prepared_transaction_completes_after_a_crash() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
-    world.say(end(FIRST, true, 2));
+    world.send_and_commit(add(FIRST));
+    world.send_and_commit(end(FIRST, true, 2));
     let mut world = World::over(world.log.clone());
     assert_eq!(
         (world.calls.len(), world.status()),
@@ -422,7 +441,7 @@ fn prepared_transaction_completes_after_a_crash() {
     );
     assert!(world.mark().commit);
     assert_eq!(world.status(), TransactionStatus::CompleteCommit);
-    world.say(add(SECOND));
+    world.send_and_commit(add(SECOND));
     let mut world = World::over(world.log.clone());
     assert!(world.calls.is_empty());
     world.pass(61_000);
@@ -433,9 +452,9 @@ fn prepared_transaction_completes_after_a_crash() {
 fn empty_abort_keeps_the_previous_markers_pending() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
-    world.say(end(FIRST, true, 2));
-    let ticket = world.ask(end(SECOND, false, 2));
+    world.send_and_commit(add(FIRST));
+    world.send_and_commit(end(FIRST, true, 2));
+    let ticket = world.send(end(SECOND, false, 2));
     world.commit();
     assert_eq!(world.status(), TransactionStatus::PrepareCommit);
     assert!(!world.told.contains_key(&ticket));
@@ -449,9 +468,9 @@ fn empty_abort_keeps_the_previous_markers_pending() {
 fn waiting_for_markers_times_out() {
     let mut world = World::new();
     world.init(None);
-    world.say(add(FIRST));
-    world.say(end(FIRST, true, 2));
-    let ticket = world.ask(add(SECOND));
+    world.send_and_commit(add(FIRST));
+    world.send_and_commit(end(FIRST, true, 2));
+    let ticket = world.send(add(SECOND));
     world.pass(ottla_coordinator::transaction::limits::MARKER_WAIT_MS);
     let later = Response::Refused(ErrorCode::ConcurrentTransactions);
     assert_eq!(world.told[&ticket], later);
@@ -463,17 +482,24 @@ fn exhausted_epoch_rotates_the_producer_id() {
     world.init(None);
     let mut last = FIRST;
     while last.1 < LAST_EPOCH {
-        last = match world.say(end(last, false, 2)) {
+        last = match world.send_and_commit(end(last, false, 2)) {
             Response::Producer(next) => next,
             other => panic!("{other:?}"),
         };
     }
-    world.say(add(last));
+    world.send_and_commit(add(last));
     let next = Response::Producer((ProducerId(900), 0));
-    assert_eq!(world.say(end(last, true, 2)), next);
+    assert_eq!(world.send_and_commit(end(last, true, 2)), next);
     assert_eq!(world.mark().producer, (ProducerId(100), i16::MAX));
-    assert_eq!(world.say(end(last, true, 2)), next, "asked for again");
-    assert_eq!(world.say(add((ProducerId(900), 0))), Response::Added);
+    assert_eq!(
+        world.send_and_commit(end(last, true, 2)),
+        next,
+        "asked for again"
+    );
+    assert_eq!(
+        world.send_and_commit(add((ProducerId(900), 0))),
+        Response::Added
+    );
 }
 
 #[test]
@@ -491,12 +517,12 @@ fn unused_transactional_ids_expire_and_others_are_listed() {
         Response::Listed(all) => all.len(),
         other => panic!("{other:?}"),
     };
-    assert_eq!(count(world.say(list(&[]))), 1);
-    assert_eq!(count(world.say(list(&["Ongoing"]))), 0);
+    assert_eq!(count(world.send_and_commit(list(&[]))), 1);
+    assert_eq!(count(world.send_and_commit(list(&["Ongoing"]))), 0);
     world.pass(7 * 24 * 3_600_000);
     assert_eq!(world.runtime.state().all().len(), 0);
     let gone = Response::Refused(ErrorCode::TransactionalIdNotFound);
-    assert_eq!(world.say(Request::Describe("tx".into())), gone);
+    assert_eq!(world.send_and_commit(Request::Describe("tx".into())), gone);
 }
 
 const LAST: Producer = (ProducerId(100), LAST_EPOCH);
@@ -519,9 +545,12 @@ fn requests_with_the_next_producer_id_wait_for_the_markers() {
     ] {
         for commit in [true, false] {
             let mut world = World::loaded(LAST, TransactionStatus::Ongoing, 2);
-            assert_eq!(world.say(end(LAST, commit, 2)), Response::Producer(ROTATED));
+            assert_eq!(
+                world.send_and_commit(end(LAST, commit, 2)),
+                Response::Producer(ROTATED)
+            );
             let mut world = World::over(world.log);
-            let ticket = world.ask(request.clone());
+            let ticket = world.send(request.clone());
             world.commit();
             assert_eq!(world.told.get(&ticket), None, "{request:?}");
             world.mark();
@@ -539,14 +568,17 @@ fn abort_after_a_timeout_at_the_last_epoch_rotates_the_producer_id() {
             world = World::over(world.log);
         }
         let too_late = Response::Refused(ErrorCode::InvalidTxnState);
-        assert_eq!(world.say(end(LAST, true, 2)), too_late);
-        let ticket = world.ask(end(LAST, false, 2));
+        assert_eq!(world.send_and_commit(end(LAST, true, 2)), too_late);
+        let ticket = world.send(end(LAST, false, 2));
         assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
         assert_eq!(world.told[&ticket], Response::Producer(ROTATED));
         let mut world = World::over(world.log);
-        assert_eq!(world.say(end(LAST, false, 2)), Response::Producer(ROTATED));
-        assert_eq!(world.say(add(ROTATED)), Response::Added);
-        world.say(end(ROTATED, true, 2));
+        assert_eq!(
+            world.send_and_commit(end(LAST, false, 2)),
+            Response::Producer(ROTATED)
+        );
+        assert_eq!(world.send_and_commit(add(ROTATED)), Response::Added);
+        world.send_and_commit(end(ROTATED, true, 2));
         assert_eq!(world.mark().producer, (ROTATED.0, 1));
     }
 }
@@ -555,23 +587,26 @@ fn abort_after_a_timeout_at_the_last_epoch_rotates_the_producer_id() {
 fn init_during_a_transaction_at_the_last_epoch_rotates_the_producer_id() {
     for (version, known) in [(1, None), (1, Some(LAST)), (2, None), (2, Some(LAST))] {
         let mut world = World::loaded(LAST, TransactionStatus::Ongoing, version);
-        let ticket = world.ask(init(known, ROTATED.0));
+        let ticket = world.send(init(known, ROTATED.0));
         world.commit();
         assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
         assert_eq!(world.told[&ticket], Response::Producer(ROTATED));
         let retried = known.map_or(FENCED, |_| Response::Producer(ROTATED));
         assert_eq!(world.init(Some(LAST)), retried);
-        assert_eq!(world.say(end(LAST, false, 2)), FENCED);
+        assert_eq!(world.send_and_commit(end(LAST, false, 2)), FENCED);
     }
 }
 
 #[test]
 fn older_client_keeps_the_last_epoch_until_it_initializes() {
     let mut world = World::loaded(LAST, TransactionStatus::Ongoing, 1);
-    assert_eq!(world.say(end(LAST, true, 1)), Response::Producer(LAST));
+    assert_eq!(
+        world.send_and_commit(end(LAST, true, 1)),
+        Response::Producer(LAST)
+    );
     assert_eq!(world.mark().producer, LAST);
     for _ in 0..2 {
-        let response = world.say(init(Some(LAST), ROTATED.0));
+        let response = world.send_and_commit(init(Some(LAST), ROTATED.0));
         assert_eq!(response, Response::Producer(ROTATED));
     }
 }
@@ -580,17 +615,23 @@ fn older_client_keeps_the_last_epoch_until_it_initializes() {
 fn stored_epoch_beyond_the_last_one_recovers() {
     let beyond = (LAST.0, i16::MAX);
     let mut world = World::loaded(beyond, TransactionStatus::Ongoing, 2);
-    assert_eq!(world.say(end(beyond, true, 2)), Response::Producer(ROTATED));
+    assert_eq!(
+        world.send_and_commit(end(beyond, true, 2)),
+        Response::Producer(ROTATED)
+    );
     assert_eq!(world.mark().producer, beyond);
-    assert_eq!(world.say(end(beyond, true, 2)), Response::Producer(ROTATED));
+    assert_eq!(
+        world.send_and_commit(end(beyond, true, 2)),
+        Response::Producer(ROTATED)
+    );
 
     let mut world = World::loaded(beyond, TransactionStatus::Ongoing, 2);
     world.pass(61_000);
     assert_eq!(world.mark().producer, beyond);
-    assert_eq!(world.say(add(beyond)), FENCED);
+    assert_eq!(world.send_and_commit(add(beyond)), FENCED);
 
     let mut world = World::loaded((LAST.0, i16::MIN), TransactionStatus::CompleteAbort, 2);
-    let response = world.say(init(None, ROTATED.0));
+    let response = world.send_and_commit(init(None, ROTATED.0));
     assert_eq!(response, Response::Producer(ROTATED));
 }
 
@@ -606,7 +647,10 @@ fn timed_out_producer_resumes_with_init_from_version_2() {
         world.pass(61_000);
         world.mark();
         for _ in 0..2 {
-            assert_eq!(world.say(init(Some(producer), ROTATED.0)), expected);
+            assert_eq!(
+                world.send_and_commit(init(Some(producer), ROTATED.0)),
+                expected
+            );
         }
         world.init(None);
         assert_eq!(world.init(Some(producer)), FENCED, "it has a successor");
@@ -618,7 +662,7 @@ fn init_retried_after_a_failed_append_bumps_the_epoch() {
     let mut world = World::new();
     world.init(None);
     world.log.refuse = Some(AppendRejection::Full);
-    world.ask(init(Some(FIRST), ProducerId(7)));
+    world.send(init(Some(FIRST), ProducerId(7)));
     world.log.refuse = None;
     assert_eq!(world.init(Some(FIRST)), Response::Producer(SECOND));
 }

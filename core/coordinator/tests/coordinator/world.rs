@@ -1,4 +1,4 @@
-//! Groups over a log in memory, and the voices of their members.
+//! The test harness: a group coordinator on an in-memory log, and its members' requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use ottla_protocol::messages::{MetadataRecord, PartitionRecord, TopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replicated::{AppendRejection, Runtime, StepOutcome, Tail};
 
-/// A key and a value, as they stand in the log.
+/// An encoded key and value.
 type Pair = (Bytes, Option<Bytes>);
 
-/// The log: each record as it would be written.
+/// The log of encoded records.
 #[derive(Clone, Default)]
 pub struct Log {
     pub records: Vec<Pair>,
@@ -63,7 +63,7 @@ pub fn topic_id(name: &str) -> Uuid {
     Uuid(id)
 }
 
-/// What a consumer says of the topics that it wants.
+/// An encoded consumer subscription.
 pub fn subscription(topics: &[&str]) -> Bytes {
     let mut bytes = vec![0, 1];
     bytes.extend_from_slice(&(topics.len() as i32).to_be_bytes());
@@ -93,8 +93,8 @@ pub fn consumer(member: &str) -> JoinGroup {
     }
 }
 
-/// One with a static id.
-pub fn fixed(instance: &str) -> JoinGroup {
+/// A consumer with a group instance id.
+pub fn static_consumer(instance: &str) -> JoinGroup {
     JoinGroup {
         instance: Some(instance.into()),
         ..consumer("")
@@ -115,7 +115,7 @@ impl World {
         World::over(Log::default(), settings)
     }
 
-    /// A leader term over a log that was loaded.
+    /// Starts a leader term on a loaded log.
     pub fn over(log: Log, settings: &[(&str, &str)]) -> World {
         let mut statics = StaticConfig::new();
         for (name, value) in settings {
@@ -148,12 +148,12 @@ impl World {
         world
     }
 
-    /// What a crash leaves: everything that was committed, or everything.
+    /// Restarts from the committed records, or from the whole log.
     pub fn crash(&self, settings: &[(&str, &str)]) -> World {
         World::over(self.log.clone(), settings)
     }
 
-    /// These are the topics, with so many partitions each.
+    /// Sets the topics and their partition counts.
     pub fn topics(&mut self, topics: &[(&str, i32)]) {
         let mut fold = ImageBuilder::new();
         let mut offset = 0;
@@ -182,7 +182,7 @@ impl World {
         self.view.image = Arc::new(fold.image().clone());
     }
 
-    pub fn ask(&mut self, request: Request) -> u32 {
+    pub fn send(&mut self, request: Request) -> u32 {
         self.tickets += 1;
         let ticket = Ticket {
             request: 0,
@@ -199,10 +199,10 @@ impl World {
 
     fn take(&mut self, outcome: StepOutcome<Groups>) {
         for (ticket, response) in outcome.replies {
-            self.tell(ticket, response);
+            self.respond(ticket, response);
         }
         for (ticket, _) in outcome.refused {
-            self.tell(
+            self.respond(
                 ticket,
                 Response::Refused(ErrorCode::CoordinatorNotAvailable),
             );
@@ -210,26 +210,26 @@ impl World {
         self.check();
     }
 
-    fn tell(&mut self, ticket: Ticket, response: Response) {
+    fn respond(&mut self, ticket: Ticket, response: Response) {
         let before = self.told.insert(ticket.slot, response);
         assert!(before.is_none(), "answered twice: {before:?}");
     }
 
-    /// P1 of the trait: hard state is what the log says.
+    /// Checks that hard state equals the replay of the log.
     pub fn check(&self) {
         self.runtime.check();
         assert_eq!(self.runtime.state(), loaded(&self.log).state());
     }
 
-    /// Everything is durable.
+    /// Commits the whole log.
     pub fn commit(&mut self) {
         let end = Offset(self.log.records.len() as i64);
         for (ticket, response) in self.runtime.on_high_watermark(end).replies {
-            self.tell(ticket, response);
+            self.respond(ticket, response);
         }
     }
 
-    /// Time passes; every deadline is met when it comes.
+    /// Advances the clock, and fires each timer at its deadline.
     pub fn pass(&mut self, ms: i64) {
         let until = self.now.mono.after_ms(ms);
         let wall = self.now.wall.0 + ms;
@@ -248,7 +248,7 @@ impl World {
         self.now.wall = WallMs(wall);
     }
 
-    /// The deadlines that have come are met, once.
+    /// Fires the expired timers once.
     pub fn on_time(&mut self) {
         let outcome = self
             .runtime
@@ -265,7 +265,7 @@ impl World {
         self.take(outcome);
     }
 
-    /// Nobody has answered this one yet.
+    /// Whether the request has no response yet.
     pub fn waits(&self, ticket: u32) -> bool {
         !self.told.contains_key(&ticket)
     }
@@ -290,10 +290,10 @@ impl World {
     }
 
     pub fn join(&mut self, join: JoinGroup) -> u32 {
-        self.ask(Request::Join(Box::new(join)))
+        self.send(Request::Join(Box::new(join)))
     }
 
-    /// A new member asks for an id.
+    /// Gets a member id for a new member.
     pub fn new_id(&mut self) -> String {
         let ticket = self.join(consumer(""));
         self.commit();
@@ -306,7 +306,7 @@ impl World {
         let assignments = assignments
             .iter()
             .map(|(id, it)| ((*id).into(), Bytes::copy_from_slice(it.as_bytes())));
-        self.ask(Request::Sync(Box::new(SyncGroup {
+        self.send(Request::Sync(Box::new(SyncGroup {
             identity: who(member, generation),
             protocol_type: None,
             protocol: None,
@@ -315,7 +315,7 @@ impl World {
     }
 
     pub fn heartbeat(&mut self, member: &str, generation: i32) -> Result<(), ErrorCode> {
-        let ticket = self.ask(Request::Heartbeat(who(member, generation)));
+        let ticket = self.send(Request::Heartbeat(who(member, generation)));
         match self.told(ticket) {
             Response::Heartbeat(heard) => heard,
             other => panic!("{other:?}"),
@@ -323,14 +323,14 @@ impl World {
     }
 
     pub fn leave(&mut self, member: &str) -> u32 {
-        self.ask(Request::Leave {
+        self.send(Request::Leave {
             group: "g".into(),
             members: vec![(member.into(), None)],
         })
     }
 
     pub fn commit_offset(&mut self, identity: MemberIdentity, topic: &str, offset: i64) -> u32 {
-        self.ask(Request::Commit(Box::new(CommitOffsets {
+        self.send(Request::Commit(Box::new(CommitOffsets {
             identity,
             knows_group_not_found: true,
             retention_ms: -1,
@@ -346,7 +346,7 @@ impl World {
         })))
     }
 
-    /// Anybody commits, and it is durable.
+    /// Commits an offset and makes it durable.
     pub fn committed(&mut self, identity: MemberIdentity, topic: &str, offset: i64) -> ErrorCode {
         let ticket = self.commit_offset(identity, topic, offset);
         self.commit();
@@ -357,7 +357,7 @@ impl World {
         }
     }
 
-    /// The commit of partition 0 of a topic; -1 for none.
+    /// The committed offset of a topic's partition 0, or -1.
     pub fn offset(&mut self, topic: &str) -> i64 {
         self.fetched(topic, false).map_or(-2, |it| it.offset)
     }
@@ -367,7 +367,7 @@ impl World {
         topic: &str,
         require_stable: bool,
     ) -> Result<FetchedOffset, ErrorCode> {
-        let ticket = self.ask(Request::FetchOffsets {
+        let ticket = self.send(Request::FetchOffsets {
             group: "g".into(),
             topics: Some(vec![(topic.into(), vec![0])]),
             require_stable,
@@ -379,9 +379,9 @@ impl World {
         }
     }
 
-    /// Where the group is; `None`: there is none.
+    /// The group's state; `None` if it does not exist.
     pub fn state(&mut self) -> Option<ClassicGroupState> {
-        let ticket = self.ask(Request::Describe("g".into()));
+        let ticket = self.send(Request::Describe("g".into()));
         self.commit();
         match self.told(ticket) {
             Response::Described(described) => described.ok().map(|it| it.state),
@@ -389,7 +389,8 @@ impl World {
         }
     }
 
-    /// So many members are in a stable generation, each with its own name as its assignment; the first leads. Their ids.
+    /// Creates a stable group of `count` members, each with its id as its assignment. Returns the
+    /// ids, the leader's first.
     pub fn stable(&mut self, count: usize) -> (Vec<String>, i32) {
         let ids: Vec<String> = (0..count).map(|_| self.new_id()).collect();
         let tickets: Vec<u32> = ids.iter().map(|id| self.join(consumer(id))).collect();
@@ -397,7 +398,7 @@ impl World {
         self.assign(&ids, &tickets)
     }
 
-    /// The members have joined: their leader assigns to each its own name.
+    /// The leader assigns each joined member its own id.
     pub fn assign(&mut self, ids: &[String], tickets: &[u32]) -> (Vec<String>, i32) {
         let answers: Vec<JoinGroupResult> = tickets.iter().map(|it| self.joined(*it)).collect();
         let generation = answers[0].generation;
@@ -421,7 +422,7 @@ impl World {
     }
 }
 
-/// Groups as a loader makes them.
+/// Loads the groups from a log.
 pub fn loaded(log: &Log) -> Runtime<Groups> {
     let mut runtime = Runtime::new(Groups::new(), Offset(0));
     for (at, (key, value)) in log.records.iter().enumerate() {
@@ -435,7 +436,7 @@ pub fn loaded(log: &Log) -> Runtime<Groups> {
     runtime
 }
 
-/// A commit in a transaction, as another broker wrote it.
+/// A transactional commit, as another broker wrote it.
 pub fn pending(producer: i64, offset: i64) -> (Record, Option<(ProducerId, i16)>) {
     let record = Record::Commit {
         group: "g".into(),
@@ -454,7 +455,7 @@ pub fn pending(producer: i64, offset: i64) -> (Record, Option<(ProducerId, i16)>
     (record, Some((ProducerId(producer), 0)))
 }
 
-/// The errors of an answer, in order.
+/// The error codes of a response, in order.
 pub fn errors(response: Response) -> Vec<ErrorCode> {
     match response {
         Response::Committed(Ok(said)) | Response::OffsetsDeleted(Ok(said)) => {

@@ -1,4 +1,4 @@
-//! The catalogue and the layers above it. What DescribeConfigs of Apache Kafka itself says is compared in `tests/`.
+//! Tests the catalog and the layers. `tests/` compares DescribeConfigs with Kafka's responses.
 
 use std::collections::BTreeMap;
 
@@ -353,7 +353,7 @@ fn topic_configs_from_clients_are_validated() {
         ("max.compaction.lag.ms", Some("8")),
     ];
     assert!(matches!(judged(&lag), Err(BadConfig::Conflict(_))));
-    // What is not said is the broker's.
+    // An omitted config takes the broker's value.
     let lag = [("min.compaction.lag.ms", Some("101"))];
     assert!(matches!(judged(&lag), Err(BadConfig::Conflict(_))));
     let tiered = [("remote.storage.enable", Some("true"))];

@@ -1,4 +1,4 @@
-//! What Kafka answered to DescribeConfigs, entry by entry: value, source, read-only, type, synonyms.
+//! Compares DescribeConfigs with Kafka's responses: value, source, read-only, type and synonyms.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::{Reader, ResponseHeader};
 
 const EXCHANGES: &str = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl");
-/// What topics can be told since 4.4; the answers are 4.3.1's.
+/// Topic configs that are new in 4.4. The recorded responses are from 4.3.1.
 const NEWER: [&str; 4] = [
     "errors.deadletterqueue.group.enable",
     "max.decompressed.message.bytes",
@@ -19,10 +19,10 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// One described key: name, value, read-only, source, sensitive, synonyms, type.
-type Told = (String, Option<String>, bool, i8, bool, Vec<Synonym>, i8);
+type DescribedConfig = (String, Option<String>, bool, i8, bool, Vec<Synonym>, i8);
 type Synonym = (String, Option<String>, i8);
 
-fn told(entry: &ConfigEntry, version: i16, synonyms: bool) -> Told {
+fn told(entry: &ConfigEntry, version: i16, synonyms: bool) -> DescribedConfig {
     let chain = entry.synonyms.iter();
     let chain = chain.map(|one| (one.name.to_owned(), one.value.clone(), one.source.code()));
     (
@@ -40,9 +40,9 @@ fn told(entry: &ConfigEntry, version: i16, synonyms: bool) -> Told {
     )
 }
 
-fn kafkas(result: &DescribeConfigsResult<'_>) -> Vec<Told> {
+fn kafkas(result: &DescribeConfigsResult<'_>) -> Vec<DescribedConfig> {
     let own = |text: &Option<std::borrow::Cow<'_, str>>| text.as_ref().map(|text| text.to_string());
-    let mut all: Vec<Told> = result
+    let mut all: Vec<DescribedConfig> = result
         .configs
         .iter()
         .map(|config| {
@@ -73,8 +73,8 @@ fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(owned).collect()
 }
 
-/// The static settings of the cluster that answered, as the vectors' README tells them: version 2 was asked of the single
-/// node, version 4 of the three.
+/// The static settings of the recorded cluster, from the vectors' README. Version 2 was recorded on
+/// one node, and version 4 on three.
 fn statics(version: i16) -> StaticConfig {
     let mut statics = StaticConfig::new();
     let set: &[(&str, &str)] = match version {
@@ -114,7 +114,7 @@ fn topics_and_the_cluster_are_described_as_kafka_does() {
                 BROKER => cluster(version),
                 _ => continue,
             };
-            let ours: Vec<Told> = entries
+            let ours: Vec<DescribedConfig> = entries
                 .iter()
                 .filter(|entry| !NEWER.contains(&entry.key.name))
                 .map(|entry| told(entry, version, synonyms))

@@ -1,5 +1,5 @@
-//! The metadata logs of two of Kafka's own data directories (one stopped cleanly, one killed) fold into what Kafka's tools
-//! said of them.
+//! Replays the metadata logs of two Kafka directories, one shut down cleanly and one killed, and
+//! compares the images with the output of Kafka's tools.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -53,7 +53,7 @@ fn values(segment: &[u8]) -> Vec<(Offset, LeaderEpoch, Option<Vec<u8>>)> {
     all
 }
 
-fn folded(archive: &[u8]) -> ImageBuilder {
+fn replayed(archive: &[u8]) -> ImageBuilder {
     let files = metadata_files(archive);
     let segment = &files["00000000000000000000.log"];
     let mut fold = ImageBuilder::new();
@@ -71,8 +71,8 @@ fn folded(archive: &[u8]) -> ImageBuilder {
     fold
 }
 
-/// The static settings of the node that made the directories, as far as a topic's settings show them.
-fn maker() -> StaticConfig {
+/// The static settings of the node that wrote the directories, as far as topic configs show them.
+fn recorded_statics() -> StaticConfig {
     let mut statics = StaticConfig::new();
     statics.set("log.index.interval.bytes", "256").unwrap();
     statics
@@ -81,7 +81,7 @@ fn maker() -> StaticConfig {
     statics
 }
 
-/// One topic as Kafka's tool prints it, with what it would say of each partition; but the settings in order of their names.
+/// One topic and its partitions as Kafka's tool prints them, but with the configs sorted by name.
 fn told(image: &Image, topic: &Topic, statics: &StaticConfig) -> String {
     let layers: Layers<'_> = image.layers(Some(&topic.name), NodeId(1), statics);
     let configs: Vec<String> = describe_topic(&layers)
@@ -137,9 +137,9 @@ fn expected(text: &str) -> String {
 }
 
 fn compare(archive: &[u8], text: &str) {
-    let fold = folded(archive);
+    let fold = replayed(archive);
     let image = fold.image();
-    let statics = maker();
+    let statics = recorded_statics();
     let ours: String = image
         .topics()
         .map(|topic| told(image, topic, &statics))
@@ -159,7 +159,7 @@ fn the_crashed_directory_has_the_topics_kafka_shows() {
 
 #[test]
 fn clean_shutdown_leaves_no_leaders_and_all_replicas_eligible() {
-    let fold = folded(CLEAN);
+    let fold = replayed(CLEAN);
     let broker = fold.image().broker(NodeId(1)).unwrap();
     assert!(broker.fenced && broker.in_controlled_shutdown);
     for topic in fold.image().topics() {
@@ -174,7 +174,7 @@ fn clean_shutdown_leaves_no_leaders_and_all_replicas_eligible() {
 
 #[test]
 fn kill_leaves_the_registration_and_leaders_in_place() {
-    let fold = folded(CRASHED);
+    let fold = replayed(CRASHED);
     let broker = fold.image().broker(NodeId(1)).unwrap();
     assert!(broker.is_active());
     assert_eq!(broker.endpoints.len(), 1);
@@ -190,7 +190,7 @@ fn kill_leaves_the_registration_and_leaders_in_place() {
 
 #[test]
 fn features_and_unserved_records_are_retained() {
-    let fold = folded(CLEAN);
+    let fold = replayed(CLEAN);
     let image = fold.image();
     assert_eq!(image.feature("metadata.version"), 30);
     assert_eq!(image.feature("eligible.leader.replicas.version"), 1);
@@ -212,7 +212,7 @@ fn features_and_unserved_records_are_retained() {
 #[test]
 fn snapshot_records_replay_to_the_same_image() {
     for archive in [CLEAN, CRASHED] {
-        let fold = folded(archive);
+        let fold = replayed(archive);
         let image = fold.image();
         let records = image
             .records(Switch::default())
@@ -223,7 +223,7 @@ fn snapshot_records_replay_to_the_same_image() {
         again.image().check();
         let same = again.image().records(Switch::default());
         assert_eq!(same.clone().slice(usize::MAX, usize::MAX), records);
-        // In slices of any size, by count or by length, and whatever else holds a part of the image.
+        // The result must not depend on the slice size, or on other images that share the data.
         for (most, most_bytes) in [(1, usize::MAX), (7, usize::MAX), (usize::MAX, 100)] {
             let (mut slices, mut sliced) = (same.clone(), Vec::new());
             while !slices.is_finished() {
@@ -239,10 +239,10 @@ fn snapshot_records_replay_to_the_same_image() {
 
 #[test]
 fn snapshot_uses_kafkas_order_and_includes_retained_records() {
-    let fold = folded(CLEAN);
+    let fold = replayed(CLEAN);
     let mut records = fold.image().records(Switch::default());
     let records = records.slice(usize::MAX, usize::MAX);
-    // The number stands behind the frame's version.
+    // The record type follows the frame version.
     let mut kinds: Vec<u8> = records.iter().map(|value| value[1]).collect();
     assert_eq!(kinds[0], 12, "metadata.version comes first");
     kinds.dedup();

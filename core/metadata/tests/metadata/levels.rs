@@ -1,4 +1,4 @@
-//! The versions in which records are written, by `metadata.version`, as Kafka 4.3.1 says of itself.
+//! The record versions for each `metadata.version`, as Kafka 4.3.1 defines them.
 
 use ottla_metadata::levels::value;
 use ottla_protocol::Uuid;
@@ -10,7 +10,7 @@ use ottla_protocol::record_frame;
 
 const DIR: Uuid = Uuid([5; 16]);
 
-/// The version of what is written, if anything is; and that it can be read.
+/// The version in which the record is written, if it is. Also checks that it decodes.
 fn version(record: MetadataRecord<'_>, level: i16) -> Option<i16> {
     let value = value(record, level)?;
     MetadataRecord::decode(&value).expect("a record");
@@ -20,7 +20,8 @@ fn version(record: MetadataRecord<'_>, level: i16) -> Option<i16> {
 
 #[test]
 fn records_omit_fields_above_the_metadata_version() {
-    // First and last level; a broker, a partition, a change of one, a controller.
+    // The range of levels, then the versions of RegisterBroker, Partition, PartitionChange and
+    // RegisterController.
     let table = [
         (7, 7, 1, 0, 0, None),
         (8, 14, 2, 0, 0, None),

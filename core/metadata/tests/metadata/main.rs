@@ -1,4 +1,4 @@
-//! The metadata of Apache Kafka itself: its logs folded, its answers compared; and the rules of folding, one by one.
+//! Tests the replay rules, and compares images and configs with data recorded from Kafka.
 
 mod described;
 mod effective_settings;

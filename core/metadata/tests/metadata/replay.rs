@@ -1,4 +1,4 @@
-//! The rules of folding, one by one: records in, images and deltas out.
+//! Tests each replay rule: records in, images and deltas out.
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch};
 use ottla_metadata::{Delta, Image, ImageBuilder, Partition, ReplayError, Resource, TopicChange};
@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
     RemoveTopicRecord, TopicRecord, UnregisterBrokerRecord,
 };
 
-/// A log that is folded as it is written.
+/// A log that is replayed as it is written.
 #[derive(Default)]
 struct Log {
     fold: ImageBuilder,
@@ -37,8 +37,8 @@ impl Log {
         }
     }
 
-    /// The record does not fit, and nothing of it is there.
-    fn refuse(&mut self, record: MetadataRecord<'_>) -> String {
+    /// Checks that the record is rejected and changes nothing.
+    fn assert_rejected(&mut self, record: MetadataRecord<'_>) -> String {
         let before = self.image();
         let unfit = self.write(record.clone()).expect_err("it must not fit");
         assert_eq!(unfit.offset, Offset(self.next), "{record:?}");
@@ -138,7 +138,7 @@ fn epochs_count_changes_and_elections() {
     let isr = Some(vec![1]);
     log.take([change(A, PartitionChangeRecord { isr, ..nothing() })]);
     assert_eq!(epochs(&log), (0, 1));
-    // The same leader again is a new leader term all the same, and so is none.
+    // The leader epoch also increases for the same leader, and for no leader.
     log.take([change(
         A,
         PartitionChangeRecord {
@@ -204,7 +204,7 @@ fn new_replicas_keep_the_directories_of_the_old() {
     )]);
     assert_eq!(log.partition(A, 0).directories, [Uuid::ZERO, DIR]);
     let directories = Some(vec![DIR]);
-    log.refuse(change(
+    log.assert_rejected(change(
         A,
         PartitionChangeRecord {
             directories,
@@ -218,29 +218,29 @@ fn inconsistent_records_return_an_error_message() {
     let mut log = Log::default();
     log.take([topic("a", A), partition(A, 0), registered(1, 0)]);
     let missing = RemoveTopicRecord { topic_id: B };
-    let said = log.refuse(MetadataRecord::RemoveTopic(missing));
+    let said = log.assert_rejected(MetadataRecord::RemoveTopic(missing));
     assert_eq!(
         said,
         format!("the metadata record at offset 3 cannot be applied: topic id {B} does not exist")
     );
-    log.refuse(topic("a", B));
-    log.refuse(topic("b", A));
-    log.refuse(partition(B, 0));
-    log.refuse(partition(A, -1));
-    log.refuse(change(B, nothing()));
-    log.refuse(change(
+    log.assert_rejected(topic("a", B));
+    log.assert_rejected(topic("b", A));
+    log.assert_rejected(partition(B, 0));
+    log.assert_rejected(partition(A, -1));
+    log.assert_rejected(change(B, nothing()));
+    log.assert_rejected(change(
         A,
         PartitionChangeRecord {
             leader_recovery_state: 7,
             ..nothing()
         },
     ));
-    log.refuse(end());
-    log.refuse(abort());
+    log.assert_rejected(end());
+    log.assert_rejected(abort());
     let acl = RemoveAccessControlEntryRecord { id: A };
-    log.refuse(MetadataRecord::RemoveAccessControlEntry(acl));
+    log.assert_rejected(MetadataRecord::RemoveAccessControlEntry(acl));
     for (broker_id, broker_epoch) in [(2, 0), (1, 9)] {
-        log.refuse(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
+        log.assert_rejected(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
             broker_id,
             broker_epoch,
         }));
@@ -250,7 +250,7 @@ fn inconsistent_records_return_an_error_message() {
         fenced: 3,
         ..Default::default()
     };
-    log.refuse(MetadataRecord::BrokerRegistrationChange(strange));
+    log.assert_rejected(MetadataRecord::BrokerRegistrationChange(strange));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn metadata_transaction_is_applied_atomically() {
     assert!(log.fold.in_transaction());
     assert!(log.image().topic_named("b").is_none());
     assert_eq!(log.image().offset, Offset(0));
-    log.refuse(begin());
+    log.assert_rejected(begin());
     log.take([end()]);
     assert!(log.image().partition(B, 0).is_some());
     assert_eq!(log.image().offset, Offset(4));
@@ -432,8 +432,8 @@ fn producer_ids_are_leased_once() {
     };
     assert_eq!(log.image().next_producer_id(), 0);
     log.take([lease(1000)]);
-    log.refuse(lease(1000));
-    log.refuse(lease(500));
+    log.assert_rejected(lease(1000));
+    log.assert_rejected(lease(500));
     log.take([lease(2000)]);
     assert_eq!(log.image().next_producer_id(), 2000);
 }

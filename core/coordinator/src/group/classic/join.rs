@@ -68,7 +68,7 @@ fn validate_join<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCod
     Ok(())
 }
 
-/// `client-uuid`, or `instance-uuid`.
+/// A UUID prefixed with the group instance id, or else the client id.
 fn new_member_id(classic: &mut ClassicGroups, join: &JoinGroup) -> Arc<str> {
     if !join.member.is_empty() {
         return Arc::clone(&join.member);
@@ -91,13 +91,13 @@ fn hyphenated(id: Uuid) -> String {
 }
 
 impl ClassicGroup {
-    /// `group.max.size`.
+    /// Whether `group.max.size` allows `member` to join.
     fn accepts<E: Emit>(&self, turn: &mut Turn<'_, E>, member: &str) -> bool {
         let max = turn.view.settings.max_size;
         let known = self.members.get(member);
         let accepts = match self.phase {
             JoinPhase::Empty => true,
-            // Those who wait count: it may be that more were here before the setting was changed.
+            // Only rejoined members count, because the group may predate a lower limit.
             JoinPhase::Preparing { .. } => {
                 let joined = self.members.values().filter(|it| it.joining.is_some());
                 known.is_some_and(|it| it.joining.is_some()) || joined.count() < max
@@ -178,7 +178,7 @@ impl ClassicGroup {
             .get(id)
             .is_some_and(|it| it.protocols == join.protocols);
         match state {
-            // Perhaps it has never seen the answer to its last join.
+            // The member may have missed its last JoinGroup response.
             ClassicGroupState::CompletingRebalance if same => {
                 let result = self.current(id, self.is_leader(id));
                 self.respond_with_current(turn, ticket, id, result);
@@ -187,7 +187,7 @@ impl ClassicGroup {
                 let result = self.current(id, false);
                 self.respond_with_current(turn, ticket, id, result);
             }
-            // A leader that joins again wants a rebalance: topics may have changed.
+            // A rejoin by the leader always rebalances, because topic metadata may have changed.
             ClassicGroupState::PreparingRebalance
             | ClassicGroupState::CompletingRebalance
             | ClassicGroupState::Stable => {
@@ -205,8 +205,9 @@ impl ClassicGroup {
         }
     }
 
-    /// M2: what the group has last stored may not be durable yet. To ask is a sign of life, though not to Apache Kafka, which may give a member
-    /// up that has just been told that it is in.
+    /// Responds with the current generation once the group's last record is committed. The request
+    /// also extends the session. Kafka's does not, so Kafka may expire a member right after
+    /// confirming its membership.
     fn respond_with_current<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
@@ -219,7 +220,7 @@ impl ClassicGroup {
         turn.respond_after_group(&self.group, ticket, response);
     }
 
-    /// A new member.
+    /// Adds a member and starts a rebalance.
     fn add<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -252,7 +253,7 @@ impl ClassicGroup {
         self.rebalance(turn);
     }
 
-    /// A member says something new of itself, and waits.
+    /// Updates a member's metadata and parks its JoinGroup.
     fn update<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -275,8 +276,8 @@ impl ClassicGroup {
         }
     }
 
-    /// A static member comes back under a new id (KIP-345): whoever had its static id is fenced, and while the group is stable and agrees on
-    /// the same protocol, nothing else changes.
+    /// Gives a returning static member a new member id and fences its old one (KIP-345). A stable
+    /// group does not rebalance unless its selected protocol changes.
     fn rejoin_static<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -321,7 +322,7 @@ impl ClassicGroup {
                 ..self.current(&id, leads)
             }
         } else {
-            // It must not take itself for the leader, who would assign.
+            // Reports the old leader id, so that the member does not compute an assignment.
             JoinGroupResult {
                 leader,
                 ..self.current(&id, false)
@@ -330,7 +331,7 @@ impl ClassicGroup {
         turn.respond_with_records(ticket, Response::Joined(Box::new(result)));
     }
 
-    /// M3.
+    /// Moves a static member to a new member id, and fences the requests parked under the old one.
     fn replace<E: Emit>(&mut self, turn: &mut Turn<'_, E>, old_id: &Arc<str>, id: &Arc<str>) {
         let Some(mut member) = self.members.remove(old_id) else {
             return;
@@ -345,7 +346,7 @@ impl ClassicGroup {
         if let Some(ticket) = member.syncing.take() {
             turn.synced(ticket, Err(ErrorCode::FencedInstanceId));
         }
-        // Who was waited for is not there any more; nobody waits for this one yet.
+        // The pending SyncGroup belonged to the old member id.
         member.owes_sync = false;
         if let Some(instance) = &member.instance {
             self.instances.insert(Arc::clone(instance), Arc::clone(id));

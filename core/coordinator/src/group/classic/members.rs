@@ -13,40 +13,40 @@ use crate::group::record::{CONSUMER, ClassicGroupMetadata, StoredMember};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
-/// A group as it is lived in this leader term.
+/// The live state of a classic group in this leader term.
 #[derive(Clone, Debug)]
 pub(in crate::group) struct ClassicGroup {
     pub(in crate::group) group: Arc<str>,
     pub(super) phase: JoinPhase,
     pub(in crate::group) generation: i32,
-    /// Empty when no member was ever here.
+    /// Empty if the group has never had a member.
     pub(in crate::group) protocol_type: Arc<str>,
     pub(in crate::group) protocol: Option<Arc<str>>,
     pub(super) leader: Option<Arc<str>>,
     pub(in crate::group) members: BTreeMap<Arc<str>, Member>,
-    /// Static ids, and who has them.
+    /// The member id of each group instance id.
     pub(super) instances: BTreeMap<Arc<str>, Arc<str>>,
-    /// Ids that were given out and have not joined yet.
+    /// Member ids that were assigned but have not joined yet.
     pub(super) pending: BTreeSet<Arc<str>>,
-    /// Since when it is in its phase, wall time.
+    /// The wall time of the last phase change.
     pub(super) since: i64,
 }
 
-/// How far the members are.
+/// The progress of the JoinGroup round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JoinPhase {
-    /// Nobody is here.
+    /// The group has no members.
     Empty,
-    /// Members are asked to join again.
+    /// Members must rejoin.
     Preparing {
-        /// The first members of a group are given time for others to come.
+        /// Set during `group.initial.rebalance.delay.ms`, while a new group waits for more members.
         initial: Option<InitialDelay>,
     },
-    /// All have joined this generation.
+    /// All members have joined this generation.
     Joined,
 }
 
-/// The wait of the first members.
+/// The state of the initial rebalance delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InitialDelay {
     /// The current delay, in milliseconds.
@@ -65,15 +65,15 @@ pub(in crate::group) struct Member {
     pub(in crate::group) client_host: Arc<str>,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) session_timeout_ms: i32,
-    /// The best first, each with what it has to say about it.
+    /// The supported protocols with their metadata, in order of preference.
     pub(super) protocols: Vec<(Arc<str>, Bytes)>,
-    /// It waits for the others to join.
+    /// The parked JoinGroup request.
     pub(super) joining: Option<Ticket>,
-    /// It waits for its assignment.
+    /// The parked SyncGroup request.
     pub(super) syncing: Option<Ticket>,
-    /// It has not asked for its assignment yet.
+    /// Whether the member has yet to send SyncGroup in this generation.
     pub(super) owes_sync: bool,
-    /// Its first join is not answered yet.
+    /// Whether the member's first JoinGroup is still pending.
     pub(super) is_new: bool,
 }
 
@@ -109,7 +109,7 @@ impl Member {
         }
     }
 
-    /// What it has to say about a protocol.
+    /// The member's metadata for `protocol`.
     pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let parsed = self
             .protocols
@@ -126,7 +126,7 @@ impl Member {
 }
 
 impl ClassicGroup {
-    /// What has happened to a member, for the operator: why the group rebalances.
+    /// Logs a membership event, so that the operator can see why the group rebalances.
     pub(super) fn log_member<E: Emit>(&self, turn: &mut Turn<'_, E>, id: &str, event: &str) {
         let text = format!(
             "group {}: member {} {event}",
@@ -136,7 +136,7 @@ impl ClassicGroup {
         turn.fx.note(Level::Info, text);
     }
 
-    /// A group of which only this is known.
+    /// Restores a group from its record, or creates an empty one.
     pub(super) fn stored(
         group: &Arc<str>,
         metadata: Option<&ClassicGroupMetadata>,
@@ -171,7 +171,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Where the group is, given what the log says of it.
+    /// The group's state. It is Stable only once the log has the current generation.
     pub(in crate::group) fn state(
         &self,
         stored: Option<&ClassicGroupMetadata>,
@@ -186,19 +186,19 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether nothing is here that the log does not say.
+    /// Whether the group has no state beyond its record.
     pub(in crate::group) fn is_idle(&self, stored: Option<&ClassicGroupMetadata>) -> bool {
         self.phase == JoinPhase::Empty
             && self.pending.is_empty()
             && self.generation == stored.map_or(0, |it| it.generation)
     }
 
-    /// Whether ids were given out that have not joined yet.
+    /// Whether any assigned member id has yet to join.
     pub(in crate::group) fn expects_members(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// Everybody who waits here.
+    /// The parked JoinGroup and SyncGroup requests.
     pub(in crate::group) fn tickets(&self) -> impl Iterator<Item = Ticket> + '_ {
         let members = self.members.values();
         members.flat_map(|member| member.joining.into_iter().chain(member.syncing))
@@ -208,7 +208,7 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member)
     }
 
-    /// M1, M3: whether a request is this member's.
+    /// Checks that the member exists and owns the group instance id.
     pub(in crate::group) fn validate(
         &self,
         member: &str,
@@ -227,7 +227,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether somebody of this type, who can do this, finds a protocol that all others have.
+    /// Whether a member with these protocols shares one with all current members.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
         if self.phase == JoinPhase::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -236,7 +236,7 @@ impl ClassicGroup {
         *self.protocol_type == *protocol_type && protocols.iter().any(|(name, _)| all_have(name))
     }
 
-    /// The protocol that all have and most prefer; of those the first by name.
+    /// The common protocol that most members prefer. Ties go to the first by name.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let first = self.members.values().next()?;
         let names = first.protocols.iter().map(|(name, _)| name);
@@ -259,7 +259,7 @@ impl ClassicGroup {
         self.pending.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
 
-    /// How long a rebalance waits for the slowest, milliseconds.
+    /// The largest rebalance timeout of any member.
     pub(super) fn rebalance_timeout_ms(&self) -> i64 {
         let timeouts = self.members.values().map(|it| it.rebalance_timeout_ms);
         timeouts.max().unwrap_or(0).into()
@@ -287,7 +287,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member goes. Whoever waits under its name is told that it is not known any more.
+    /// Removes a member, and fails its parked requests with UNKNOWN_MEMBER_ID.
     pub(super) fn remove<E: Emit>(&mut self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
         turn.cancel(Timer::Member(Arc::clone(&self.group), Arc::clone(id)));
         self.pending.remove(id);
@@ -311,7 +311,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member must be heard of within its session.
+    /// Restarts the member's session timer.
     pub(in crate::group) fn touch<E: Emit>(&self, turn: &mut Turn<'_, E>, id: &Arc<str>) {
         if let Some(member) = self.members.get(id) {
             let timer = Timer::Member(Arc::clone(&self.group), Arc::clone(id));
@@ -319,7 +319,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What the members read, as far as they have said so.
+    /// The union of the members' subscriptions.
     pub(in crate::group) fn subscribed_topics(&self) -> SubscribedTopics {
         if &*self.protocol_type != CONSUMER || self.phase == JoinPhase::Empty {
             return SubscribedTopics::Nothing;
@@ -352,7 +352,7 @@ impl ClassicGroup {
 }
 
 impl JoinGroupResult {
-    /// Why not.
+    /// An error response.
     pub(in crate::group) fn error_result(error: ErrorCode, member: &str) -> JoinGroupResult {
         JoinGroupResult {
             error: Some(error),

@@ -12,7 +12,7 @@ use crate::group::turn::Turn;
 use crate::group::view::Timer;
 
 impl ClassicGroup {
-    /// Something has changed: a rebalance begins, or the one under way is over when nobody is missing.
+    /// Starts a rebalance, or completes the one in progress if all members have joined.
     pub(super) fn rebalance<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         match self.phase {
             JoinPhase::Preparing { .. } => self.complete_if_all_joined(turn),
@@ -20,7 +20,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Everybody is asked to join again.
+    /// Starts a rebalance: all members must rejoin.
     pub(super) fn prepare<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         let mut released = Vec::new();
         for (id, member) in &mut self.members {
@@ -35,7 +35,7 @@ impl ClassicGroup {
             }
         }
         for id in &released {
-            // Its session may have ended while it waited, which does not count.
+            // A session that expired while the request was parked must start again.
             self.touch(turn, id);
         }
         turn.cancel(Timer::Sync(Arc::clone(&self.group)));
@@ -56,14 +56,14 @@ impl ClassicGroup {
         }
     }
 
-    /// Nobody is missing: there is nothing to wait for, but for the first members.
+    /// Completes the join phase if all members have joined, except during the initial delay.
     pub(super) fn complete_if_all_joined<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         if self.phase == (JoinPhase::Preparing { initial: None }) && self.has_all_joined() {
             self.complete(turn);
         }
     }
 
-    /// The delay of the first members is over: once more, if somebody has come meanwhile.
+    /// Ends the initial delay, or extends it if a member joined meanwhile.
     pub(super) fn end_initial_delay<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -90,7 +90,7 @@ impl ClassicGroup {
         turn.schedule(Timer::Join(Arc::clone(&self.group)), timeout);
     }
 
-    /// Those who have joined are the next generation.
+    /// Ends the join phase. The members that have rejoined form the next generation.
     pub(super) fn complete<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         turn.cancel(Timer::Join(Arc::clone(&self.group)));
         self.remove_unjoined_members(turn);
@@ -98,7 +98,7 @@ impl ClassicGroup {
             return self.become_empty(turn);
         }
         if !self.elect_joined_leader() {
-            // Static members only, and none of them here: their sessions decide.
+            // Only static members remain and none has rejoined, so wait for their sessions.
             sometimes!(turn.fx, "a rebalance continued with no member joined");
             self.phase = JoinPhase::Preparing { initial: None };
             return self.wait_for_joins(turn);
@@ -106,7 +106,8 @@ impl ClassicGroup {
         self.begin_generation(turn);
     }
 
-    /// Static members stay: their sessions decide.
+    /// Removes dynamic members that did not rejoin. Static members stay until their sessions
+    /// expire.
     fn remove_unjoined_members<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         let absent = self
             .members
@@ -160,7 +161,7 @@ impl ClassicGroup {
                 if raised {
                     turn.respond_with_records(ticket, response);
                 } else {
-                    // The generation before may have been stored just now.
+                    // The previous generation's record may not be committed yet.
                     turn.respond_after_group(&Arc::clone(&self.group), ticket, response);
                 }
             }
@@ -170,9 +171,11 @@ impl ClassicGroup {
         turn.schedule(Timer::Sync(Arc::clone(&self.group)), timeout);
     }
 
-    /// M2: a generation that was told and never stored is stored before the next one is told: with the members that the log has, without
-    /// assignments and without a leader, for nobody assigned it. Whoever loads that has all of them join anew. So is the id under which a static
-    /// member came back: after a crash the log's would fence it, and there is nobody else.
+    /// Increments the generation, and returns whether that required a record. A generation that
+    /// clients saw but that was never stored is written first, with the stored members and no
+    /// assignments or leader; a coordinator that loads it starts a rebalance. The new ids of
+    /// returning static members are written too, because after a crash the stored ids would fence
+    /// the only live instance.
     fn raise_generation<E: Emit>(&mut self, turn: &mut Turn<'_, E>) -> bool {
         let stored = turn.metadata(&self.group);
         let known = stored.map_or(0, |it| it.generation);
@@ -194,7 +197,7 @@ impl ClassicGroup {
         raised || renamed
     }
 
-    /// Gives static members the ids under which they are here. Whether any has another.
+    /// Updates the ids of static members in `metadata`. Returns whether any changed.
     fn update_static_member_ids(&self, metadata: &mut ClassicGroupMetadata) -> bool {
         let mut renamed = false;
         for member in &mut metadata.members {
@@ -213,7 +216,7 @@ impl ClassicGroup {
         renamed
     }
 
-    /// Whether somebody leads who has joined.
+    /// Ensures that the leader is a member that has rejoined. Returns `false` if there is none.
     fn elect_joined_leader(&mut self) -> bool {
         let has_joined =
             |id: &Arc<str>| self.members.get(id).is_some_and(|it| it.joining.is_some());
@@ -225,7 +228,7 @@ impl ClassicGroup {
         true
     }
 
-    /// What a member is told of this generation.
+    /// The JoinGroup response for the current generation.
     pub(super) fn current(&self, id: &Arc<str>, with_members: bool) -> JoinGroupResult {
         let protocol = self.protocol.as_deref();
         let members = self.members.iter().map(|(id, member)| {

@@ -8,24 +8,25 @@ use ottla_protocol::messages::ConsumerProtocolSubscription;
 
 use crate::group::record::{CONSUMER, ClassicGroupMetadata};
 
-/// Which topics somebody reads.
+/// The topics that a group subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::group) enum SubscribedTopics {
-    /// None: nobody is there, or they are no consumers.
+    /// The group is empty, or its members are not consumers.
     Nothing,
-    /// Any: consumers have not said which, or not in words that are known.
+    /// Any topic may be subscribed: no protocol is selected yet, or a subscription cannot be
+    /// parsed.
     Anything,
-    /// These.
+    /// Exactly these topics.
     Topics(BTreeSet<Box<str>>),
 }
 
 impl SubscribedTopics {
-    /// What consumers have said.
+    /// The union of encoded consumer subscriptions.
     pub(super) fn parse(subscriptions: impl Iterator<Item = Bytes>) -> SubscribedTopics {
         let mut topics = BTreeSet::new();
         for bytes in subscriptions {
             let mut reader = Reader::new(&bytes);
-            // Every version begins as version 0 does.
+            // Every version starts with the fields of version 0.
             let version = reader.i16();
             let parsed = version.and_then(|_| ConsumerProtocolSubscription::decode(&mut reader, 0));
             let Ok(parsed) = parsed else {
@@ -40,7 +41,7 @@ impl SubscribedTopics {
         SubscribedTopics::Topics(topics)
     }
 
-    /// What the record of a group says, of which nobody has been heard yet.
+    /// The subscriptions in a group's record.
     pub(in crate::group) fn stored(metadata: Option<&ClassicGroupMetadata>) -> SubscribedTopics {
         let consumers = metadata.filter(|it| &*it.protocol_type == CONSUMER);
         consumers.map_or(SubscribedTopics::Nothing, |metadata| {
@@ -48,7 +49,7 @@ impl SubscribedTopics {
         })
     }
 
-    /// Whether somebody reads this topic.
+    /// Whether the group may be subscribed to `topic`.
     pub(in crate::group) fn contains(&self, topic: &str) -> bool {
         match self {
             SubscribedTopics::Nothing => false,

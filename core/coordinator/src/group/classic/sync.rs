@@ -67,7 +67,7 @@ impl ClassicGroup {
                 self.mark_synced(turn, id);
                 self.touch(turn, id);
                 let own = stored.and_then(|it| it.member(id));
-                // What replaced it could not be stored: it has to join again.
+                // The append of the member's new id failed, so it must rejoin.
                 let own = own.ok_or(ErrorCode::UnknownMemberId)?;
                 let synced = self.synced(own.assignment.clone());
                 let group = Arc::clone(&self.group);
@@ -112,7 +112,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader's decision is stored, and told to whoever has asked.
+    /// Stores the leader's assignment, and responds to the parked SyncGroup requests.
     fn assign<E: Emit>(&mut self, turn: &mut Turn<'_, E>, assignments: &[(Arc<str>, Bytes)]) {
         let assignments: BTreeMap<&str, &Bytes> =
             assignments.iter().map(|(id, it)| (&**id, it)).collect();

@@ -8,7 +8,7 @@ use super::groups::ClassicGroups;
 use super::members::{ClassicGroup, JoinPhase};
 use crate::group::turn::Turn;
 
-/// A member has been silent for its session, or has not come again with its id.
+/// Handles the expiration of a member's session, or of a pending member id.
 pub(in crate::group) fn member_expired<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
@@ -23,7 +23,7 @@ pub(in crate::group) fn member_expired<E: Emit>(
     classic.drop_if_idle(turn, group);
 }
 
-/// The members of a group have had time enough to join.
+/// Handles the end of the initial delay or of the rebalance timeout.
 pub(in crate::group) fn join_expired<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
@@ -43,7 +43,7 @@ pub(in crate::group) fn join_expired<E: Emit>(
     classic.drop_if_idle(turn, group);
 }
 
-/// The members of a generation have had time enough to ask for their assignments.
+/// Removes the members that sent no SyncGroup within the rebalance timeout.
 pub(in crate::group) fn sync_expired<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
@@ -79,7 +79,8 @@ impl ClassicGroup {
         let Some(member) = self.members.get(id) else {
             return;
         };
-        // Who waits here cannot send heartbeats. A new member may be gone without anybody knowing.
+        // A member with a parked request cannot send heartbeats. A new member expires anyway,
+        // because its failure would otherwise go unnoticed.
         let waits = member.joining.is_some() || member.syncing.is_some();
         if waits && !member.is_new {
             return;

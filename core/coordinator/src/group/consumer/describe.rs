@@ -31,7 +31,7 @@ pub(in crate::group) fn describe<E: Emit>(
     turn.respond_after_group(group, ticket, Response::ConsumersDescribed(described));
 }
 
-/// Where a group is, if it is one of consumers.
+/// The group's state, if it is a consumer group.
 pub(in crate::group) fn state_of(stored: &StoredGroup) -> Option<ConsumerGroupState> {
     Some(ConsumerGroupRecords::read(as_consumer_group(stored)?).progress())
 }
@@ -43,10 +43,11 @@ fn as_consumer_group(stored: &StoredGroup) -> Option<&ModernGroup> {
         .filter(|modern| modern.kind == GroupType::Consumer)
 }
 
-/// What a member's state is called in its record once it has given up and taken up all that it should.
+/// The code of the member state in which no partition is left to revoke or acquire.
 const STABLE: i8 = 0;
 
-/// What the records add up to; `None` is a member that a later broker has written. What says something of who is no member is left over.
+/// The decoded records of a group. A member is `None` if its record has a newer version.
+/// Assignments of former members are ignored.
 #[derive(Default)]
 struct ConsumerGroupRecords<'a> {
     epoch: i32,
@@ -63,7 +64,7 @@ impl<'a> ConsumerGroupRecords<'a> {
     fn read(modern: &'a ModernGroup) -> ConsumerGroupRecords<'a> {
         let mut records = ConsumerGroupRecords::default();
         for ((_, key), value) in &modern.records {
-            // What a later version of Kafka says otherwise is passed over, but that there is a member.
+            // A value of a newer version is skipped, but its key still shows that a member exists.
             let record = GroupRecord::decode(key, Some(value));
             let Ok(record) = record.or_else(|_| GroupRecord::decode(key, None)) else {
                 continue;
@@ -109,7 +110,7 @@ impl<'a> ConsumerGroupRecords<'a> {
         }
     }
 
-    /// The one that most want; of several the last by name.
+    /// The assignor that most members prefer. Ties go to the last by name.
     fn assignor(&self) -> Option<Arc<str>> {
         let mut votes = BTreeMap::<&str, usize>::new();
         for name in self

@@ -31,7 +31,7 @@ pub(in crate::group) fn commit<E: Emit>(
     let max = turn.view.settings.offset_metadata_max_bytes;
     let mut results = Vec::with_capacity(commit.commits.len());
     for new in commit.commits {
-        // Java counts UTF-16.
+        // Kafka measures the length in UTF-16 code units.
         let too_large = new.metadata.encode_utf16().count() > max;
         results.push(OffsetResult {
             topic: new.topic.clone(),
@@ -84,7 +84,7 @@ fn validate_commit<E: Emit>(
     let transactional = commit.transaction.is_some();
     let has_no_member_id = identity.member.is_empty() && identity.instance.is_none();
     if transactional && has_no_generation && has_no_member_id {
-        // Whoever commits with a transaction was fenced by its producer's epoch before there were members in this request (KIP-447).
+        // Clients before KIP-447 send no member id. Only their producer epoch fences them.
         return Ok(());
     }
     if turn

@@ -34,16 +34,17 @@ pub(in crate::group) struct ScanCursor {
     after: Option<(Arc<str>, i32)>,
 }
 
-/// What a walk is after.
+/// The data that a scan deletes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ScanKind {
-    /// Whatever has expired, groups too.
+    /// Expired offsets and groups.
     Expired,
-    /// The commits of topics that are no more, whoever is in the group.
+    /// The offsets of deleted topics, regardless of membership.
     Deleted,
 }
 
-/// Goes on with the walk; at its end the next one is due after `offsets.retention.check.interval.ms`.
+/// Continues the expiration scan. The next one starts `offsets.retention.check.interval.ms` after
+/// it ends.
 pub(in crate::group) fn expire<E: Emit>(
     classic: &mut ClassicGroups,
     cursor: &mut ScanCursor,
@@ -63,7 +64,7 @@ pub(in crate::group) fn expire<E: Emit>(
     }
 }
 
-/// Goes on with the walk that the deletion of a topic has begun.
+/// Continues the scan that a topic deletion started.
 pub(in crate::group) fn remove_deleted_topics<E: Emit>(
     classic: &mut ClassicGroups,
     cursor: &mut ScanCursor,
@@ -76,7 +77,7 @@ pub(in crate::group) fn remove_deleted_topics<E: Emit>(
     }
 }
 
-/// Goes on from a place for as long as it may; where the next one goes on, if this was not all.
+/// Scans one slice from `cursor`. Returns the position of the next slice, or `None` at the end.
 fn scan<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
@@ -127,7 +128,7 @@ fn scan<E: Emit>(
     None
 }
 
-/// One group on the way.
+/// The scan of one group's offsets.
 struct GroupExpiry<'a> {
     group: &'a Arc<str>,
     stored: &'a StoredGroup,
@@ -137,7 +138,8 @@ struct GroupExpiry<'a> {
 }
 
 impl GroupExpiry<'_> {
-    /// Goes on in the group behind a commit, which is set where it had to stop. Whether something is there that stays.
+    /// Scans the offsets after `cursor`, which is left set if the budget runs out. Returns whether
+    /// the group keeps any offset.
     fn delete_offsets<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
@@ -147,7 +149,7 @@ impl GroupExpiry<'_> {
         let after = cursor.take();
         let from = after.as_ref().map(|(topic, _)| &**topic);
         let from = from.map_or(Bound::Unbounded, Bound::Included);
-        // What is there still where the walk has been, has stayed or is new.
+        // An offset before the cursor was either retained or committed since.
         let mut has_offsets = after.as_ref().is_some_and(|after| self.has_before(after));
         for (topic, partitions) in self.stored.topics.range::<str, _>((from, Bound::Unbounded)) {
             let is_subscribed = self.subscribed_topics.contains(topic);
@@ -157,7 +159,7 @@ impl GroupExpiry<'_> {
             });
             for (partition, commit) in partitions.range((start, Bound::Unbounded)) {
                 if *left == 0 {
-                    // The one before was the last.
+                    // The cursor points to the last offset that was checked.
                     return has_offsets;
                 }
                 *left -= 1;
@@ -201,7 +203,7 @@ impl GroupExpiry<'_> {
     }
 }
 
-/// The group itself goes when nobody is there and nothing is left.
+/// Deletes a group that has no members and no offsets.
 fn delete_if_unused<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
@@ -215,7 +217,7 @@ fn delete_if_unused<E: Emit>(
     let expects = live.is_some_and(|it| it.expects_members());
     let open = turn.hard.has_open_transaction(group);
     let is_used = has_offsets || expects || open || stored.modern.is_some();
-    // A group that had commits alone goes by a record, too, as when it is deleted.
+    // A simple group also needs a tombstone, as in DeleteGroups.
     if state == ClassicGroupState::Empty && !is_used {
         sometimes!(turn.fx, "a group expired");
         classic.by_id.remove(group);
@@ -235,8 +237,8 @@ fn has_expired<E: Emit>(
     let metadata = stored.metadata.as_deref();
     let with_protocol = metadata.filter(|it| !it.protocol_type.is_empty());
     let since = match (with_protocol, state) {
-        // Since nobody is there, or since somebody has committed all the same: unlike Apache Kafka, which takes what was committed just now. An
-        // old record does not say since when.
+        // Retention starts when the group became empty, or at a later commit. Kafka ignores the
+        // commit time here, so it can expire a fresh offset. Old records have no state timestamp.
         (Some(metadata), ClassicGroupState::Empty) if metadata.since >= 0 => {
             metadata.since.max(commit.commit_timestamp)
         }

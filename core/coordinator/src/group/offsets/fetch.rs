@@ -59,7 +59,7 @@ pub(in crate::group) fn fetch<E: Emit>(
 
 type OfTopic<'a> = (&'a Arc<str>, Vec<(i32, &'a CommittedOffset)>);
 
-/// All commits that are shown.
+/// All offsets of topics that still exist.
 fn visible_offsets<'a>(
     view: &'a GroupView,
     stored: Option<&'a StoredGroup>,
@@ -74,7 +74,7 @@ fn visible_offsets<'a>(
     topics.filter(|(_, commits)| !commits.is_empty())
 }
 
-/// Whether the topic of a commit is still the one that it was made for.
+/// Whether the offset's topic still exists and has not been recreated.
 pub(super) fn is_current(view: &GroupView, topic: &str, commit: &CommittedOffset) -> bool {
     let now = view.image.topic_named(topic);
     now.is_some_and(|now| commit.topic_id.is_zero() || commit.topic_id == now.id)

@@ -1,4 +1,4 @@
-//! Commits: whose are taken, when they are told, what a crash leaves, when they expire.
+//! Offset commits: validation, durability, recovery and expiration.
 
 use ottla_coordinator::{
     ClassicGroupState, Groups, JoinGroup, MemberIdentity, Record, Request, Response,
@@ -37,7 +37,7 @@ fn offset_fetch_waits_until_the_offset_is_durable() {
         topics: None,
         require_stable: false,
     };
-    let ticket = world.ask(fetch);
+    let ticket = world.send(fetch);
     assert!(world.waits(ticket));
     world.commit();
     let Response::Offsets(topics) = world.told(ticket) else {
@@ -58,7 +58,7 @@ fn non_empty_group_accepts_commits_only_from_current_members() {
     assert_eq!(said(who(&ids[0], 0)), ErrorCode::IllegalGeneration);
     assert_eq!(said(who(&ids[0], 2)), ErrorCode::IllegalGeneration);
     assert_eq!(said(who(&ids[0], 1)), ErrorCode::None);
-    // While the others are awaited, what was read may still be committed.
+    // Members may still commit during the join phase of a rebalance.
     let change = JoinGroup {
         protocols: vec![("range".into(), subscription(&["u"]))],
         ..consumer(&ids[1])
@@ -107,7 +107,7 @@ fn oversized_offset_metadata_fails_only_its_partition() {
             transaction: None,
         }))
     };
-    let ticket = world.ask(request("long"));
+    let ticket = world.send(request("long"));
     world.commit();
     let said = vec![ErrorCode::OffsetMetadataTooLarge, ErrorCode::None];
     assert_eq!(errors(world.told(ticket)), said);
@@ -121,7 +121,7 @@ fn offsets_of_unsubscribed_topics_can_be_deleted() {
     for topic in ["t", "u"] {
         assert_eq!(world.committed(who(&ids[0], 1), topic, 9), ErrorCode::None);
     }
-    let ticket = world.ask(Request::DeleteOffsets {
+    let ticket = world.send(Request::DeleteOffsets {
         group: "g".into(),
         topics: vec![("t".into(), vec![0]), ("u".into(), vec![0, 1])],
     });
@@ -140,20 +140,20 @@ fn deletion_is_acknowledged_only_once_its_tombstones_are_durable() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
     let delete = |world: &mut World| {
-        world.ask(Request::DeleteOffsets {
+        world.send(Request::DeleteOffsets {
             group: "g".into(),
             topics: vec![("t".into(), vec![0])],
         })
     };
     let first = delete(&mut world);
-    // There is nothing left to delete, but a crash would bring it back.
+    // The offset is already deleted, but a crash would restore it.
     let second = delete(&mut world);
     assert!(world.waits(first) && world.waits(second));
     world.commit();
     assert_eq!(errors(world.told(second)), [ErrorCode::None]);
 
-    let first = world.ask(Request::Delete("g".into()));
-    let second = world.ask(Request::Delete("g".into()));
+    let first = world.send(Request::Delete("g".into()));
+    let second = world.send(Request::Delete("g".into()));
     let third = delete(&mut world);
     assert!(world.waits(first) && world.waits(second) && world.waits(third));
     world.commit();
@@ -166,7 +166,7 @@ fn offsets_and_group_expire_after_the_group_is_empty() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(1);
     assert_eq!(world.committed(who(&ids[0], 1), "t", 9), ErrorCode::None);
-    // As long as somebody is there who reads the topic they stay, however old.
+    // Offsets of a subscribed topic never expire.
     for _ in 0..2 * HOUR_MS / 9_000 {
         world.pass(9_000);
         assert_eq!(world.heartbeat(&ids[0], 1), Ok(()));
@@ -175,7 +175,7 @@ fn offsets_and_group_expire_after_the_group_is_empty() {
     let _ = world.leave(&ids[0]);
     world.pass(HOUR_MS - 1_000_000);
     assert_eq!(world.offset("t"), 9);
-    // .. also after a crash: the record says since when.
+    // The same applies after a crash, because the record has the state timestamp.
     let mut again = world.crash(AN_HOUR);
     again.now = world.now;
     again.pass(2_000_000);
@@ -207,7 +207,7 @@ fn retention_of_a_commit_to_an_empty_group_starts_at_the_commit() {
     assert_eq!((world.offset("t"), world.offset("u")), (-1, 2));
 }
 
-/// Whether the last record says that group `g` is no more.
+/// Whether the last record is the tombstone of group `g`.
 fn ends_with_the_group(world: &World) -> bool {
     let gone = Record::Group {
         group: "g".into(),
@@ -220,7 +220,7 @@ fn ends_with_the_group(world: &World) -> bool {
 fn simple_group_is_removed_with_a_group_tombstone() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
-    let ticket = world.ask(Request::Delete("g".into()));
+    let ticket = world.send(Request::Delete("g".into()));
     world.commit();
     assert_eq!(world.told(ticket), Response::Deleted(Ok(())));
     assert!(ends_with_the_group(&world));
@@ -248,7 +248,7 @@ fn offsets_of_a_deleted_topic_are_hidden_and_removed() {
 fn simple_group_outlives_its_offsets_until_it_expires() {
     let mut world = World::new(&[]);
     assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
-    let ticket = world.ask(Request::DeleteOffsets {
+    let ticket = world.send(Request::DeleteOffsets {
         group: "g".into(),
         topics: vec![("t".into(), vec![0])],
     });
@@ -308,10 +308,10 @@ fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
             transaction: None,
         }))
     };
-    let ticket = world.ask(commit(0..most + 1));
+    let ticket = world.send(commit(0..most + 1));
     world.commit();
     world.told(ticket);
-    // Everything is old when the walk begins, and the first step takes all but one.
+    // All offsets have expired when the scan starts, and its first slice deletes all but one.
     world.now.wall.0 += WEEK_MS;
     world.now.mono = world.runtime.deadline().expect("the next walk");
     world.on_time();
@@ -322,7 +322,7 @@ fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
             .map_or(0, |it| it.len())
     };
     assert_eq!(left(&world), 1, "a step is bounded");
-    world.ask(commit(0..1));
+    world.send(commit(0..1));
     world.commit();
     world.pass(1);
     assert_eq!(left(&world), 1);
@@ -336,7 +336,8 @@ fn topic_deletion_removes_only_that_topics_offsets() {
     let (ids, _) = world.stable(2);
     assert_eq!(world.committed(who(&ids[0], 1), "t", 1), ErrorCode::None);
     assert_eq!(world.committed(who(&ids[0], 1), "u", 2), ErrorCode::None);
-    // Long enough for u to expire, which is no occasion for it; and the group rebalances.
+    // The offset of u is old enough to expire, but a deletion scan must ignore that. The group is
+    // also rebalancing.
     world.now.wall.0 += 2 * HOUR_MS;
     let _ = world.join(consumer(""));
     let before = world.log.records.len();
@@ -411,7 +412,7 @@ fn group_deletion_removes_pending_transactional_offsets() {
         .runtime
         .load(Offset(world.log.records.len() as i64), entry);
     world.log.records.push(open.encode().expect("it fits"));
-    let ticket = world.ask(Request::Delete("g".into()));
+    let ticket = world.send(Request::Delete("g".into()));
     world.commit();
     assert_eq!(world.told(ticket), Response::Deleted(Ok(())));
     assert!(!world.runtime.state().has_pending("g", "t", 0));
@@ -433,7 +434,7 @@ fn modern_groups_are_listed_and_retained_but_cannot_be_joined() {
     log.records.push((key(5, &["g", "m"]), value.clone()));
     log.records.push((key(11, &["s"]), value));
     let mut world = World::over(log, &[]);
-    let ticket = world.ask(Request::List {
+    let ticket = world.send(Request::List {
         states: Vec::new(),
         kinds: Vec::new(),
     });

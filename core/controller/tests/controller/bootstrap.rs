@@ -1,4 +1,4 @@
-//! The beginning of a leader term, and what a leader term must not do.
+//! Bootstrap at the start of a leader term, and the cases in which the controller must not decide.
 
 use ottla_controller::{Controller, FRESH_FEATURES, Request, Response, feature_values, refusal};
 use ottla_machine::{Entry, NullEmit, Offset};
@@ -80,7 +80,7 @@ fn bootstrap_records_match_kafka() {
         Some(1)
     );
     assert_eq!(
-        world.ask(bootstrap(FRESH_FEATURES)),
+        world.send(bootstrap(FRESH_FEATURES)),
         Response::Bootstrap(Ok(false))
     );
     world.replayed_over(Controller::new());
@@ -93,11 +93,11 @@ fn requests_are_rejected_before_bootstrap() {
         broker: ONE,
         epoch: 0,
     };
-    let Response::Refused((code, _)) = world.ask(request) else {
+    let Response::Refused((code, _)) = world.send(request) else {
         panic!("not refused");
     };
     assert_eq!(code, ErrorCode::NotController);
-    let Response::Bootstrap(result) = world.ask(bootstrap(&[])) else {
+    let Response::Bootstrap(result) = world.send(bootstrap(&[])) else {
         panic!("not answered");
     };
     assert_eq!(
@@ -123,12 +123,12 @@ fn bootstrap_uses_the_formatted_records() {
     records.push(user_value.clone());
     let mut world = World::over(Controller::new(), 3, &[]);
     let begin = |records| Request::Bootstrap { records };
-    let asked = world.ask(begin(Ok(records.clone())));
+    let asked = world.send(begin(Ok(records.clone())));
     assert_eq!(asked, Response::Bootstrap(Ok(true)));
     assert!(world.log.values.contains(&user_value));
     assert_eq!(world.image().feature("metadata.version"), 27);
 
-    // What cannot be read, or never belongs there, is refused, and nothing is written.
+    // Corrupt or unexpected bootstrap records are rejected, and nothing is written.
     let topic = MetadataRecord::Topic(TopicRecord::default());
     let topic = topic.encode(topic.write_version()).unwrap();
     let newer = feature_values(&[("metadata.version", 34)]);
@@ -143,7 +143,7 @@ fn bootstrap_uses_the_formatted_records() {
         (Ok(vec![bytes::Bytes::from_static(b"?")]), "damaged"),
     ] {
         let mut world = World::over(Controller::new(), 3, &[]);
-        let Response::Bootstrap(Err((_, why))) = world.ask(begin(records)) else {
+        let Response::Bootstrap(Err((_, why))) = world.send(begin(records)) else {
             panic!("{word} was taken");
         };
         assert!(why.contains(word), "{why}");
@@ -161,7 +161,7 @@ fn an_open_transaction_is_aborted_first() {
     let runtime = loaded(&[feature("metadata.version", 30), begin, topic]);
     let mut world = World::over(runtime.state().clone(), 3, &[]);
     assert_eq!(
-        world.ask(bootstrap(FRESH_FEATURES)),
+        world.send(bootstrap(FRESH_FEATURES)),
         Response::Bootstrap(Ok(false))
     );
     assert!(matches!(
@@ -169,12 +169,12 @@ fn an_open_transaction_is_aborted_first() {
         [MetadataRecord::AbortTransaction(_)]
     ));
     assert_eq!(world.image().topic_count(), 0);
-    // And an empty log that was left in the middle of its bootstrap is bootstrapped.
+    // A log whose bootstrap was interrupted is bootstrapped again.
     let begin = MetadataRecord::BeginTransaction(BeginTransactionRecord::default());
     let runtime = loaded(&[begin, feature("metadata.version", 30)]);
     let mut world = World::over(runtime.state().clone(), 2, &[]);
     assert_eq!(
-        world.ask(bootstrap(FRESH_FEATURES)),
+        world.send(bootstrap(FRESH_FEATURES)),
         Response::Bootstrap(Ok(true))
     );
     assert_eq!(world.image().feature("eligible.leader.replicas.version"), 1);
@@ -190,7 +190,7 @@ fn unsupported_feature_levels_are_rejected() {
         let version = feature("metadata.version", 30);
         let runtime = loaded(&[version, feature(name, level)]);
         let mut world = World::over(runtime.state().clone(), 2, &[]);
-        let Response::Bootstrap(Err((code, why))) = world.ask(bootstrap(FRESH_FEATURES)) else {
+        let Response::Bootstrap(Err((code, why))) = world.send(bootstrap(FRESH_FEATURES)) else {
             panic!("{name} {level} was taken");
         };
         assert_eq!(code, ErrorCode::UnsupportedVersion);
@@ -261,7 +261,7 @@ fn rejected_append_fails_the_request() {
         topics: vec![ottla_controller::NewTopic::with_defaults("a")],
         validate_only: false,
     };
-    let (answer, refused) = world.say(request);
+    let (answer, refused) = world.try_send(request);
     assert_eq!((answer, refused), (None, Some(AppendRejection::TooLarge)));
     assert_eq!(world.image().topic_count(), 0);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! What administrators change: configs of every kind of resource, and more partitions.
+//! AlterConfigs for every resource type, and CreatePartitions.
 
 use ottla_controller::{
     ApiError, ConfigAlteration, ConfigChange, NewPartitions, Request, Response, limits,
@@ -14,7 +14,7 @@ fn alter(world: &mut World, resources: Vec<ConfigAlteration>) -> Vec<Result<(), 
         resources,
         validate_only: false,
     };
-    match world.ask(request) {
+    match world.send(request) {
         Response::AlterConfigs(results) => results,
         other => panic!("{other:?}"),
     }
@@ -33,7 +33,7 @@ fn set(value: &str) -> ConfigChange {
     ConfigChange::Set(value.to_owned())
 }
 
-/// Changes one config of a resource: the code.
+/// Changes one config of a resource, and returns the error code.
 fn one(world: &mut World, resource: Resource, key: &str, change: ConfigChange) -> ErrorCode {
     code(&alter(world, vec![altered(resource, &[(key, change)])])[0])
 }
@@ -54,7 +54,7 @@ fn configs_of_a_resource_change_atomically() {
     let mut world = World::one_broker(&[]);
     world.topic("a", &[&[1]]);
     world.topic("b", &[&[1]]);
-    world.turn_page();
+    world.clear_written();
     let results = alter(
         &mut world,
         vec![
@@ -89,8 +89,8 @@ fn configs_of_a_resource_change_atomically() {
         "a decision is one batch or one transaction"
     );
     assert_eq!(world.image().config(&Resource::topic("a")), None);
-    // What is so already is not written again.
-    world.turn_page();
+    // An unchanged value is not written again.
+    world.clear_written();
     let same = one(&mut world, Resource::topic("b"), "retention.ms", set("6"));
     assert_eq!((same, world.log.batches.len()), (ErrorCode::None, 0));
 }
@@ -146,18 +146,18 @@ fn replacement_resets_omitted_configs() {
 fn validate_only_changes_nothing() {
     let mut world = World::one_broker(&[]);
     world.topic("t", &[&[1]]);
-    world.turn_page();
+    world.clear_written();
     let request = Request::AlterConfigs {
         resources: vec![altered(Resource::topic("t"), &[("retention.ms", set("5"))])],
         validate_only: true,
     };
-    assert_eq!(world.ask(request), Response::AlterConfigs(vec![Ok(())]));
+    assert_eq!(world.send(request), Response::AlterConfigs(vec![Ok(())]));
     let request = Request::CreatePartitions {
         topics: vec![more("t", 2)],
         validate_only: true,
     };
     let said = vec![("t".to_owned(), Ok(()))];
-    assert_eq!(world.ask(request), Response::CreatePartitions(said));
+    assert_eq!(world.send(request), Response::CreatePartitions(said));
     assert_eq!(world.log.batches, []);
 }
 
@@ -232,7 +232,7 @@ fn config_changes_per_request_are_limited() {
         resources: many.collect(),
         validate_only: false,
     };
-    let said = world.ask(request);
+    let said = world.send(request);
     assert!(
         matches!(said, Response::Refused((ErrorCode::PolicyViolation, _))),
         "{said:?}"
@@ -252,7 +252,7 @@ fn add(world: &mut World, topics: Vec<NewPartitions>) -> Vec<(String, ErrorCode)
         topics,
         validate_only: false,
     };
-    match world.ask(request) {
+    match world.send(request) {
         Response::CreatePartitions(results) => {
             let told = results
                 .into_iter()
@@ -269,7 +269,7 @@ fn new_partitions_follow_existing_ones() {
     world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[1, 2], &[2, 1]]);
     let before = world.partition(id, 1);
-    world.turn_page();
+    world.clear_written();
     let all = add(&mut world, vec![more("t", 4), more("nowhere", 3)]);
     let unknown = ErrorCode::UnknownTopicOrPartition;
     assert_eq!(

@@ -1,5 +1,6 @@
-//! Random walks: brokers are fenced, stop, are killed, come back and catch up, and the partition moves between them, while a model knows who
-//! has everything that was committed. Whatever happens, a leader that was elected cleanly has all of it, and so has everybody in the ISR and ELR.
+//! Random walks in which brokers are fenced, shut down, are killed, restart and catch up while a
+//! partition is reassigned. A model tracks which replicas have all committed records. A cleanly
+//! elected leader and every member of the ISR and ELR must be among them.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +19,11 @@ struct Walk {
     rng: Rng,
     topic: Uuid,
     life: u8,
-    /// Who has everything committed.
+    /// The replicas that have all committed records.
     complete: BTreeSet<NodeId>,
     clean_elections: u32,
     unclean_elections: u32,
-    /// Moves that came to their end.
+    /// The number of completed reassignments.
     moves: u32,
 }
 
@@ -74,7 +75,7 @@ impl Walk {
         self.validate(&before);
     }
 
-    /// Something is committed: only the ISR has it.
+    /// Commits a record, which only the ISR has.
     fn commit(&mut self) {
         let partition = self.partition();
         if partition.has_leader()
@@ -85,9 +86,9 @@ impl Walk {
     }
 
     fn fence(&mut self, node: NodeId) {
-        let mut wish = alive(node, self.broker(node).0, self.end());
-        wish.want_fence = true;
-        self.world.beat(wish).unwrap();
+        let mut heartbeat_request = alive(node, self.broker(node).0, self.end());
+        heartbeat_request.want_fence = true;
+        self.world.beat(heartbeat_request).unwrap();
     }
 
     fn stop(&mut self, node: NodeId) {
@@ -97,7 +98,7 @@ impl Walk {
         }
     }
 
-    /// It loses what it flushed last, and says by its registration that it may have.
+    /// The broker loses its latest writes, and registers as after an unclean shutdown.
     fn kill(&mut self, node: NodeId) {
         self.fence(node);
         self.complete.remove(&node);
@@ -117,7 +118,7 @@ impl Walk {
         }
     }
 
-    /// It has fetched everything from the leader, or has fallen behind: the leader says so.
+    /// The leader reports that a follower has caught up or fallen behind.
     fn alter(&mut self, node: NodeId, in_sync: bool) {
         let partition = self.partition();
         let leader = partition.leader;
@@ -137,14 +138,14 @@ impl Walk {
         if in_sync && self.complete.contains(&leader) {
             self.complete.insert(node);
         }
-        self.world.ask(Request::AlterPartition {
+        self.world.send(Request::AlterPartition {
             broker: leader,
             epoch: self.broker(leader).0,
             partitions: vec![change],
         });
     }
 
-    /// Other brokers are to keep it, or those of before.
+    /// Starts or cancels a reassignment.
     fn reassign(&mut self) {
         let mut target: Vec<i32> = NODES.iter().map(|node| node.0).collect();
         for at in (1..target.len()).rev() {
@@ -152,7 +153,7 @@ impl Walk {
         }
         target.truncate(1 + self.rng.below(3) as usize);
         let cancels = self.rng.below(3) == 0;
-        self.world.ask(Request::AlterPartitionReassignments {
+        self.world.send(Request::AlterPartitionReassignments {
             partitions: vec![Reassignment {
                 topic: "t".to_owned(),
                 index: 0,
@@ -166,7 +167,7 @@ impl Walk {
         let now = self.partition();
         let moving = |it: &Partition| !(it.adding.is_empty() && it.removing.is_empty());
         self.moves += u32::from(moving(before) && !moving(&now));
-        // A copy that was taken away is deleted.
+        // A removed replica is deleted.
         self.complete.retain(|node| now.replicas.contains(node));
         let elected = now.has_leader() && now.leader != before.leader;
         if elected && !self.complete.contains(&now.leader) {
@@ -208,7 +209,7 @@ fn cleanly_elected_leader_has_all_committed_records() {
         walk.world
             .replayed_over(ottla_controller::Controller::new());
     }
-    // The walks went where they were meant to go.
+    // The walks must have covered each situation often enough.
     assert!(clean > 200, "{clean} clean elections");
     assert!(unclean > 20, "{unclean} unclean elections");
     assert!(moves > 200, "{moves} moves");

@@ -3,11 +3,14 @@
 use ottla_coordinator::{ClassicGroupState, JoinGroup, MemberIdentity, Request, Response};
 use ottla_protocol::ErrorCode;
 
-use crate::world::{World, fixed, subscription, who};
+use crate::world::{World, static_consumer, subscription, who};
 
-/// Two static members, stable; their ids, the leader's first.
+/// Creates a stable group of two static members. Returns their ids, the leader's first.
 fn two(world: &mut World) -> [String; 2] {
-    let tickets = [world.join(fixed("i")), world.join(fixed("j"))];
+    let tickets = [
+        world.join(static_consumer("i")),
+        world.join(static_consumer("j")),
+    ];
     world.pass(0);
     world.commit();
     let answers = tickets.map(|it| world.joined(it));
@@ -40,7 +43,7 @@ fn named(id: &str, generation: i32) -> MemberIdentity {
 fn returning_static_member_keeps_its_assignment_and_fences_its_old_id() {
     let mut world = World::new(&[]);
     let [_, follower] = two(&mut world);
-    let ticket = world.join(fixed(instance_of(&follower)));
+    let ticket = world.join(static_consumer(instance_of(&follower)));
     assert!(world.waits(ticket), "its new id is not stored yet");
     world.commit();
     let joined = world.joined(ticket);
@@ -48,7 +51,7 @@ fn returning_static_member_keeps_its_assignment_and_fences_its_old_id() {
     assert_ne!(*joined.member, *follower);
     assert!(!joined.skip_assignment && joined.members.is_empty());
     assert_eq!(world.state(), Some(ClassicGroupState::Stable));
-    let old = world.ask(Request::Heartbeat(named(&follower, 1)));
+    let old = world.send(Request::Heartbeat(named(&follower, 1)));
     let fenced = Response::Heartbeat(Err(ErrorCode::FencedInstanceId));
     assert_eq!(world.told(old), fenced);
     let sync = world.sync(&joined.member, 1, &[]);
@@ -66,15 +69,15 @@ fn returning_static_member_keeps_its_assignment_and_fences_its_old_id() {
 fn returning_static_leader_skips_assignment() {
     let mut world = World::new(&[]);
     let [leader, _] = two(&mut world);
-    let ticket = world.join(fixed(instance_of(&leader)));
+    let ticket = world.join(static_consumer(instance_of(&leader)));
     world.commit();
     let joined = world.joined(ticket);
     assert_eq!(joined.leader, joined.member);
     assert!(joined.skip_assignment && joined.members.len() == 2);
-    // A client that cannot skip must not take itself for the leader.
+    // A client without SkipAssignment must not learn that it is the leader.
     let ticket = world.join(JoinGroup {
         can_skip_assignment: false,
-        ..fixed(instance_of(&leader))
+        ..static_consumer(instance_of(&leader))
     });
     world.commit();
     let joined = world.joined(ticket);
@@ -88,16 +91,16 @@ fn static_member_with_another_protocol_triggers_a_rebalance() {
     let [_, follower] = two(&mut world);
     let _ = world.join(JoinGroup {
         protocols: vec![("other".into(), subscription(&["t"]))],
-        ..fixed(instance_of(&follower))
+        ..static_consumer(instance_of(&follower))
     });
-    // Nobody else has that protocol.
+    // No other member supports that protocol.
     assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     let ticket = world.join(JoinGroup {
         protocols: vec![
             ("other".into(), subscription(&["t"])),
             ("range".into(), subscription(&["t"])),
         ],
-        ..fixed(instance_of(&follower))
+        ..static_consumer(instance_of(&follower))
     });
     world.commit();
     assert_eq!(
@@ -110,9 +113,9 @@ fn static_member_with_another_protocol_triggers_a_rebalance() {
 #[test]
 fn duplicate_instance_id_fences_the_waiting_member() {
     let mut world = World::new(&[("group.initial.rebalance.delay.ms", "3000")]);
-    let first = world.join(fixed("i"));
+    let first = world.join(static_consumer("i"));
     world.commit();
-    let second = world.join(fixed("i"));
+    let second = world.join(static_consumer("i"));
     let fenced = world.joined(first);
     assert_eq!(fenced.error, Some(ErrorCode::FencedInstanceId));
     world.pass(6_000);
@@ -129,10 +132,10 @@ fn absent_static_member_stays_until_timeout_or_removal_by_instance_id() {
         group: "g".into(),
         members: vec![("".into(), Some(instance.into()))],
     };
-    let ticket = world.ask(by_name("nobody"));
+    let ticket = world.send(by_name("nobody"));
     let unknown = Response::Left(vec![ErrorCode::UnknownMemberId]);
     assert_eq!(world.told(ticket), unknown);
-    let ticket = world.ask(by_name(instance_of(&follower)));
+    let ticket = world.send(by_name(instance_of(&follower)));
     world.commit();
     assert_eq!(world.told(ticket), Response::Left(vec![ErrorCode::None]));
     assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
@@ -146,13 +149,13 @@ fn absent_static_member_stays_until_timeout_or_removal_by_instance_id() {
 fn returning_static_member_inherits_no_pending_sync() {
     let mut world = World::new(&[]);
     let [leader, other] = two(&mut world);
-    // The other lives and has not asked for its assignment. It comes back shortly before it is waited for no longer.
+    // The other member is alive but has sent no SyncGroup. It rejoins just before the sync timeout.
     for _ in 0..11 {
         world.pass(5_000);
         assert_eq!(world.heartbeat(&leader, 1), Ok(()));
         assert_eq!(world.heartbeat(&other, 1), Ok(()));
     }
-    let ticket = world.join(fixed(instance_of(&other)));
+    let ticket = world.join(static_consumer(instance_of(&other)));
     world.commit();
     let again = world.joined(ticket);
     assert_eq!((again.error, again.generation), (None, 1));
@@ -164,12 +167,12 @@ fn returning_static_member_inherits_no_pending_sync() {
 fn static_member_that_returned_in_a_rebalance_survives_a_crash() {
     let mut world = World::new(&[]);
     let [leader, follower] = two(&mut world);
-    // Somebody new makes all join again; the follower comes back under another id.
-    let new = world.join(fixed("k"));
-    let again = world.join(fixed(instance_of(&follower)));
+    // A new member starts a rebalance, and the follower rejoins under a new member id.
+    let new = world.join(static_consumer("k"));
+    let again = world.join(static_consumer(instance_of(&follower)));
     let leads = world.join(JoinGroup {
         member: leader.as_str().into(),
-        ..fixed(instance_of(&leader))
+        ..static_consumer(instance_of(&leader))
     });
     assert!(world.waits(again), "its new id is not stored yet");
     world.commit();
@@ -177,9 +180,9 @@ fn static_member_that_returned_in_a_rebalance_survives_a_crash() {
     assert_eq!((joined.error, joined.generation), (None, 2));
     assert_eq!(world.joined(leads).error, None);
     assert_eq!(world.joined(new).error, None);
-    // Nobody has assigned this generation when the node dies.
+    // The generation has no assignment when the node crashes.
     let mut world = world.crash(&[]);
-    let beat = world.ask(Request::Heartbeat(named(&joined.member, 2)));
+    let beat = world.send(Request::Heartbeat(named(&joined.member, 2)));
     let told = world.told(beat);
     let older = Response::Heartbeat(Err(ErrorCode::IllegalGeneration));
     assert_eq!(told, older, "it joins again, and is not fenced");

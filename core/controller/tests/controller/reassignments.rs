@@ -1,4 +1,4 @@
-//! Partitions move between brokers, as `kafka-reassign-partitions.sh` asks for it.
+//! Partition reassignment, as `kafka-reassign-partitions.sh` requests it.
 
 use ottla_controller::{IsrChange, Reassignment, Request, Response};
 use ottla_machine::{NodeId, Offset};
@@ -33,7 +33,7 @@ fn reassign_as(
         index,
         replicas: to.map(<[i32]>::to_vec),
     };
-    match world.ask(Request::AlterPartitionReassignments {
+    match world.send(Request::AlterPartitionReassignments {
         partitions: vec![wanted],
         factor_may_change,
     }) {
@@ -42,7 +42,7 @@ fn reassign_as(
     }
 }
 
-/// The leader says who is in sync. The error that it is told.
+/// Proposes an ISR as the leader, and returns the error code.
 fn in_sync(world: &mut World, id: Uuid, isr: &[NodeId]) -> Option<ErrorCode> {
     let partition = world.partition(id, 0);
     let leader = world.image().broker(partition.leader).unwrap();
@@ -54,7 +54,7 @@ fn in_sync(world: &mut World, id: Uuid, isr: &[NodeId]) -> Option<ErrorCode> {
         partition_epoch: partition.partition_epoch,
         isr: isr.iter().map(|node| (*node, -1)).collect(),
     };
-    match world.ask(Request::AlterPartition {
+    match world.send(Request::AlterPartition {
         broker,
         epoch,
         partitions: vec![change],
@@ -85,7 +85,7 @@ fn reassignment_completes_once_the_new_replica_is_in_sync() {
     );
     let home = |node: NodeId| world.image().broker(node).unwrap().dirs[0];
     assert_eq!(moving.directories, [THREE, TWO, ONE].map(home));
-    // Its leader is on the way out: what it is told is that there is another one.
+    // The leader is being removed, so it gets NEW_LEADER_ELECTED.
     let told = in_sync(&mut world, id, &[ONE, TWO, THREE]);
     assert_eq!(told, Some(ErrorCode::NewLeaderElected));
     let moved = world.partition(id, 0);
@@ -108,12 +108,12 @@ fn reassignment_can_be_cancelled_or_retargeted() {
         shape(&world.partition(id, 0)),
         [vec![1, 2], vec![], vec![], vec![1, 2]]
     );
-    // Who is on his way in already still is when more is wanted.
+    // An adding replica stays one when the target changes.
     reassign(&mut world, 0, Some(&[3])).unwrap();
     reassign(&mut world, 0, Some(&[3, 1])).unwrap();
     let moving = shape(&world.partition(id, 0));
     assert_eq!(moving, [vec![3, 1, 2], vec![3], vec![2], vec![1, 2]]);
-    // Named as they were is as good as taken back.
+    // Reassigning to the original replicas equals a cancellation.
     reassign(&mut world, 0, Some(&[1, 2])).unwrap();
     assert_eq!(
         shape(&world.partition(id, 0)),
@@ -180,7 +180,7 @@ fn cancellation_is_rejected_if_only_adding_replicas_are_in_sync() {
     let (mut world, id) = world();
     reassign(&mut world, 0, Some(&[3, 1, 2])).unwrap();
     reassign(&mut world, 0, None).unwrap();
-    // One goes before the newcomer is done; two lags.
+    // Node 1 fails before the new replica has caught up, and node 2 lags.
     reassign(&mut world, 0, Some(&[3, 2])).unwrap();
     in_sync(&mut world, id, &[ONE]);
     let epoch = world.image().broker(ONE).unwrap().epoch;
@@ -213,7 +213,7 @@ fn cancellation_is_rejected_if_only_adding_replicas_are_in_sync() {
 #[test]
 fn unregistered_broker_is_no_longer_awaited() {
     let (mut world, id) = world();
-    let gone = |world: &mut World, node| match world.ask(Request::UnregisterBroker(node)) {
+    let gone = |world: &mut World, node| match world.send(Request::UnregisterBroker(node)) {
         Response::UnregisterBroker(done) => done,
         other => panic!("{other:?}"),
     };
@@ -225,7 +225,7 @@ fn unregistered_broker_is_no_longer_awaited() {
         gone(&mut world, TWO),
         Err((ErrorCode::BrokerIdNotRegistered, why))
     );
-    // Its copies are moved to who is here.
+    // Its replicas are reassigned to the remaining brokers.
     reassign(&mut world, 0, Some(&[1, 3])).unwrap();
     assert_eq!(in_sync(&mut world, id, &[ONE, THREE]), None);
     assert_eq!(world.partition(id, 0).replicas, [ONE, THREE]);

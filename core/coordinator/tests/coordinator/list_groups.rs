@@ -1,13 +1,13 @@
-//! Lists of groups: many groups are looked at a bounded number at a time, and each is listed once.
+//! ListGroups scans in bounded slices and lists each group once.
 
 use ottla_coordinator::{Request, Response};
 
 use crate::world::{World, consumer, who};
 
-/// As many as one look has.
-const LOOK: usize = 256;
+/// The number of groups in one slice.
+const SLICE: usize = 256;
 
-/// A world with so many groups in the log.
+/// A coordinator with `groups` groups in its log.
 fn with(groups: usize) -> World {
     let mut world = World::new(&[]);
     for number in 0..groups {
@@ -24,7 +24,7 @@ fn commit(world: &mut World, group: &str) {
 }
 
 fn list(world: &mut World) -> u32 {
-    world.ask(Request::List {
+    world.send(Request::List {
         states: Vec::new(),
         kinds: Vec::new(),
     })
@@ -39,9 +39,9 @@ fn listed(world: &mut World, ticket: u32) -> Vec<String> {
 
 #[test]
 fn long_listing_continues_over_several_turns() {
-    let mut world = with(LOOK);
+    let mut world = with(SLICE);
     let ticket = list(&mut world);
-    assert_eq!(listed(&mut world, ticket).len(), LOOK);
+    assert_eq!(listed(&mut world, ticket).len(), SLICE);
     commit(&mut world, "one more");
     world.commit();
     let (ticket, other) = (list(&mut world), list(&mut world));
@@ -50,14 +50,14 @@ fn long_listing_continues_over_several_turns() {
     let first = listed(&mut world, ticket);
     assert_eq!(
         (first.len(), &**first.last().unwrap()),
-        (LOOK + 1, "one more")
+        (SLICE + 1, "one more")
     );
     assert_eq!(listed(&mut world, other), first);
 }
 
 #[test]
 fn groups_without_records_are_listed_once() {
-    let mut world = with(LOOK);
+    let mut world = with(SLICE);
     let join = |group: &str| ottla_coordinator::JoinGroup {
         group: group.into(),
         requires_member_id: false,
@@ -67,9 +67,9 @@ fn groups_without_records_are_listed_once() {
         world.join(join(group));
     }
     let ticket = list(&mut world);
-    // Both the log and this leader term know it by the end of the list, and another goes that was in it.
+    // During the listing, one group enters both the log and the soft state, and another is deleted.
     commit(&mut world, "y");
-    let gone = world.ask(Request::Delete("group-0001".into()));
+    let gone = world.send(Request::Delete("group-0001".into()));
     world.commit();
     assert_eq!(world.told(gone), Response::Deleted(Ok(())));
     world.join(join("y"));
@@ -79,7 +79,7 @@ fn groups_without_records_are_listed_once() {
     sorted.sort();
     sorted.dedup();
     assert_eq!(found, sorted);
-    assert_eq!(found.len(), LOOK + 4);
+    assert_eq!(found.len(), SLICE + 4);
     for group in ["a", "group-0001", "group-0007-more", "y", "z"] {
         assert!(found.iter().any(|it| it == group), "{group}");
     }
@@ -87,7 +87,7 @@ fn groups_without_records_are_listed_once() {
 
 #[test]
 fn unfinished_listing_is_reported_as_waiting() {
-    let mut world = with(LOOK + 1);
+    let mut world = with(SLICE + 1);
     let ticket = list(&mut world);
     let waiting = world.runtime.waiting();
     assert_eq!(
