@@ -25,9 +25,9 @@ enum CounterRequest {
 }
 
 #[derive(Debug, PartialEq)]
-struct Told {
+struct CounterReply {
     sum: i64,
-    asked: u32,
+    requests: u32,
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ struct Asked(u32);
 
 impl Replicated for Counter {
     type Request = CounterRequest;
-    type Response = Told;
+    type Response = CounterReply;
     type Record = i64;
     type View = ();
     type Soft = Asked;
@@ -72,10 +72,10 @@ impl Replicated for Counter {
                     }
                 };
                 let sum = self.sum + added.iter().sum::<i64>();
-                let asked = soft.0;
+                let requests = soft.0;
                 decision
                     .replies
-                    .push((ticket, Told { sum, asked }, release));
+                    .push((ticket, CounterReply { sum, requests }, release));
                 decision.records = added;
             }
             Cause::Expired("reset") => decision.records.push(-self.sum),
@@ -120,12 +120,12 @@ impl Tail<i64> for Log {
 }
 
 /// Responses and rejections, by ticket number.
-type Responses = (Vec<(u32, Told)>, Vec<(u32, AppendRejection)>);
+type Responses = (Vec<(u32, CounterReply)>, Vec<(u32, AppendRejection)>);
 
 struct World {
     runtime: Runtime<Counter>,
     log: Log,
-    asked: u32,
+    requests: u32,
 }
 
 fn at(ms: i64) -> Now {
@@ -143,8 +143,8 @@ fn ticket(slot: u32) -> Ticket {
     }
 }
 
-fn told(sum: i64, asked: u32) -> Told {
-    Told { sum, asked }
+fn reply(sum: i64, requests: u32) -> CounterReply {
+    CounterReply { sum, requests }
 }
 
 impl World {
@@ -154,14 +154,14 @@ impl World {
         World {
             runtime,
             log: Log::default(),
-            asked: 0,
+            requests: 0,
         }
     }
 
     /// Sends a request and returns the immediate results.
     fn send(&mut self, send: CounterRequest) -> Responses {
-        self.asked += 1;
-        let cause = Cause::Request(ticket(self.asked), send);
+        self.requests += 1;
+        let cause = Cause::Request(ticket(self.requests), send);
         let outcome = self
             .runtime
             .step(at(0), &(), cause, &mut self.log, &mut NullEmit);
@@ -169,7 +169,7 @@ impl World {
         (by_slot(outcome.replies), by_slot(outcome.refused))
     }
 
-    fn commit(&mut self, to: i64) -> Vec<(u32, Told)> {
+    fn commit(&mut self, to: i64) -> Vec<(u32, CounterReply)> {
         let outcome = self.runtime.on_high_watermark(Offset(to));
         self.check();
         by_slot(outcome.replies)
@@ -203,22 +203,22 @@ fn responses_wait_for_their_records_and_are_released_in_order() {
     assert_eq!(world.send(CounterRequest::Add(vec![4])), (vec![], vec![]));
     assert_eq!(world.runtime.state().sum, 7);
     assert_eq!(world.commit(1), vec![], "half of a decision is not enough");
-    assert_eq!(world.commit(2), vec![(1, told(3, 1))]);
-    assert_eq!(world.commit(2), vec![], "nothing is told twice");
-    assert_eq!(world.commit(3), vec![(2, told(7, 2))]);
+    assert_eq!(world.commit(2), vec![(1, reply(3, 1))]);
+    assert_eq!(world.commit(2), vec![], "no response is released twice");
+    assert_eq!(world.commit(3), vec![(2, reply(7, 2))]);
 }
 
 #[test]
 fn a_read_waits_for_the_last_write_of_its_key_only() {
     let mut world = World::leading();
-    assert_eq!(world.send(CounterRequest::Read).0, vec![(1, told(0, 1))]);
+    assert_eq!(world.send(CounterRequest::Read).0, vec![(1, reply(0, 1))]);
     world.send(CounterRequest::Add(vec![5]));
     assert_eq!(world.send(CounterRequest::Read), (vec![], vec![]));
-    assert_eq!(world.send(CounterRequest::Peek).0, vec![(4, told(5, 4))]);
-    let both = vec![(2, told(5, 2)), (3, told(5, 3))];
+    assert_eq!(world.send(CounterRequest::Peek).0, vec![(4, reply(5, 4))]);
+    let both = vec![(2, reply(5, 2)), (3, reply(5, 3))];
     assert_eq!(world.commit(1), both);
     // A response that waits for an already committed offset is released immediately.
-    assert_eq!(world.send(CounterRequest::Read).0, vec![(5, told(5, 5))]);
+    assert_eq!(world.send(CounterRequest::Read).0, vec![(5, reply(5, 5))]);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn response_without_records_waits_for_the_log_end() {
     let mut world = World::leading();
     assert_eq!(
         world.send(CounterRequest::ReadLatest).0,
-        vec![(1, told(0, 1))]
+        vec![(1, reply(0, 1))]
     );
     world.send(CounterRequest::Add(vec![5]));
     assert_eq!(world.send(CounterRequest::ReadLatest), (vec![], vec![]));
@@ -243,12 +243,12 @@ fn rejected_append_changes_nothing() {
         AppendRejection::NotLeader,
     ] {
         world.log.refuse = Some(refused);
-        let mine = world.asked + 1;
-        let asked = world.send(CounterRequest::ResetAt(Time::ZERO));
-        assert_eq!(asked, (vec![], vec![(mine, refused)]));
+        let mine = world.requests + 1;
+        let requests = world.send(CounterRequest::ResetAt(Time::ZERO));
+        assert_eq!(requests, (vec![], vec![(mine, refused)]));
         assert_eq!(world.runtime.state().sum, 5);
         let peek = world.send(CounterRequest::Peek).0;
-        assert_eq!(peek[0].1.sum, 5, "what needs no append still works");
+        assert_eq!(peek[0].1.sum, 5, "requests without records still succeed");
     }
     let reset = Some(Time::ZERO);
     assert_eq!(world.runtime.deadline(), reset, "deadlines are soft, too");
@@ -284,7 +284,7 @@ fn ending_a_term_returns_parked_tickets_and_drops_soft_state() {
     world.commit(1);
     assert_eq!(world.runtime.parked(), 2);
     assert_eq!(world.runtime.end(), [ticket(2), ticket(3)]);
-    assert_eq!(world.runtime.end(), [], "given back once");
+    assert_eq!(world.runtime.end(), [], "tickets are returned once");
     assert_eq!(world.runtime.deadline(), None);
     assert!(world.runtime.is_stale(), "offset 1 may never be committed");
 
@@ -304,8 +304,8 @@ fn ending_a_term_returns_parked_tickets_and_drops_soft_state() {
             .is_empty()
     );
     assert_eq!(world.runtime.begin(at(9), &()).calls, [Offset(0)]);
-    world.asked = 9;
-    assert_eq!(world.send(CounterRequest::Peek).0, vec![(10, told(1, 1))]);
+    world.requests = 9;
+    assert_eq!(world.send(CounterRequest::Peek).0, vec![(10, reply(1, 1))]);
 }
 
 #[test]

@@ -94,11 +94,11 @@ fn requests_are_rejected_before_bootstrap() {
         epoch: 0,
     };
     let Response::Refused((code, _)) = world.send(request) else {
-        panic!("not refused");
+        panic!("not rejected");
     };
     assert_eq!(code, ErrorCode::NotController);
     let Response::Bootstrap(result) = world.send(bootstrap(&[])) else {
-        panic!("not answered");
+        panic!("no response");
     };
     assert_eq!(
         self::code(&result),
@@ -137,14 +137,14 @@ fn bootstrap_uses_the_formatted_records() {
         (Err(damaged), "at byte 7"),
         (
             Ok([records, vec![topic]].concat()),
-            "does not begin with Topic",
+            "SCRAM credentials, not Topic",
         ),
-        (Ok(newer), "metadata.version 34"),
-        (Ok(vec![bytes::Bytes::from_static(b"?")]), "damaged"),
+        (Ok(newer), "metadata.version at level 34"),
+        (Ok(vec![bytes::Bytes::from_static(b"?")]), "corrupt"),
     ] {
         let mut world = World::over(Controller::new(), 3, &[]);
         let Response::Bootstrap(Err((_, why))) = world.send(begin(records)) else {
-            panic!("{word} was taken");
+            panic!("{word} was accepted");
         };
         assert!(why.contains(word), "{why}");
         assert!(world.log.values.is_empty());

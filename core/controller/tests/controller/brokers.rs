@@ -23,7 +23,7 @@ fn a_broker_is_fenced_until_it_has_seen_its_own_registration() {
     assert_eq!(
         world.log.batches,
         [6, 1, 2],
-        "a sign of life alone writes nothing"
+        "a plain heartbeat writes no record"
     );
 }
 
@@ -160,7 +160,7 @@ fn controlled_shutdown_waits_for_all_brokers_to_apply_it() {
     let last = world.beat(leaving(TWO, epoch, seen)).unwrap();
     assert!(last.should_shut_down && last.fenced);
     let again = world.beat(leaving(TWO, epoch, seen)).unwrap();
-    assert!(again.should_shut_down, "said again to who has not heard it");
+    assert!(again.should_shut_down, "a retry gets the same response");
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn elr_contains_replicas_with_all_committed_records() {
     assert_eq!(lists(&partition), (vec![], vec![TWO], vec![ONE]));
     assert!(
         !partition.has_leader(),
-        "the other has everything, this one may not"
+        "only the other replica has all committed records"
     );
     let epoch = world.image().broker(TWO).map(|it| it.epoch).unwrap();
     world.join(TWO, 2, epoch);
@@ -220,8 +220,8 @@ fn broker_killed_before_unfencing_stays_eligible() {
     let served = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
     world.wait(9_000);
-    for life in 2..5 {
-        world.register(TWO, life, served).unwrap();
+    for incarnation in 2..5 {
+        world.register(TWO, incarnation, served).unwrap();
         assert_eq!(world.partition(id, 0).elr, [TWO]);
     }
     let served_again = world.join(TWO, 5, served);
@@ -305,7 +305,7 @@ fn unclean_election_only_where_it_is_allowed() {
     let partition = world.partition(careless, 0);
     assert_eq!((partition.leader, partition.isr), (ONE, vec![ONE]));
     assert_eq!(partition.recovery_state, RecoveryState::Recovering);
-    assert_eq!(partition.elr, [], "it may lack records now");
+    assert_eq!(partition.elr, [], "the replica may lack records");
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn replica_keeps_its_assigned_directory() {
     world.clear_written();
     world.beat(alive(ONE, epoch, Offset(99))).unwrap();
     assert_eq!(world.partition(id, 0).directories, [DIR]);
-    assert!(!world.partition(id, 0).has_leader(), "nobody has it");
+    assert!(!world.partition(id, 0).has_leader(), "no replica is online");
     // The replica stays offline until the broker reports its directory.
     let found = |epoch| Request::AssignReplicasToDirs {
         broker: ONE,
@@ -365,13 +365,13 @@ fn replica_keeps_its_assigned_directory() {
 #[test]
 fn failed_directory_affects_only_its_partitions() {
     let mut world = World::fresh(&[]);
-    let both = |life, epoch| ottla_controller::Registration {
+    let both = |incarnation, epoch| ottla_controller::Registration {
         dirs: vec![DIR, DIR2],
-        ..registration(ONE, life, epoch)
+        ..registration(ONE, incarnation, epoch)
     };
-    let join = |world: &mut World, life, epoch| {
+    let join = |world: &mut World, incarnation, epoch| {
         let Response::RegisterBroker(Ok(epoch)) =
-            world.send(Request::RegisterBroker(both(life, epoch)))
+            world.send(Request::RegisterBroker(both(incarnation, epoch)))
         else {
             panic!("refused");
         };

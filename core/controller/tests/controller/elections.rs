@@ -73,7 +73,7 @@ fn a_preferred_leader_in_sync_takes_over() {
         leader: TWO.0,
         ..PartitionChangeRecord::default()
     });
-    let value = levels::value(record, 30).expect("it says something");
+    let value = levels::value(record, 30).expect("the record is not empty");
     let mut controller = world.runtime.state().clone();
     let end = world.runtime.end_offset();
     controller.replay(
@@ -103,7 +103,7 @@ fn leaders_are_rebalanced_after_a_rolling_restart() {
     }
     assert!(
         !leaders(&world).contains(&three),
-        "who was last leads nothing"
+        "the last in-sync replica is not the leader"
     );
     // Node 2 is in sync again, but node 3 is not yet.
     let isr = |world: &mut World, index, nodes: &[NodeId]| {

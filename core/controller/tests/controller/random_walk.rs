@@ -18,7 +18,7 @@ struct Walk {
     world: World,
     rng: Rng,
     topic: Uuid,
-    life: u8,
+    incarnation: u8,
     /// The replicas that have all committed records.
     complete: BTreeSet<NodeId>,
     clean_elections: u32,
@@ -38,7 +38,7 @@ impl Walk {
             world,
             rng: Rng::new([seed; 32]),
             topic,
-            life: 1,
+            incarnation: 1,
             complete: NODES[..3].iter().copied().collect(),
             clean_elections: 0,
             unclean_elections: 0,
@@ -102,15 +102,15 @@ impl Walk {
     fn kill(&mut self, node: NodeId) {
         self.fence(node);
         self.complete.remove(&node);
-        self.life += 1;
-        self.world.register(node, self.life, -1).unwrap();
+        self.incarnation += 1;
+        self.world.register(node, self.incarnation, -1).unwrap();
     }
 
     fn come_back(&mut self, node: NodeId) {
         let (mut epoch, fenced, leaving) = self.broker(node);
         if leaving {
-            self.life += 1;
-            epoch = self.world.register(node, self.life, epoch).unwrap();
+            self.incarnation += 1;
+            epoch = self.world.register(node, self.incarnation, epoch).unwrap();
         }
         if fenced || leaving {
             let seen = self.end();
@@ -187,10 +187,10 @@ impl Walk {
             );
         }
         let active = |node: &NodeId| !self.broker(*node).1 && !self.broker(*node).2;
-        let somebody = now.isr.iter().chain(&now.elr).any(active);
+        let has_candidate = now.isr.iter().chain(&now.elr).any(active);
         assert!(
-            now.has_leader() || !somebody,
-            "somebody could lead: {now:?}"
+            now.has_leader() || !has_candidate,
+            "an eligible replica was not elected: {now:?}"
         );
     }
 }

@@ -180,7 +180,7 @@ fn cancellation_is_rejected_if_only_adding_replicas_are_in_sync() {
     let (mut world, id) = world();
     reassign(&mut world, 0, Some(&[3, 1, 2])).unwrap();
     reassign(&mut world, 0, None).unwrap();
-    // Node 1 fails before the new replica has caught up, and node 2 lags.
+    // Node 1 is removed once node 3 is in sync, although node 2 lags.
     reassign(&mut world, 0, Some(&[3, 2])).unwrap();
     in_sync(&mut world, id, &[ONE]);
     let epoch = world.image().broker(ONE).unwrap().epoch;
@@ -206,7 +206,7 @@ fn cancellation_is_rejected_if_only_adding_replicas_are_in_sync() {
     assert_eq!(
         world.partition(id, 0).leader,
         THREE,
-        "it stays until another has all"
+        "the leader stays until a follower has caught up"
     );
 }
 

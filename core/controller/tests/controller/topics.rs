@@ -313,7 +313,7 @@ fn replicas_are_spread() {
     assert_eq!(
         world.partition(id, 0).leader,
         ONE,
-        "placed by hand, led by who is there"
+        "a manual assignment is led by an active broker"
     );
     let nobody = assigned("w", &[(0, &[2])]);
     assert_eq!(
@@ -356,7 +356,7 @@ fn topics_are_deleted_by_name_or_by_id() {
     ];
     world.clear_written();
     let Response::DeleteTopics(results) = world.send(Request::DeleteTopics { topics }) else {
-        panic!("not answered");
+        panic!("no response");
     };
     let codes: Vec<ErrorCode> = results.iter().map(|(_, _, it)| code(it)).collect();
     assert_eq!(
@@ -375,7 +375,7 @@ fn topics_are_deleted_by_name_or_by_id() {
     assert_eq!(
         (results[0].1, results[1].0.as_deref()),
         (a, Some("b")),
-        "both are told"
+        "both entries get a result"
     );
     assert_eq!(
         world.log.batches,
@@ -394,7 +394,7 @@ fn the_same_topic_by_name_and_by_id_is_deleted_once() {
     let id = world.topic("a", &[&[1]]);
     let topics = vec![(Some("a".to_owned()), Uuid::ZERO), (None, id)];
     let Response::DeleteTopics(results) = world.send(Request::DeleteTopics { topics }) else {
-        panic!("not answered");
+        panic!("no response");
     };
     assert_eq!(code(&results[0].2), ErrorCode::None);
     assert_eq!(code(&results[1].2), ErrorCode::UnknownTopicId);

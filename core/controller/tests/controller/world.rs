@@ -196,8 +196,13 @@ impl World {
         self.log.batches.clear();
     }
 
-    pub fn register(&mut self, id: NodeId, life: u8, previous_epoch: i64) -> Result<i64, ApiError> {
-        let request = Request::RegisterBroker(registration(id, life, previous_epoch));
+    pub fn register(
+        &mut self,
+        id: NodeId,
+        incarnation: u8,
+        previous_epoch: i64,
+    ) -> Result<i64, ApiError> {
+        let request = Request::RegisterBroker(registration(id, incarnation, previous_epoch));
         match self.send(request) {
             Response::RegisterBroker(epoch) => epoch,
             other => panic!("{other:?}"),
@@ -212,8 +217,8 @@ impl World {
     }
 
     /// Registers and unfences a broker.
-    pub fn join(&mut self, id: NodeId, life: u8, previous_epoch: i64) -> i64 {
-        let epoch = self.register(id, life, previous_epoch).unwrap();
+    pub fn join(&mut self, id: NodeId, incarnation: u8, previous_epoch: i64) -> i64 {
+        let epoch = self.register(id, incarnation, previous_epoch).unwrap();
         let answer = self
             .beat(alive(id, epoch, self.runtime.end_offset()))
             .unwrap();
@@ -259,10 +264,10 @@ pub fn at(ms: i64) -> Now {
     }
 }
 
-pub fn registration(id: NodeId, life: u8, previous_epoch: i64) -> Registration {
+pub fn registration(id: NodeId, incarnation: u8, previous_epoch: i64) -> Registration {
     Registration {
         id,
-        incarnation: Uuid([life; 16]),
+        incarnation: Uuid([incarnation; 16]),
         endpoints: vec![Endpoint {
             name: "PLAINTEXT".to_owned(),
             host: "127.0.0.1".to_owned(),
@@ -298,7 +303,7 @@ pub fn code<T>(result: &Result<T, ApiError>) -> ErrorCode {
     match result {
         Ok(_) => ErrorCode::None,
         Err((code, why)) => {
-            assert!(!why.is_empty(), "a refusal says why");
+            assert!(!why.is_empty(), "an error has a message");
             *code
         }
     }

@@ -10,7 +10,7 @@ use ottla_protocol::messages::consumer_group_member_metadata_value::ClassicMembe
 use ottla_protocol::messages::consumer_group_target_assignment_member_value::TopicPartition;
 use ottla_protocol::messages::*;
 
-use crate::world::{Log, World, consumer, topic_id, who};
+use crate::world::{Log, World, consumer, identity_of, topic_id};
 
 fn group(epoch: i32, assignment_epoch: i32) -> Vec<GroupRecord<'static>> {
     let group_id = || "g".into();
@@ -103,7 +103,7 @@ fn over(records: impl IntoIterator<Item = GroupRecord<'static>>) -> World {
 
 fn described(world: &mut World, group: &str) -> Result<ConsumerGroupDescription, DescribeError> {
     let ticket = world.send(Request::DescribeConsumers(group.into()));
-    match world.told(ticket) {
+    match world.response(ticket) {
         Response::ConsumersDescribed(described) => described.map(|it| *it),
         other => panic!("{other:?}"),
     }
@@ -113,7 +113,7 @@ fn described(world: &mut World, group: &str) -> Result<ConsumerGroupDescription,
 fn consumer_group_is_described_from_its_records() {
     let mut records = group(5, 4);
     records.extend(member("m", 3, 1));
-    let told = described(&mut over(records), "g").unwrap();
+    let response = described(&mut over(records), "g").unwrap();
     let expected = ConsumerGroupDescription {
         state: ConsumerGroupState::Assigning,
         epoch: 5,
@@ -130,7 +130,7 @@ fn consumer_group_is_described_from_its_records() {
             ..ConsumerGroupMember::default()
         }],
     };
-    assert_eq!(told, expected);
+    assert_eq!(response, expected);
 }
 
 #[test]
@@ -164,9 +164,9 @@ fn classic_members_and_newer_record_versions_are_described() {
     let later = GroupRecord::ConsumerGroupMemberMetadata(named("n"), None);
     let (key, _) = later.encode(0).unwrap();
     log.records.push((key, Some(vec![0, 99].into())));
-    let told = described(&mut World::over(log, &[]), "g").unwrap();
-    let [m, n] = &told.members[..] else {
-        panic!("{told:?}")
+    let response = described(&mut World::over(log, &[]), "g").unwrap();
+    let [m, n] = &response.members[..] else {
+        panic!("{response:?}")
     };
     assert!(m.is_classic && m.instance.as_deref() == Some("one"));
     assert_eq!(m.pattern.as_deref(), Some("t.*"));
@@ -179,9 +179,9 @@ fn deleted_groups_and_other_group_types_are_not_described() {
     records.extend(member("m", 5, 0));
     let without = records.clone();
     records.push(GroupRecord::ConsumerGroupMemberMetadata(named("m"), None));
-    let told = described(&mut over(records), "g").unwrap();
+    let response = described(&mut over(records), "g").unwrap();
     assert_eq!(
-        (told.state, told.members),
+        (response.state, response.members),
         (ConsumerGroupState::Empty, vec![])
     );
 
@@ -193,14 +193,14 @@ fn deleted_groups_and_other_group_types_are_not_described() {
     let ticket = world.join(consumer(""));
     world.joined(ticket);
     let ticket = world.send(Request::Describe("g".into()));
-    let told = world.told(ticket);
-    assert_eq!(told, Response::Described(Err(DescribeError::OtherKind)));
+    let response = world.response(ticket);
+    assert_eq!(response, Response::Described(Err(DescribeError::OtherKind)));
 }
 
 #[test]
 fn classic_member_takes_over_an_empty_consumer_group_and_its_offsets() {
     let mut world = over(group(5, 5));
-    let anybody = || who("", -1);
+    let anybody = || identity_of("", -1);
     assert_eq!(world.committed(anybody(), "t", 12), ErrorCode::None);
     let ticket = world.join(consumer("zombie"));
     let error = world.joined(ticket).error;

@@ -2,7 +2,7 @@
 
 use ottla_coordinator::{Request, Response};
 
-use crate::world::{World, consumer, who};
+use crate::world::{World, consumer, identity_of};
 
 /// The number of groups in one slice.
 const SLICE: usize = 256;
@@ -18,7 +18,7 @@ fn with(groups: usize) -> World {
 }
 
 fn commit(world: &mut World, group: &str) {
-    let mut identity = who("", -1);
+    let mut identity = identity_of("", -1);
     identity.group = group.into();
     world.commit_offset(identity, "t", 1);
 }
@@ -31,7 +31,7 @@ fn list(world: &mut World) -> u32 {
 }
 
 fn listed(world: &mut World, ticket: u32) -> Vec<String> {
-    match world.told(ticket) {
+    match world.response(ticket) {
         Response::Listed(listed) => listed.iter().map(|it| it.group.to_string()).collect(),
         other => panic!("{other:?}"),
     }
@@ -71,7 +71,7 @@ fn groups_without_records_are_listed_once() {
     commit(&mut world, "y");
     let gone = world.send(Request::Delete("group-0001".into()));
     world.commit();
-    assert_eq!(world.told(gone), Response::Deleted(Ok(())));
+    assert_eq!(world.response(gone), Response::Deleted(Ok(())));
     world.join(join("y"));
     world.pass(1);
     let found = listed(&mut world, ticket);

@@ -106,7 +106,7 @@ fn initial_delay_extends_up_to_the_rebalance_timeout() {
     let second = world.new_id();
     let second_join = world.join(consumer(&second));
     world.pass(1_500);
-    assert!(world.waits(first_join), "somebody has come meanwhile");
+    assert!(world.waits(first_join), "a new member extends the delay");
     world.pass(2_600);
     let (one, two) = (world.joined(first_join), world.joined(second_join));
     assert_eq!((one.generation, two.generation), (1, 1));
@@ -145,7 +145,7 @@ fn new_member_triggers_a_rebalance() {
     assert_eq!(
         world.heartbeat(&ids[0], 1),
         Ok(()),
-        "an id is no member yet"
+        "a pending id is not a member"
     );
     let mut tickets = vec![world.join(consumer(&third))];
     assert_eq!(
@@ -226,11 +226,14 @@ fn last_leave_empties_the_group_in_the_next_generation() {
     let ticket = world.leave(&ids[0]);
     assert!(world.waits(ticket));
     world.commit();
-    assert_eq!(world.told(ticket), Response::Left(vec![ErrorCode::None]));
+    assert_eq!(
+        world.response(ticket),
+        Response::Left(vec![ErrorCode::None])
+    );
     assert_eq!(world.state(), Some(ClassicGroupState::Empty));
     let again = world.leave(&ids[0]);
     assert_eq!(
-        world.told(again),
+        world.response(again),
         Response::Left(vec![ErrorCode::UnknownMemberId])
     );
     let (_, generation) = world.stable(1);
@@ -349,16 +352,16 @@ fn generation_never_decreases_after_a_crash() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     // Two generations are announced but never stored: the leader keeps rejoining without assigning.
-    let mut told = 1;
+    let mut response = 1;
     for _ in 0..3 {
         let ticket = world.join(JoinGroup {
-            protocols: vec![("range".into(), vec![told as u8].into())],
+            protocols: vec![("range".into(), vec![response as u8].into())],
             ..consumer(&ids[0])
         });
         world.commit();
-        told = world.joined(ticket).generation;
+        response = world.joined(ticket).generation;
     }
-    assert_eq!(told, 4, "as Apache Kafka counts");
+    assert_eq!(response, 4, "as Apache Kafka counts");
     let mut world = world.crash(&[]);
     // A loaded generation without an assignment starts a rebalance by itself.
     assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
@@ -370,8 +373,8 @@ fn generation_never_decreases_after_a_crash() {
     world.commit();
     let joined = world.joined(ticket);
     assert!(
-        joined.generation >= told,
-        "{} after {told}",
+        joined.generation >= response,
+        "{} after {response}",
         joined.generation
     );
 }
@@ -399,7 +402,7 @@ fn assignment_is_not_returned_if_its_append_fails() {
     world.log.refuse = Some(AppendRejection::Full);
     let ticket = world.sync(&id, 1, &[(&id, "all")]);
     assert_eq!(
-        world.told(ticket),
+        world.response(ticket),
         Response::Refused(ErrorCode::CoordinatorNotAvailable)
     );
     assert_eq!(world.state(), Some(ClassicGroupState::CompletingRebalance));
@@ -425,7 +428,7 @@ fn a_group_is_deleted_when_it_is_empty() {
     let delete = |world: &mut World| {
         let ticket = world.send(Request::Delete("g".into()));
         world.commit();
-        world.told(ticket)
+        world.response(ticket)
     };
     assert_eq!(
         delete(&mut world),

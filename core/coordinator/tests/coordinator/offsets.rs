@@ -7,7 +7,7 @@ use ottla_machine::{Entry, Offset, ProducerId};
 use ottla_protocol::ErrorCode;
 use ottla_replicated::Runtime;
 
-use crate::world::{Log, World, consumer, errors, pending, subscription, who};
+use crate::world::{Log, World, consumer, errors, identity_of, pending, subscription};
 
 const ANYBODY: i32 = -1;
 const HOUR_MS: i64 = 60 * 60 * 1000;
@@ -18,10 +18,10 @@ const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 fn commit_is_acknowledged_when_durable_and_survives_a_crash() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
-    let ticket = world.commit_offset(who(&ids[0], 1), "t", 5);
+    let ticket = world.commit_offset(identity_of(&ids[0], 1), "t", 5);
     assert!(world.waits(ticket));
     world.commit();
-    assert_eq!(errors(world.told(ticket)), [ErrorCode::None]);
+    assert_eq!(errors(world.response(ticket)), [ErrorCode::None]);
     assert_eq!(world.offset("t"), 5);
     assert_eq!(world.offset("u"), -1);
     assert_eq!(world.crash(&[]).offset("t"), 5);
@@ -30,8 +30,11 @@ fn commit_is_acknowledged_when_durable_and_survives_a_crash() {
 #[test]
 fn offset_fetch_waits_until_the_offset_is_durable() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
-    let _ = world.commit_offset(who("", ANYBODY), "t", 2);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
+    let _ = world.commit_offset(identity_of("", ANYBODY), "t", 2);
     let fetch = Request::FetchOffsets {
         group: "g".into(),
         topics: None,
@@ -40,8 +43,8 @@ fn offset_fetch_waits_until_the_offset_is_durable() {
     let ticket = world.send(fetch);
     assert!(world.waits(ticket));
     world.commit();
-    let Response::Offsets(topics) = world.told(ticket) else {
-        panic!("an answer")
+    let Response::Offsets(topics) = world.response(ticket) else {
+        panic!("a response")
     };
     assert_eq!(topics[0].1[0].1.as_ref().unwrap().offset, 2);
 }
@@ -49,15 +52,15 @@ fn offset_fetch_waits_until_the_offset_is_durable() {
 #[test]
 fn non_empty_group_accepts_commits_only_from_current_members() {
     let mut world = World::new(&[]);
-    let unknown = world.committed(who("m", 1), "t", 1);
+    let unknown = world.committed(identity_of("m", 1), "t", 1);
     assert_eq!(unknown, ErrorCode::GroupIdNotFound);
     let (ids, _) = world.stable(2);
-    let mut said = |who: MemberIdentity| world.committed(who, "t", 1);
-    assert_eq!(said(who("", ANYBODY)), ErrorCode::UnknownMemberId);
-    assert_eq!(said(who("nobody", 1)), ErrorCode::UnknownMemberId);
-    assert_eq!(said(who(&ids[0], 0)), ErrorCode::IllegalGeneration);
-    assert_eq!(said(who(&ids[0], 2)), ErrorCode::IllegalGeneration);
-    assert_eq!(said(who(&ids[0], 1)), ErrorCode::None);
+    let mut said = |identity_of: MemberIdentity| world.committed(identity_of, "t", 1);
+    assert_eq!(said(identity_of("", ANYBODY)), ErrorCode::UnknownMemberId);
+    assert_eq!(said(identity_of("nobody", 1)), ErrorCode::UnknownMemberId);
+    assert_eq!(said(identity_of(&ids[0], 0)), ErrorCode::IllegalGeneration);
+    assert_eq!(said(identity_of(&ids[0], 2)), ErrorCode::IllegalGeneration);
+    assert_eq!(said(identity_of(&ids[0], 1)), ErrorCode::None);
     // Members may still commit during the join phase of a rebalance.
     let change = JoinGroup {
         protocols: vec![("range".into(), subscription(&["u"]))],
@@ -65,13 +68,16 @@ fn non_empty_group_accepts_commits_only_from_current_members() {
     };
     let _ = world.join(change);
     assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
-    assert_eq!(world.committed(who(&ids[0], 1), "t", 2), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of(&ids[0], 1), "t", 2),
+        ErrorCode::None
+    );
     let _ = world.join(consumer(&ids[0]));
     assert_eq!(world.state(), Some(ClassicGroupState::CompletingRebalance));
-    let late = world.committed(who(&ids[0], 2), "t", 3);
+    let late = world.committed(identity_of(&ids[0], 2), "t", 3);
     assert_eq!(late, ErrorCode::RebalanceInProgress);
     assert_eq!(
-        world.committed(who(&ids[0], 1), "t", 3),
+        world.committed(identity_of(&ids[0], 1), "t", 3),
         ErrorCode::IllegalGeneration
     );
     assert_eq!(world.offset("t"), 2);
@@ -83,7 +89,10 @@ fn a_commit_keeps_a_session_alive() {
     let (ids, _) = world.stable(1);
     for at in 0..4 {
         world.pass(9_000);
-        assert_eq!(world.committed(who(&ids[0], 1), "t", at), ErrorCode::None);
+        assert_eq!(
+            world.committed(identity_of(&ids[0], 1), "t", at),
+            ErrorCode::None
+        );
     }
 }
 
@@ -100,7 +109,7 @@ fn oversized_offset_metadata_fails_only_its_partition() {
             metadata: metadata.into(),
         };
         Request::Commit(Box::new(ottla_coordinator::CommitOffsets {
-            identity: who("", ANYBODY),
+            identity: identity_of("", ANYBODY),
             knows_group_not_found: true,
             retention_ms: -1,
             commits: vec![commit(0, metadata), commit(1, "")],
@@ -110,7 +119,7 @@ fn oversized_offset_metadata_fails_only_its_partition() {
     let ticket = world.send(request("long"));
     world.commit();
     let said = vec![ErrorCode::OffsetMetadataTooLarge, ErrorCode::None];
-    assert_eq!(errors(world.told(ticket)), said);
+    assert_eq!(errors(world.response(ticket)), said);
     assert_eq!(world.offset("t"), -1);
 }
 
@@ -119,7 +128,10 @@ fn offsets_of_unsubscribed_topics_can_be_deleted() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(1);
     for topic in ["t", "u"] {
-        assert_eq!(world.committed(who(&ids[0], 1), topic, 9), ErrorCode::None);
+        assert_eq!(
+            world.committed(identity_of(&ids[0], 1), topic, 9),
+            ErrorCode::None
+        );
     }
     let ticket = world.send(Request::DeleteOffsets {
         group: "g".into(),
@@ -131,14 +143,17 @@ fn offsets_of_unsubscribed_topics_can_be_deleted() {
         ErrorCode::None,
         ErrorCode::None,
     ];
-    assert_eq!(errors(world.told(ticket)), said);
+    assert_eq!(errors(world.response(ticket)), said);
     assert_eq!((world.offset("t"), world.offset("u")), (9, -1));
 }
 
 #[test]
 fn deletion_is_acknowledged_only_once_its_tombstones_are_durable() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
     let delete = |world: &mut World| {
         world.send(Request::DeleteOffsets {
             group: "g".into(),
@@ -150,7 +165,7 @@ fn deletion_is_acknowledged_only_once_its_tombstones_are_durable() {
     let second = delete(&mut world);
     assert!(world.waits(first) && world.waits(second));
     world.commit();
-    assert_eq!(errors(world.told(second)), [ErrorCode::None]);
+    assert_eq!(errors(world.response(second)), [ErrorCode::None]);
 
     let first = world.send(Request::Delete("g".into()));
     let second = world.send(Request::Delete("g".into()));
@@ -158,14 +173,17 @@ fn deletion_is_acknowledged_only_once_its_tombstones_are_durable() {
     assert!(world.waits(first) && world.waits(second) && world.waits(third));
     world.commit();
     let unknown = Err(ErrorCode::GroupIdNotFound);
-    assert_eq!(world.told(second), Response::Deleted(unknown));
+    assert_eq!(world.response(second), Response::Deleted(unknown));
 }
 
 #[test]
 fn offsets_and_group_expire_after_the_group_is_empty() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(1);
-    assert_eq!(world.committed(who(&ids[0], 1), "t", 9), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of(&ids[0], 1), "t", 9),
+        ErrorCode::None
+    );
     // Offsets of a subscribed topic never expire.
     for _ in 0..2 * HOUR_MS / 9_000 {
         world.pass(9_000);
@@ -188,9 +206,15 @@ fn offsets_and_group_expire_after_the_group_is_empty() {
 #[test]
 fn standalone_offsets_expire_individually() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
     world.pass(WEEK_MS / 2);
-    assert_eq!(world.committed(who("", ANYBODY), "u", 2), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "u", 2),
+        ErrorCode::None
+    );
     world.pass(WEEK_MS / 2 + 1_000_000);
     assert_eq!((world.offset("t"), world.offset("u")), (-1, 2));
 }
@@ -199,10 +223,16 @@ fn standalone_offsets_expire_individually() {
 fn retention_of_a_commit_to_an_empty_group_starts_at_the_commit() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(1);
-    assert_eq!(world.committed(who(&ids[0], 1), "t", 9), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of(&ids[0], 1), "t", 9),
+        ErrorCode::None
+    );
     let _ = world.leave(&ids[0]);
     world.pass(HOUR_MS - 1_000);
-    assert_eq!(world.committed(who("", ANYBODY), "u", 2), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "u", 2),
+        ErrorCode::None
+    );
     world.pass(1_000_000);
     assert_eq!((world.offset("t"), world.offset("u")), (-1, 2));
 }
@@ -219,14 +249,20 @@ fn ends_with_the_group(world: &World) -> bool {
 #[test]
 fn simple_group_is_removed_with_a_group_tombstone() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
     let ticket = world.send(Request::Delete("g".into()));
     world.commit();
-    assert_eq!(world.told(ticket), Response::Deleted(Ok(())));
+    assert_eq!(world.response(ticket), Response::Deleted(Ok(())));
     assert!(ends_with_the_group(&world));
 
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
     world.pass(WEEK_MS + 1_000_000);
     assert_eq!(world.state(), None);
     assert!(ends_with_the_group(&world));
@@ -235,8 +271,14 @@ fn simple_group_is_removed_with_a_group_tombstone() {
 #[test]
 fn offsets_of_a_deleted_topic_are_hidden_and_removed() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
-    assert_eq!(world.committed(who("", ANYBODY), "u", 2), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "u", 2),
+        ErrorCode::None
+    );
     world.topics(&[("u", 2)]);
     assert_eq!((world.offset("t"), world.offset("u")), (-1, 2));
     world.pass(600_000);
@@ -247,16 +289,19 @@ fn offsets_of_a_deleted_topic_are_hidden_and_removed() {
 #[test]
 fn simple_group_outlives_its_offsets_until_it_expires() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "t", 1), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "t", 1),
+        ErrorCode::None
+    );
     let ticket = world.send(Request::DeleteOffsets {
         group: "g".into(),
         topics: vec![("t".into(), vec![0])],
     });
     world.commit();
-    assert_eq!(errors(world.told(ticket)), [ErrorCode::None]);
+    assert_eq!(errors(world.response(ticket)), [ErrorCode::None]);
     assert_eq!(world.state(), Some(ClassicGroupState::Empty));
     assert_eq!(world.crash(&[]).state(), Some(ClassicGroupState::Empty));
-    let unknown = world.committed(who("m", 1), "t", 1);
+    let unknown = world.committed(identity_of("m", 1), "t", 1);
     assert_eq!(unknown, ErrorCode::UnknownMemberId);
     world.pass(600_000);
     assert_eq!(world.state(), None);
@@ -268,7 +313,10 @@ fn simple_group_outlives_its_offsets_until_it_expires() {
 fn expiration_interrupted_by_a_crash_is_completed() {
     let mut world = World::new(&[]);
     for topic in ["t", "u"] {
-        assert_eq!(world.committed(who("", ANYBODY), topic, 1), ErrorCode::None);
+        assert_eq!(
+            world.committed(identity_of("", ANYBODY), topic, 1),
+            ErrorCode::None
+        );
     }
     let before = world.log.records.len();
     world.pass(WEEK_MS + 600_000);
@@ -292,7 +340,7 @@ fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
     world.topics(&[("t", most + 1), ("u", 2)]);
     let commit = |partitions: std::ops::Range<i32>| {
         Request::Commit(Box::new(ottla_coordinator::CommitOffsets {
-            identity: who("", ANYBODY),
+            identity: identity_of("", ANYBODY),
             knows_group_not_found: true,
             retention_ms: -1,
             commits: partitions
@@ -310,10 +358,10 @@ fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
     };
     let ticket = world.send(commit(0..most + 1));
     world.commit();
-    world.told(ticket);
+    world.response(ticket);
     // All offsets have expired when the scan starts, and its first slice deletes all but one.
     world.now.wall.0 += WEEK_MS;
-    world.now.mono = world.runtime.deadline().expect("the next walk");
+    world.now.mono = world.runtime.deadline().expect("the next scan");
     world.on_time();
     let left = |world: &World| {
         let stored = world.runtime.state().group("g");
@@ -334,8 +382,14 @@ fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
 fn topic_deletion_removes_only_that_topics_offsets() {
     let mut world = World::new(AN_HOUR);
     let (ids, _) = world.stable(2);
-    assert_eq!(world.committed(who(&ids[0], 1), "t", 1), ErrorCode::None);
-    assert_eq!(world.committed(who(&ids[0], 1), "u", 2), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of(&ids[0], 1), "t", 1),
+        ErrorCode::None
+    );
+    assert_eq!(
+        world.committed(identity_of(&ids[0], 1), "u", 2),
+        ErrorCode::None
+    );
     // The offset of u is old enough to expire, but a deletion scan must ignore that. The group is
     // also rebalancing.
     world.now.wall.0 += 2 * HOUR_MS;
@@ -402,7 +456,10 @@ fn transactional_commit_applies_at_its_marker_and_the_later_commit_wins() {
 #[test]
 fn group_deletion_removes_pending_transactional_offsets() {
     let mut world = World::new(&[]);
-    assert_eq!(world.committed(who("", ANYBODY), "u", 1), ErrorCode::None);
+    assert_eq!(
+        world.committed(identity_of("", ANYBODY), "u", 1),
+        ErrorCode::None
+    );
     let (open, producer) = pending(1, 10);
     let entry = Entry::Record {
         producer,
@@ -414,7 +471,7 @@ fn group_deletion_removes_pending_transactional_offsets() {
     world.log.records.push(open.encode().expect("it fits"));
     let ticket = world.send(Request::Delete("g".into()));
     world.commit();
-    assert_eq!(world.told(ticket), Response::Deleted(Ok(())));
+    assert_eq!(world.response(ticket), Response::Deleted(Ok(())));
     assert!(!world.runtime.state().has_pending("g", "t", 0));
 }
 
@@ -438,7 +495,7 @@ fn modern_groups_are_listed_and_retained_but_cannot_be_joined() {
         states: Vec::new(),
         kinds: Vec::new(),
     });
-    let Response::Listed(listed) = world.told(ticket) else {
+    let Response::Listed(listed) = world.response(ticket) else {
         panic!("a list")
     };
     let listed: Vec<_> = listed
@@ -450,5 +507,5 @@ fn modern_groups_are_listed_and_retained_but_cannot_be_joined() {
     let ticket = world.join(consumer(""));
     let error = world.joined(ticket).error;
     assert_eq!(error, Some(ErrorCode::InconsistentGroupProtocol));
-    assert_eq!(world.state(), None, "it is no classic group");
+    assert_eq!(world.state(), None, "the group is not classic");
 }

@@ -3,7 +3,7 @@
 use ottla_coordinator::{ClassicGroupState, JoinGroup, MemberIdentity, Request, Response};
 use ottla_protocol::ErrorCode;
 
-use crate::world::{World, static_consumer, subscription, who};
+use crate::world::{World, identity_of, static_consumer, subscription};
 
 /// Creates a stable group of two static members. Returns their ids, the leader's first.
 fn two(world: &mut World) -> [String; 2] {
@@ -16,8 +16,8 @@ fn two(world: &mut World) -> [String; 2] {
     let answers = tickets.map(|it| world.joined(it));
     let ids = answers.clone().map(|it| it.member.to_string());
     let leader = answers[0].leader.to_string();
-    let everybody = [(&*ids[0], "a"), (&*ids[1], "b")];
-    let sync = world.sync(&leader, 1, &everybody);
+    let assignments = [(&*ids[0], "a"), (&*ids[1], "b")];
+    let sync = world.sync(&leader, 1, &assignments);
     world.commit();
     assert!(world.synced(sync).is_ok());
     if leader == ids[0] {
@@ -35,7 +35,7 @@ fn instance_of(id: &str) -> &str {
 fn named(id: &str, generation: i32) -> MemberIdentity {
     MemberIdentity {
         instance: Some(instance_of(id).into()),
-        ..who(id, generation)
+        ..identity_of(id, generation)
     }
 }
 
@@ -53,7 +53,7 @@ fn returning_static_member_keeps_its_assignment_and_fences_its_old_id() {
     assert_eq!(world.state(), Some(ClassicGroupState::Stable));
     let old = world.send(Request::Heartbeat(named(&follower, 1)));
     let fenced = Response::Heartbeat(Err(ErrorCode::FencedInstanceId));
-    assert_eq!(world.told(old), fenced);
+    assert_eq!(world.response(old), fenced);
     let sync = world.sync(&joined.member, 1, &[]);
     assert!(!world.synced(sync).unwrap().assignment.is_empty());
     // The new id survives a crash (KAFKA-10284).
@@ -134,10 +134,13 @@ fn absent_static_member_stays_until_timeout_or_removal_by_instance_id() {
     };
     let ticket = world.send(by_name("nobody"));
     let unknown = Response::Left(vec![ErrorCode::UnknownMemberId]);
-    assert_eq!(world.told(ticket), unknown);
+    assert_eq!(world.response(ticket), unknown);
     let ticket = world.send(by_name(instance_of(&follower)));
     world.commit();
-    assert_eq!(world.told(ticket), Response::Left(vec![ErrorCode::None]));
+    assert_eq!(
+        world.response(ticket),
+        Response::Left(vec![ErrorCode::None])
+    );
     assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
     assert_eq!(
         world.heartbeat(&leader, 1),
@@ -183,7 +186,7 @@ fn static_member_that_returned_in_a_rebalance_survives_a_crash() {
     // The generation has no assignment when the node crashes.
     let mut world = world.crash(&[]);
     let beat = world.send(Request::Heartbeat(named(&joined.member, 2)));
-    let told = world.told(beat);
+    let response = world.response(beat);
     let older = Response::Heartbeat(Err(ErrorCode::IllegalGeneration));
-    assert_eq!(told, older, "it joins again, and is not fenced");
+    assert_eq!(response, older, "it joins again, and is not fenced");
 }

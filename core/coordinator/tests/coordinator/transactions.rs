@@ -47,7 +47,7 @@ struct World {
     view: TransactionView,
     now: Now,
     tickets: u32,
-    told: BTreeMap<u32, Response>,
+    responses: BTreeMap<u32, Response>,
     calls: Vec<Markers>,
 }
 
@@ -114,7 +114,7 @@ impl World {
             },
             now,
             tickets: 0,
-            told: BTreeMap::new(),
+            responses: BTreeMap::new(),
             calls: Vec::new(),
         };
         let passed = world.runtime.begin(world.now, &world.view);
@@ -124,16 +124,16 @@ impl World {
     }
 
     fn taken(&mut self, outcome: StepOutcome<Transactions>) {
-        let told = outcome.replies.into_iter();
-        self.told
-            .extend(told.map(|(ticket, said)| (ticket.slot, said)));
+        let response = outcome.replies.into_iter();
+        self.responses
+            .extend(response.map(|(ticket, said)| (ticket.slot, said)));
         assert!(outcome.refused.is_empty() || self.log.refuse.is_some());
     }
 
     fn passed(&mut self, passed: CommitOutcome<Transactions>) {
-        let told = passed.replies.into_iter();
-        self.told
-            .extend(told.map(|(ticket, said)| (ticket.slot, said)));
+        let response = passed.replies.into_iter();
+        self.responses
+            .extend(response.map(|(ticket, said)| (ticket.slot, said)));
         self.calls.extend(passed.calls);
     }
 
@@ -200,7 +200,7 @@ impl World {
     fn send_and_commit(&mut self, request: Request) -> Response {
         let ticket = self.send(request);
         self.commit();
-        self.told.remove(&ticket).expect("an answer")
+        self.responses.remove(&ticket).expect("a response")
     }
 
     fn init(&mut self, known: Option<Producer>) -> Response {
@@ -255,15 +255,15 @@ fn transaction_completes_when_all_markers_are_written() {
     assert_eq!(world.send_and_commit(add(FIRST)), Response::Added);
     let ticket = world.send(end(FIRST, true, 2));
     assert!(
-        world.calls.is_empty() && !world.told.contains_key(&ticket),
+        world.calls.is_empty() && !world.responses.contains_key(&ticket),
         "not durable yet"
     );
     world.commit();
-    assert_eq!(world.told[&ticket], Response::Producer(SECOND));
+    assert_eq!(world.responses[&ticket], Response::Producer(SECOND));
     // The next transaction waits only for the markers.
     let next = world.send(add(SECOND));
     world.commit();
-    assert!(!world.told.contains_key(&next));
+    assert!(!world.responses.contains_key(&next));
     let markers = world.mark();
     assert_eq!((markers.producer, markers.commit), (SECOND, true));
     assert_eq!(
@@ -271,7 +271,7 @@ fn transaction_completes_when_all_markers_are_written() {
         (partitions(), 5)
     );
     assert_eq!(
-        (&world.told[&next], world.status()),
+        (&world.responses[&next], world.status()),
         (&Response::Added, TransactionStatus::Ongoing)
     );
     assert_eq!(
@@ -312,7 +312,7 @@ fn retried_request_gets_the_same_response() {
         world.send_and_commit(end(SECOND, false, 2)),
         Response::Producer(third)
     );
-    assert!(world.calls.is_empty(), "nobody has to know of it");
+    assert!(world.calls.is_empty(), "no marker is needed");
     // An older client keeps its epoch.
     world.send_and_commit(add(third));
     for _ in 0..2 {
@@ -330,12 +330,15 @@ fn new_producer_fences_the_old_one_and_aborts_its_transaction() {
     world.send_and_commit(add(FIRST));
     let ticket = world.send(init(None, ProducerId(7)));
     world.commit();
-    assert!(!world.told.contains_key(&ticket), "it is being aborted");
+    assert!(
+        !world.responses.contains_key(&ticket),
+        "it is being aborted"
+    );
     let fenced = Response::Refused(ErrorCode::ProducerFenced);
     assert_eq!(world.send_and_commit(add(FIRST)), fenced);
     assert!(!world.mark().commit);
     assert_eq!(
-        world.told[&ticket],
+        world.responses[&ticket],
         Response::Producer((ProducerId(100), 2))
     );
     // KIP-360: a fenced producer is rejected, but a producer that missed the response may retry.
@@ -445,7 +448,7 @@ fn prepared_transaction_completes_after_a_crash() {
     let mut world = World::over(world.log.clone());
     assert!(world.calls.is_empty());
     world.pass(61_000);
-    assert!(!world.mark().commit, "nobody has ended it");
+    assert!(!world.mark().commit, "the producer did not commit");
 }
 
 #[test]
@@ -457,10 +460,10 @@ fn empty_abort_keeps_the_previous_markers_pending() {
     let ticket = world.send(end(SECOND, false, 2));
     world.commit();
     assert_eq!(world.status(), TransactionStatus::PrepareCommit);
-    assert!(!world.told.contains_key(&ticket));
+    assert!(!world.responses.contains_key(&ticket));
     assert!(world.mark().commit);
     let third = (SECOND.0, SECOND.1 + 1);
-    assert_eq!(world.told[&ticket], Response::Producer(third));
+    assert_eq!(world.responses[&ticket], Response::Producer(third));
     assert_eq!(world.status(), TransactionStatus::CompleteAbort);
 }
 
@@ -473,7 +476,7 @@ fn waiting_for_markers_times_out() {
     let ticket = world.send(add(SECOND));
     world.pass(ottla_coordinator::transaction::limits::MARKER_WAIT_MS);
     let later = Response::Refused(ErrorCode::ConcurrentTransactions);
-    assert_eq!(world.told[&ticket], later);
+    assert_eq!(world.responses[&ticket], later);
 }
 
 #[test]
@@ -552,9 +555,9 @@ fn requests_with_the_next_producer_id_wait_for_the_markers() {
             let mut world = World::over(world.log);
             let ticket = world.send(request.clone());
             world.commit();
-            assert_eq!(world.told.get(&ticket), None, "{request:?}");
+            assert_eq!(world.responses.get(&ticket), None, "{request:?}");
             world.mark();
-            assert_eq!(world.told[&ticket], expected, "{request:?}");
+            assert_eq!(world.responses[&ticket], expected, "{request:?}");
         }
     }
 }
@@ -571,7 +574,7 @@ fn abort_after_a_timeout_at_the_last_epoch_rotates_the_producer_id() {
         assert_eq!(world.send_and_commit(end(LAST, true, 2)), too_late);
         let ticket = world.send(end(LAST, false, 2));
         assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
-        assert_eq!(world.told[&ticket], Response::Producer(ROTATED));
+        assert_eq!(world.responses[&ticket], Response::Producer(ROTATED));
         let mut world = World::over(world.log);
         assert_eq!(
             world.send_and_commit(end(LAST, false, 2)),
@@ -590,7 +593,7 @@ fn init_during_a_transaction_at_the_last_epoch_rotates_the_producer_id() {
         let ticket = world.send(init(known, ROTATED.0));
         world.commit();
         assert_eq!(world.mark().producer, (LAST.0, i16::MAX));
-        assert_eq!(world.told[&ticket], Response::Producer(ROTATED));
+        assert_eq!(world.responses[&ticket], Response::Producer(ROTATED));
         let retried = known.map_or(FENCED, |_| Response::Producer(ROTATED));
         assert_eq!(world.init(Some(LAST)), retried);
         assert_eq!(world.send_and_commit(end(LAST, false, 2)), FENCED);
@@ -653,7 +656,11 @@ fn timed_out_producer_resumes_with_init_from_version_2() {
             );
         }
         world.init(None);
-        assert_eq!(world.init(Some(producer)), FENCED, "it has a successor");
+        assert_eq!(
+            world.init(Some(producer)),
+            FENCED,
+            "the leader has a successor"
+        );
     }
 }
 

@@ -53,7 +53,7 @@ pub struct World {
     pub view: GroupView,
     pub now: Now,
     tickets: u32,
-    told: BTreeMap<u32, Response>,
+    responses: BTreeMap<u32, Response>,
 }
 
 /// A topic's id.
@@ -101,7 +101,7 @@ pub fn static_consumer(instance: &str) -> JoinGroup {
     }
 }
 
-pub fn who(member: &str, generation: i32) -> MemberIdentity {
+pub fn identity_of(member: &str, generation: i32) -> MemberIdentity {
     MemberIdentity {
         group: "g".into(),
         generation,
@@ -135,7 +135,7 @@ impl World {
                 wall: WallMs(1_700_000_000_000),
             },
             tickets: 0,
-            told: BTreeMap::new(),
+            responses: BTreeMap::new(),
         };
         world.topics(&[("t", 4), ("u", 2)]);
         world.runtime = loaded(&log);
@@ -211,8 +211,8 @@ impl World {
     }
 
     fn respond(&mut self, ticket: Ticket, response: Response) {
-        let before = self.told.insert(ticket.slot, response);
-        assert!(before.is_none(), "answered twice: {before:?}");
+        let before = self.responses.insert(ticket.slot, response);
+        assert!(before.is_none(), "a second response after {before:?}");
     }
 
     /// Checks that hard state equals the replay of the log.
@@ -267,23 +267,23 @@ impl World {
 
     /// Whether the request has no response yet.
     pub fn waits(&self, ticket: u32) -> bool {
-        !self.told.contains_key(&ticket)
+        !self.responses.contains_key(&ticket)
     }
 
-    pub fn told(&mut self, ticket: u32) -> Response {
-        let told = self.told.remove(&ticket);
-        told.unwrap_or_else(|| panic!("{ticket} waits still"))
+    pub fn response(&mut self, ticket: u32) -> Response {
+        let response = self.responses.remove(&ticket);
+        response.unwrap_or_else(|| panic!("{ticket} waits still"))
     }
 
     pub fn joined(&mut self, ticket: u32) -> JoinGroupResult {
-        match self.told(ticket) {
+        match self.response(ticket) {
             Response::Joined(joined) => *joined,
             other => panic!("{other:?}"),
         }
     }
 
     pub fn synced(&mut self, ticket: u32) -> Result<SyncGroupResult, ErrorCode> {
-        match self.told(ticket) {
+        match self.response(ticket) {
             Response::Synced(synced) => synced,
             other => panic!("{other:?}"),
         }
@@ -307,7 +307,7 @@ impl World {
             .iter()
             .map(|(id, it)| ((*id).into(), Bytes::copy_from_slice(it.as_bytes())));
         self.send(Request::Sync(Box::new(SyncGroup {
-            identity: who(member, generation),
+            identity: identity_of(member, generation),
             protocol_type: None,
             protocol: None,
             assignments: assignments.collect(),
@@ -315,9 +315,9 @@ impl World {
     }
 
     pub fn heartbeat(&mut self, member: &str, generation: i32) -> Result<(), ErrorCode> {
-        let ticket = self.send(Request::Heartbeat(who(member, generation)));
-        match self.told(ticket) {
-            Response::Heartbeat(heard) => heard,
+        let ticket = self.send(Request::Heartbeat(identity_of(member, generation)));
+        match self.response(ticket) {
+            Response::Heartbeat(result) => result,
             other => panic!("{other:?}"),
         }
     }
@@ -350,7 +350,7 @@ impl World {
     pub fn committed(&mut self, identity: MemberIdentity, topic: &str, offset: i64) -> ErrorCode {
         let ticket = self.commit_offset(identity, topic, offset);
         self.commit();
-        match self.told(ticket) {
+        match self.response(ticket) {
             Response::Committed(Ok(said)) => said[0].error,
             Response::Committed(Err(error)) | Response::Refused(error) => error,
             other => panic!("{other:?}"),
@@ -373,7 +373,7 @@ impl World {
             require_stable,
         });
         self.commit();
-        match self.told(ticket) {
+        match self.response(ticket) {
             Response::Offsets(topics) => topics[0].1[0].1.clone(),
             other => panic!("{other:?}"),
         }
@@ -383,7 +383,7 @@ impl World {
     pub fn state(&mut self) -> Option<ClassicGroupState> {
         let ticket = self.send(Request::Describe("g".into()));
         self.commit();
-        match self.told(ticket) {
+        match self.response(ticket) {
             Response::Described(described) => described.ok().map(|it| it.state),
             other => panic!("{other:?}"),
         }
@@ -403,12 +403,12 @@ impl World {
         let answers: Vec<JoinGroupResult> = tickets.iter().map(|it| self.joined(*it)).collect();
         let generation = answers[0].generation;
         let leader = answers[0].leader.to_string();
-        let everybody: Vec<(&str, &str)> = ids.iter().map(|it| (&**it, &**it)).collect();
+        let assignments: Vec<(&str, &str)> = ids.iter().map(|it| (&**it, &**it)).collect();
         let others = ids.iter().filter(|id| **id != leader);
         let mut waiting: Vec<(String, u32)> = others
             .map(|id| (id.clone(), self.sync(id, generation, &[])))
             .collect();
-        waiting.push((leader.clone(), self.sync(&leader, generation, &everybody)));
+        waiting.push((leader.clone(), self.sync(&leader, generation, &assignments)));
         assert!(
             waiting.iter().all(|(_, ticket)| self.waits(*ticket)),
             "not stored yet"

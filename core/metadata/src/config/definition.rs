@@ -134,7 +134,7 @@ pub struct Definition {
     pub internal: bool,
     /// It requests TLS, SASL or ACLs, which Ottla lacks, so setting it stops startup.
     pub security: bool,
-    /// What Ottla does with it. Read it through [`Definition::documentation`].
+    /// Its effect in Ottla. Read it through [`Definition::documentation`].
     pub(super) description: Option<&'static str>,
 }
 

@@ -33,7 +33,7 @@ impl Definition {
         })
     }
 
-    /// What the setting does, or that it does nothing.
+    /// Describes the setting's effect, or states that it has none.
     pub fn documentation(&self) -> String {
         if let Some(description) = self.description {
             return description.to_owned();

@@ -208,7 +208,7 @@ fn dynamic_configs_override_static_settings() {
 
 #[test]
 fn dynamic_broker_configs_are_validated() {
-    let judged = |name: &str, value: &str, for_all| match check_broker(name, value, for_all) {
+    let validate = |name: &str, value: &str, for_all| match check_broker(name, value, for_all) {
         Ok(()) => "taken",
         Err(BadConfig::Unknown(..)) => "unknown",
         Err(BadConfig::Value(_)) => "value",
@@ -234,21 +234,24 @@ fn dynamic_broker_configs_are_validated() {
         ("leader.replication.throttled.rate", "5", true, "taken"),
         ("no.such.key", "5", true, "unknown"),
     ] {
-        assert_eq!(judged(name, value, for_all), what, "{name}={value}");
+        assert_eq!(validate(name, value, for_all), what, "{name}={value}");
     }
 }
 
 #[test]
 fn groups_stay_within_the_bounds_of_their_brokers() {
     let statics = statics(&[("group.consumer.session.timeout.ms", "50000")]);
-    let judged = |pairs: &[(&str, &str)]| check_group(&own(pairs), &statics).is_ok();
-    assert!(judged(&[("consumer.session.timeout.ms", "45000")]));
-    assert!(!judged(&[("consumer.session.timeout.ms", "44999")]));
-    assert!(!judged(&[("consumer.session.timeout.ms", "60001")]));
-    assert!(!judged(&[("streams.num.standby.replicas", "3")]));
-    assert!(judged(&[("streams.initial.rebalance.delay.ms", "500000")]));
-    assert!(judged(&[("share.auto.offset.reset", "earliest")]));
-    assert!(!judged(&[("no.such.key", "1")]));
+    let validate = |pairs: &[(&str, &str)]| check_group(&own(pairs), &statics).is_ok();
+    assert!(validate(&[("consumer.session.timeout.ms", "45000")]));
+    assert!(!validate(&[("consumer.session.timeout.ms", "44999")]));
+    assert!(!validate(&[("consumer.session.timeout.ms", "60001")]));
+    assert!(!validate(&[("streams.num.standby.replicas", "3")]));
+    assert!(validate(&[(
+        "streams.initial.rebalance.delay.ms",
+        "500000"
+    )]));
+    assert!(validate(&[("share.auto.offset.reset", "earliest")]));
+    assert!(!validate(&[("no.such.key", "1")]));
     let (none, set) = (own(&[]), own(&[("consumer.session.timeout.ms", "45000")]));
     let shown = |own| {
         let found = entry(
@@ -277,9 +280,9 @@ fn groups_stay_within_the_bounds_of_their_brokers() {
 
 #[test]
 fn client_metrics_match_patterns_are_validated() {
-    let judged = |name: &str, value: &str| check_client_metrics(&own(&[(name, value)])).is_ok();
-    assert!(judged("interval.ms", "100") && !judged("interval.ms", "99"));
-    assert!(judged(
+    let validate = |name: &str, value: &str| check_client_metrics(&own(&[(name, value)])).is_ok();
+    assert!(validate("interval.ms", "100") && !validate("interval.ms", "99"));
+    assert!(validate(
         "match",
         "client_id=a.*[(], client_software_name=(x|y)+"
     ));
@@ -292,9 +295,9 @@ fn client_metrics_match_patterns_are_validated() {
         "client_id=[a",
         "client_id=a\\",
     ] {
-        assert!(!judged("match", bad), "{bad}");
+        assert!(!validate("match", bad), "{bad}");
     }
-    assert!(!judged("no.such.key", "1"));
+    assert!(!validate("no.such.key", "1"));
 }
 
 #[test]
@@ -330,7 +333,7 @@ fn internal_segment_size_wins_and_is_shown_only_where_set() {
 
 #[test]
 fn topic_configs_from_clients_are_validated() {
-    let judged = |pairs: &[(&str, Option<&str>)]| {
+    let validate = |pairs: &[(&str, Option<&str>)]| {
         let owned =
             |(name, value): &(&str, Option<&str>)| ((*name).to_owned(), value.map(str::to_owned));
         let values = given(&pairs.iter().map(owned).collect::<Vec<_>>())?;
@@ -340,24 +343,24 @@ fn topic_configs_from_clients_are_validated() {
             ..Layers::of(&statics)
         })
     };
-    assert_eq!(judged(&[("retention.ms", Some("5"))]), Ok(()));
+    assert_eq!(validate(&[("retention.ms", Some("5"))]), Ok(()));
     let unknown = BadConfig::Unknown(Scope::Topic, "retention.sec".to_owned());
-    assert_eq!(judged(&[("retention.sec", Some("5"))]), Err(unknown));
+    assert_eq!(validate(&[("retention.sec", Some("5"))]), Err(unknown));
     let null = BadConfig::Null("retention.ms".to_owned());
-    assert_eq!(judged(&[("retention.ms", None)]), Err(null));
+    assert_eq!(validate(&[("retention.ms", None)]), Err(null));
     let both = [("retention.ms", Some("5")), ("retention.ms", Some("6"))];
     let twice = BadConfig::Twice("retention.ms".to_owned());
-    assert_eq!(judged(&both), Err(twice));
+    assert_eq!(validate(&both), Err(twice));
     let lag = [
         ("min.compaction.lag.ms", Some("9")),
         ("max.compaction.lag.ms", Some("8")),
     ];
-    assert!(matches!(judged(&lag), Err(BadConfig::Conflict(_))));
+    assert!(matches!(validate(&lag), Err(BadConfig::Conflict(_))));
     // An omitted config takes the broker's value.
     let lag = [("min.compaction.lag.ms", Some("101"))];
-    assert!(matches!(judged(&lag), Err(BadConfig::Conflict(_))));
+    assert!(matches!(validate(&lag), Err(BadConfig::Conflict(_))));
     let tiered = [("remote.storage.enable", Some("true"))];
-    assert!(matches!(judged(&tiered), Err(BadConfig::Conflict(_))));
+    assert!(matches!(validate(&tiered), Err(BadConfig::Conflict(_))));
 }
 
 #[test]

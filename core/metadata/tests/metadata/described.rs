@@ -22,7 +22,7 @@ const BROKER: i8 = 4;
 type DescribedConfig = (String, Option<String>, bool, i8, bool, Vec<Synonym>, i8);
 type Synonym = (String, Option<String>, i8);
 
-fn told(entry: &ConfigEntry, version: i16, synonyms: bool) -> DescribedConfig {
+fn describe(entry: &ConfigEntry, version: i16, synonyms: bool) -> DescribedConfig {
     let chain = entry.synonyms.iter();
     let chain = chain.map(|one| (one.name.to_owned(), one.value.clone(), one.source.code()));
     (
@@ -117,13 +117,13 @@ fn topics_and_the_cluster_are_described_as_kafka_does() {
             let ours: Vec<DescribedConfig> = entries
                 .iter()
                 .filter(|entry| !NEWER.contains(&entry.key.name))
-                .map(|entry| told(entry, version, synonyms))
+                .map(|entry| describe(entry, version, synonyms))
                 .collect();
             assert_eq!(ours, kafkas(result), "{}", result.resource_name);
             compared += 1;
         }
     }
-    assert!(compared >= 6, "only {compared} answers compared");
+    assert!(compared >= 6, "only {compared} responses were compared");
 }
 
 fn cluster_defaults(version: i16) -> BTreeMap<String, String> {

@@ -82,7 +82,7 @@ fn recorded_statics() -> StaticConfig {
 }
 
 /// One topic and its partitions as Kafka's tool prints them, but with the configs sorted by name.
-fn told(image: &Image, topic: &Topic, statics: &StaticConfig) -> String {
+fn describe(image: &Image, topic: &Topic, statics: &StaticConfig) -> String {
     let layers: Layers<'_> = image.layers(Some(&topic.name), NodeId(1), statics);
     let configs: Vec<String> = describe_topic(&layers)
         .iter()
@@ -142,7 +142,7 @@ fn compare(archive: &[u8], text: &str) {
     let statics = recorded_statics();
     let ours: String = image
         .topics()
-        .map(|topic| told(image, topic, &statics))
+        .map(|topic| describe(image, topic, &statics))
         .collect();
     assert_eq!(ours, expected(text));
 }

@@ -512,7 +512,7 @@ fn delta_lists_the_changes() {
     ]);
     let after = log.image();
     let delta = Delta::between(&before, &after);
-    let told: Vec<(&str, Uuid)> = delta
+    let describe: Vec<(&str, Uuid)> = delta
         .topics
         .iter()
         .map(|change| match change {
@@ -524,7 +524,10 @@ fn delta_lists_the_changes() {
             TopicChange::Deleted(topic) => ("deleted", topic.id),
         })
         .collect();
-    assert_eq!(told, [("created", again), ("changed", A), ("deleted", B)]);
+    assert_eq!(
+        describe,
+        [("created", again), ("changed", A), ("deleted", B)]
+    );
     assert_eq!(delta.configs, [Resource::topic("a")]);
     assert_eq!(delta.brokers, [NodeId(1)]);
     assert!(!delta.features);
