@@ -1,5 +1,5 @@
-//! The embedded broker and its lifecycle: start, stop, crash, power cut and close. `embedded_node.rs` has
-//! the state of each node.
+//! The embedded broker and its lifecycle: start, stop, crash, power cut and close.
+//! `embedded_node.rs` has the state of each node.
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
@@ -141,9 +141,9 @@ impl Broker {
         self.cut_power(&[self.member(node)?])
     }
 
-    /// Shuts the broker down for good and frees its ports, memory and directory. Faults do not delay
-    /// this. Afterwards every method fails, except that closing again does nothing. In a forked child
-    /// this does nothing either: the broker belongs to the parent.
+    /// Shuts the broker down for good and frees its ports, memory and directory. Faults do not
+    /// delay this. Afterwards every method fails, except that closing again does nothing. In a
+    /// forked child this does nothing either: the broker belongs to the parent.
     pub fn close(&self) -> Result<(), Error> {
         self.close_within(Duration::MAX)
     }

@@ -256,7 +256,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "codecs-0/leader-epoch-checkpoint",
         Harm::Put(b"x"),
         "dd",
-        "and not 0",
+        "expected 0",
     ),
     (
         "codecs-0/partition.metadata",

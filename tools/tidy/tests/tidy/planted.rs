@@ -12,7 +12,7 @@ use crate::tokens::{production_tokens, tokenize};
 /// The file that defines the macros.
 const MACROS: &str = "core/machine/src/planted.rs";
 
-/// Every call of a macro in the production code of `core/`: its first string argument, and the file.
+/// Every call of a macro in the production code of `core/`: its first string and its file.
 fn calls(name: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     for source in sources("core", ".rs") {
