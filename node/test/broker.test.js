@@ -1,4 +1,4 @@
-// A broker as JavaScript programs use it, with a client that others wrote, and the scenarios that every language's broker is held to.
+// The JavaScript broker with a third-party client, and the scenarios that every binding must pass.
 
 const assert = require('node:assert/strict')
 const { execFileSync } = require('node:child_process')
@@ -52,12 +52,12 @@ test('records are views of one page, and null differs from empty', async () => {
   await assert.rejects(kafka.start(), { kind: 'stopped', message: /is closed/ })
 })
 
-test('what is wrong with a broker is said at once, too', () => {
+test('startSync throws for invalid options', () => {
   const unknown = { kind: 'invalid', message: /num\.partitions/ }
   assert.throws(() => Broker.startSync({ settings: { 'num.partition': 3 } }), unknown)
 })
 
-test('both kinds of modules have it, and the process ends while a broker is open', () => {
+test('CommonJS and ES modules can load it, and the process exits while a broker is open', () => {
   const program = "import { Broker } from './node/index.mjs'; const kafka = await Broker.start(); console.log(kafka.running)"
   const printed = execFileSync(process.execPath, ['--input-type=module', '--eval', program], { cwd: join(__dirname, '../..'), timeout: 60_000 })
   assert.equal(String(printed), 'true\n')
@@ -148,7 +148,7 @@ const verbs = {
   cut_clients: (kafka, { node }) => kafka.cutClients(node),
 }
 
-/** Of an object only the fields that are named count, of a list every element. */
+/** Compares the listed fields of an object, and every element of a list. */
 function holds(wanted, found) {
   if (Buffer.isBuffer(found)) return String(found) === wanted
   if (wanted === null || typeof wanted !== 'object') return wanted === found

@@ -1,4 +1,4 @@
-"""A broker as Python programs use it, with clients that others wrote."""
+"""The Python broker with third-party clients."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ import ottla
 
 
 def consume(bootstrap: str, topic: str, group: str, count: int) -> list[bytes]:
-    """The first values that a new group is given."""
+    """The first values that a new group consumes."""
     settings = {"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest"}
     consumer = confluent_kafka.Consumer(settings)
     consumer.subscribe([topic])
@@ -44,7 +44,7 @@ def test_a_client_writes_and_reads() -> None:
         assert (record.key, record.value, record.headers) == (b"k", b"a letter", [("from", b"Ottla")])
 
 
-def test_what_was_stored_outlives_a_crash_and_the_port_stays() -> None:
+def test_records_and_port_survive_a_crash() -> None:
     with ottla.Broker() as kafka:
         at = kafka.produce("orders", "a letter", headers=[("none", None)], timestamp=5, partition=0)
         bootstrap = kafka.bootstrap
@@ -70,7 +70,7 @@ def test_a_directory_keeps_its_data(tmp_path: Path) -> None:
         assert [record.value for record in kafka.records("orders")] == [b"a letter"]
 
 
-def test_what_cannot_be_had_is_said_in_one_sentence() -> None:
+def test_startup_errors_are_one_line() -> None:
     with pytest.raises(ottla.KafkaError, match=r"num\.partitions") as wrong:
         ottla.Broker(settings={"num.partition": 3})
     assert wrong.value.kind == "invalid"
@@ -87,14 +87,14 @@ def test_what_cannot_be_had_is_said_in_one_sentence() -> None:
             kafka.expire_member("readers", "worker-1")
 
 
-def test_protection_that_is_not_there_is_given_up_in_so_many_words() -> None:
+def test_security_must_be_disabled_explicitly() -> None:
     settings = {"super.users": "User:admin"}
     with pytest.raises(ottla.KafkaError, match='authorizer.class.name="" in the settings'):
         ottla.Broker(settings=settings)
     ottla.Broker(settings={**settings, "authorizer.class.name": ""}).close()
 
 
-def test_a_consumer_reads_on_while_another_topic_is_refused() -> None:
+def test_consumer_continues_while_another_topic_is_rejected() -> None:
     with ottla.Broker(topics=["letters", "others"]) as kafka:
         kafka.refuse("Fetch", "NOT_LEADER_OR_FOLLOWER", topic="others")
         kafka.produce("others", "late")
@@ -164,14 +164,14 @@ def test_reset_aborts_a_leftover_transaction_but_spares_a_shared_producer() -> N
 
 
 def transactional_ids(bootstrap: str) -> bytes:
-    """The body of an answer to ListTransactions, behind its error."""
+    """The body of a ListTransactions response, after its error code."""
     host, port = bootstrap.rsplit(":", 1)
     with socket.create_connection((host, int(port)), timeout=30) as connection, connection.makefile("rb") as answers:
         connection.sendall(bytes.fromhex("00000011 0042 0000 00000007 0003617070 00 01 01 00"))
         return answers.read(int.from_bytes(answers.read(4)))[11:]
 
 
-def test_transactions_show_what_became_of_them_and_run_out_of_time() -> None:
+def test_records_show_their_transaction_state_and_transactions_time_out() -> None:
     with ottla.Broker(topics=["orders"]) as kafka:
         producer = confluent_kafka.Producer({"bootstrap.servers": kafka.bootstrap, "transactional.id": "till"})
         producer.init_transactions(30)
@@ -213,18 +213,18 @@ def test_an_event_loop_is_free_while_a_client_waits() -> None:
         assert asyncio.run(talk(kafka.bootstrap)) == b"a letter"
 
 
-def test_nothing_is_left_of_many_brokers() -> None:
+def test_many_brokers_leak_nothing() -> None:
     def held() -> set[str]:
         """The descriptors and the threads of this process, by name."""
         names = set(os.listdir("/proc/self/task"))
         for number in os.listdir("/proc/self/fd"):
-            # The one that listed them is gone.
+            # The descriptor that listed the directory is closed by now.
             with contextlib.suppress(FileNotFoundError):
                 names.add(f"{number} {os.readlink(f'/proc/self/fd/{number}')}")
         return names
 
     ottla.Broker().close()
-    # The kernel lists threads that have ended until it has cleared them away: some of these are perhaps going, so numbers would not do.
+    # The kernel lists threads that have ended until it reaps them, so compare names instead of counts.
     before = held()
     brokers = [ottla.Broker(topics=["orders"]) for _ in range(10)]
     assert len({broker.bootstrap for broker in brokers}) == 10
@@ -248,7 +248,7 @@ def test_the_interpreter_ends_while_a_broker_is_open(program: str) -> None:
     assert not ended.stderr
 
 
-def test_the_examples_in_the_docs_hold() -> None:
+def test_docstring_examples_pass() -> None:
     for module in (ottla, ottla.broker):
         found = doctest.testmod(module)
         assert found.attempted and not found.failed

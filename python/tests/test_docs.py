@@ -1,4 +1,4 @@
-"""The tests that docs/testing.md has, as somebody has them who copied them."""
+"""Runs the examples of docs/testing.md as a user would after copying them."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ TESTS = dict(re.findall(r"```python (\S+)\n(.*?)```", PAGE, re.S))
 
 
 @pytest.mark.parametrize("name", TESTS)
-def test_they_pass(pytester: pytest.Pytester, name: str) -> None:
+def test_example_passes(pytester: pytest.Pytester, name: str) -> None:
     (pytester.path / name).write_text(TESTS[name])
     outcomes = pytester.runpytest_subprocess().parseoutcomes()
     assert set(outcomes) == {"passed"}, outcomes

@@ -1,4 +1,4 @@
-"""A cluster in a Python process, as programs and clients that others wrote have it."""
+"""An embedded cluster with third-party clients."""
 
 from datetime import timedelta
 from pathlib import Path
@@ -9,7 +9,7 @@ import pytest
 import ottla
 
 
-def test_what_was_acknowledged_to_all_is_there_once_its_leaders_were_cut_off() -> None:
+def test_acknowledged_records_survive_isolated_leaders() -> None:
     with ottla.Broker(nodes=3, topics={"orders": 3}) as kafka:
         producer = confluent_kafka.Producer({"bootstrap.servers": kafka.bootstrap, "acks": "all", "enable.idempotence": True})
         acknowledged: list[bytes | None] = []
@@ -23,7 +23,7 @@ def test_what_was_acknowledged_to_all_is_there_once_its_leaders_were_cut_off() -
                 producer.produce("orders", f"{partition}-{number}", partition=partition, on_delivery=note)
             producer.poll(0)
             old = kafka.isolate_leader("orders", partition)
-            # What it is told now has to wait.
+            # Writes to the isolated leader have to wait.
             producer.produce("orders", f"{partition} while {old} is cut off", partition=partition, on_delivery=note)
             assert kafka.leader("orders", partition) != old
             kafka.heal()
@@ -32,7 +32,7 @@ def test_what_was_acknowledged_to_all_is_there_once_its_leaders_were_cut_off() -
         assert sorted(record.value or b"" for record in kafka.records("orders")) == sorted(value or b"" for value in acknowledged)
 
 
-def test_a_group_goes_on_when_a_node_is_stopped() -> None:
+def test_group_continues_when_a_node_stops() -> None:
     with ottla.Broker(nodes=3, topics=["orders"]) as kafka:
         settings = {"bootstrap.servers": kafka.bootstrap, "group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": False}
         consumer = confluent_kafka.Consumer(settings)

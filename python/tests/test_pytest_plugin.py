@@ -1,4 +1,4 @@
-"""The fixture ``kafka``, as a project's own tests have it."""
+"""The ``kafka`` fixture, used by the tests of a sample project."""
 
 import confluent_kafka
 import pytest
@@ -53,7 +53,7 @@ def test_a_client_works(kafka, turn):
     assert consumer.poll(30).value() == b"a letter"
     consumer.commit(asynchronous=False)
     assert [offset.lag for offset in kafka.groups()["readers"].offsets if offset.offset] == [0]
-    # Nobody closes the consumer.
+    # The consumer is deliberately left open.
 
 def test_topics_come_by_themselves(kafka):
     assert kafka.running and "orders" not in kafka.topics()
@@ -139,6 +139,6 @@ def test_the_same_tests_run_on_a_cluster(pytester: pytest.Pytester) -> None:
         found = pytester.runpytest_subprocess("--kafka", elsewhere.bootstrap, "-rs")
         found.assert_outcomes(passed=3, skipped=2)
         found.stdout.fnmatch_lines(["*kafka.crash needs an embedded broker*", "*needs a broker with num.partitions*"])
-        # What was there before is there still, and nothing else.
+        # Only the topics that existed before remain.
         assert len(elsewhere.records("there")) == 1 and list(elsewhere.topics()) == ["there"]
         assert list(elsewhere.groups()) == ["others"]

@@ -1,4 +1,4 @@
-"""The scenarios that every language's broker is held to: bindings/scenarios.json says how they are read."""
+"""Runs the scenarios of bindings/scenarios.json, which every language binding must pass."""
 
 import json
 import socket
@@ -14,7 +14,7 @@ SCENARIOS = json.loads((Path(__file__).parents[2] / "bindings" / "scenarios.json
 
 
 class Connections:
-    """Bytes to a broker and back, over connections with names."""
+    """Raw requests and responses over named connections."""
 
     def __init__(self, kafka: ottla.Broker) -> None:
         host, port = kafka.bootstrap.split(",")[0].rsplit(":", 1)
@@ -70,7 +70,7 @@ def result(kafka: ottla.Broker, connections: Connections, verb: str, fields: dic
 
 
 def holds(wanted: Any, found: Any) -> bool:
-    """Of an object only the fields that are named count, of a list every element."""
+    """Compares the listed fields of an object, and every element of a list."""
     if isinstance(wanted, Mapping):
         return all(name in found and holds(value, found[name]) for name, value in wanted.items())
     if isinstance(wanted, list):

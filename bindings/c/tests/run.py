@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""The C interface as its users have it: the header compiles, the examples run, and the shared library does every scenario.
+"""Tests the installed C interface: the header compiles, the examples run, and the shared library passes every scenario.
 
-In: this checkout, of which `make install` puts a debug build into a temporary folder. Out: what failed or was skipped, and "N passed, N failed".
+It runs `make install` for a debug build in a temporary directory.
 """
 
 import ctypes as c
@@ -24,7 +24,7 @@ WARNINGS = ("-Wall", "-Wextra", "-pedantic", "-Werror")
 
 
 class Struct(c.Structure):
-    """A struct with a size has it from the start."""
+    """A struct whose `size` field is set on creation."""
 
     def __init__(self, **fields: Any) -> None:
         named = [field[0] for field in self._fields_]
@@ -90,7 +90,7 @@ class Requests(Struct):
 
 
 class Error(Exception):
-    """What a function returned."""
+    """An error that a function returned."""
 
     def __init__(self, kind: str, code: str | None, message: str) -> None:
         super().__init__(message)
@@ -102,7 +102,7 @@ def utf8(text: str | None) -> bytes | None:
 
 
 def data(text: str | None) -> tuple[Any, int]:
-    """Bytes as the interface takes them: where, and how many."""
+    """Bytes as a pointer and a length."""
     return (None, 0) if text is None else (c.cast(c.c_char_p(text.encode()), c.c_void_p), len(text.encode()))
 
 
@@ -134,7 +134,7 @@ class Library:
         raise raised
 
     def all(self, name: str, struct: type[Struct], show: Callable[[Any], Any], *given: Any) -> list[Any]:
-        """What a function gives in numbers."""
+        """The items of a list that a function returns."""
         items, at, free = c.c_void_p(), getattr(self.library, f"ottla_{name}_at"), getattr(self.library, f"ottla_{name}_free")
         self.call(name, *given, c.byref(items))
         at.restype, at.argtypes, shown = c.POINTER(struct), [c.c_void_p, c.c_size_t], []
@@ -158,7 +158,7 @@ class Broker:
         if step := getattr(self, do, None):
             return step(**fields)
         if node := fields.get("node"):
-            # Of what can be done to all nodes, one has a function of its own.
+            # Each operation on all nodes has a separate function for one node.
             do += "" if do in ("isolate", "cut_clients") else "_node"
             return self.library.call(do, self.handle, c.c_int32(node))
         return self.library.call(do, self.handle)
@@ -286,7 +286,7 @@ class Broker:
 
 
 def holds(wanted: Any, found: Any) -> bool:
-    """Of an object only the fields that are named count, of a list every element."""
+    """Compares the listed fields of an object, and every element of a list."""
     if isinstance(wanted, dict):
         return all(name in found and holds(value, found[name]) for name, value in wanted.items())
     if isinstance(wanted, list):
@@ -315,7 +315,7 @@ def scenario(library: Library, told: dict[str, Any]) -> None:
 
 
 def mistakes(library: Library) -> None:
-    """What a caller can get wrong is an error with a sentence, and the place to fill is NULL."""
+    """Invalid arguments return an error with a message, and set the output to NULL."""
     handle = c.c_void_p(1)
     forgotten, latin = Options(), Options(directory=b"caf\xe9")
     forgotten.size = 0
@@ -342,7 +342,7 @@ def mistakes(library: Library) -> None:
 
 
 def many(library: Library) -> None:
-    """Messages that are stored together; what the broker has to say."""
+    """Produces a batch of messages, and reads the broker's log."""
     broker = Broker(library, {"letters": 1}, {"log.cleaner.threads": "3"})
     messages, places = (Message * 3)(*(Message() for _ in range(3))), (Position * 3)()
     for message, value in zip(messages, ("one", "two", None), strict=True):
