@@ -9,7 +9,7 @@
 //! - Valid view: the bytes of a view contain exactly `count` elements. They were decoded
 //!   successfully once, so decoding them again cannot fail.
 
-use super::{Element, Reader};
+use super::{DecodeError, Element, Reader};
 use std::fmt;
 
 /// An array whose elements are either in a vector or still encoded in the message.
@@ -31,14 +31,32 @@ struct View<'a> {
     version: i16,
 }
 
+impl<'a> Reader<'a> {
+    /// Reads an array as a lazily decoded view.
+    pub(crate) fn elements<T: Element<'a>>(
+        &mut self,
+        flexible: bool,
+        version: i16,
+    ) -> Result<Elements<'a, T>, DecodeError> {
+        let at = self.position();
+        let count = self.count::<T>(flexible, true)?;
+        Elements::read(
+            self,
+            count.ok_or(DecodeError::Null { at })?,
+            flexible,
+            version,
+        )
+    }
+}
+
 impl<'a, T: Element<'a>> Elements<'a, T> {
     /// Validates `count` elements and returns a view of them.
-    pub(super) fn read(
+    fn read(
         r: &mut Reader<'a>,
         count: usize,
         flexible: bool,
         version: i16,
-    ) -> Result<Elements<'a, T>, super::DecodeError> {
+    ) -> Result<Elements<'a, T>, DecodeError> {
         let mut reader = r.clone();
         for _ in 0..count {
             T::read(r, flexible, version)?;

@@ -10,12 +10,12 @@
 //! - No recursion: decoding is not recursive; the nesting depth is fixed by the spec.
 //! - Linear time: decoding time is linear in the input size. No byte is read twice, and every loop
 //!   iteration consumes input: at least `LEAST` bytes per element and two per tagged field. Views
-//!   ([`Elements`]) do not nest, so iterating over one reads its bytes just once more.
+//!   ([`super::Elements`]) do not nest, so iterating over one reads its bytes just once more.
 //! - Element limits: an array has at most [`LONGEST_ARRAY`] elements, and a struct has at most
 //!   [`MOST_TAGS`] tagged fields. A request has at most [`MOST_ELEMENTS`] array elements in total,
 //!   including nested ones.
 
-use super::{DecodeError, Element, Elements, LONGEST_STRING, Records};
+use super::{DecodeError, Element, LONGEST_STRING, Records};
 use crate::Uuid;
 use std::borrow::Cow;
 
@@ -279,24 +279,8 @@ impl<'a> Reader<'a> {
         Ok(Some(elements))
     }
 
-    /// Reads an array as a lazily decoded view.
-    pub(crate) fn elements<T: Element<'a>>(
-        &mut self,
-        flexible: bool,
-        version: i16,
-    ) -> Result<Elements<'a, T>, DecodeError> {
-        let at = self.at;
-        let count = self.count::<T>(flexible, true)?;
-        Elements::read(
-            self,
-            count.ok_or(DecodeError::Null { at })?,
-            flexible,
-            version,
-        )
-    }
-
     /// Reads an element count and checks it against the remaining bytes and the limits.
-    fn count<T: Element<'a>>(
+    pub(super) fn count<T: Element<'a>>(
         &mut self,
         flexible: bool,
         null: bool,
