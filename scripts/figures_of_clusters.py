@@ -9,16 +9,16 @@ checkers are those of `jepsen/`. Both systems, librdkafka and the Java client ha
 """
 
 import contextlib
+import functools
 import itertools
-import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Any
 
-from brokers import Broker, Ottla, free_port, start_together, wait_until
+import launcher
+from brokers import Broker, Ottla, wait_until
 from clients import Tools
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
 from measuring import PAGE_CACHE, PARTITIONS, RECORD, Shipped, memory, settled, show, side_by_side, writing
 from wire import Connection
 
@@ -29,7 +29,6 @@ from jepsen.history import OK, History, Recorder
 from jepsen.programs import JavaWriter, KafkaJsWriter
 from jepsen.runner import end
 
-CLUSTER_ID = "b3R0bGEtZmlndXJlcy0tLQ"
 # Processor seconds that three idle nodes take in a second at most: Apache Kafka's a twentieth of a core each, now and then more.
 IDLE = 0.3
 # Each takes it half a minute.
@@ -39,40 +38,12 @@ WIDE = 3000
 SETTINGS = {"default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.replication.factor": "3"}
 
 
-class Member(Shipped):
-    """One of three nodes of Apache Kafka."""
-
-    def format(self, *_: Any) -> None:
-        subprocess.run(self.java("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(self.configured())),
-                       capture_output=True, check=True, cwd=self.directory)
-
-
-class Cluster:
+class Cluster(launcher.Cluster):
     """Three nodes that are measured as one."""
 
-    def __init__(self, kind: type[Broker], directory: Path) -> None:
-        ports = {number: (free_port(), free_port()) for number in (1, 2, 3)}
-        voters = ",".join(f"{number}@127.0.0.1:{controller}" for number, (_, controller) in ports.items())
-        self.nodes: dict[int, Broker] = {}
-        for number, (port, controller) in ports.items():
-            settings = {**SETTINGS, "node.id": str(number), "controller.quorum.voters": voters}
-            if kind is Ottla:
-                settings |= {**PAGE_CACHE, "controller.listener.names": "CONTROLLER",
-                             "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-                             "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}"}
-            node = self.nodes[number] = kind(directory / f"{kind.__name__}-{number}", settings=settings)
-            node.port = port
-            if isinstance(node, Member):
-                node.controller_port = controller
-        start_together(self.nodes.values())
-        self.admin = AdminClient(self.client())
-
-    @property
-    def address(self) -> str:
-        return ",".join(node.address for node in self.nodes.values())
-
-    def client(self, **settings: Any) -> dict[str, Any]:
-        return {"bootstrap.servers": self.address, "log_level": 0, **settings}
+    @functools.cached_property
+    def admin(self) -> AdminClient:
+        return AdminClient(self.servers)
 
     def processor_seconds(self) -> float:
         return sum(node.processor_seconds() for node in self.nodes.values())
@@ -80,12 +51,8 @@ class Cluster:
     def resident(self) -> int:
         return sum(node.resident() for node in self.nodes.values())
 
-    def stop(self) -> None:
-        for node in self.nodes.values():
-            node.kill()
-
     def create(self, topic: str, partitions: int) -> None:
-        self.admin.create_topics([NewTopic(topic, partitions, 3)])[topic].result(60)
+        self.create_topic(topic, partitions, 3)
         wait_until(lambda: self.is_whole(topic), f"the copies of {topic}", seconds=60)
 
     def leader(self, topic: str) -> int:
@@ -143,7 +110,7 @@ def failing_over(name: str, cluster: Cluster, directory: Path, kills: int) -> No
     """Kills so many leaders under three kinds of producers, and reads everything in the end."""
     cluster.create(LETTERS, LETTERS_PARTITIONS)
     recorder = Recorder(directory / f"{name}.jsonl")
-    run = Shared(time.monotonic, recorder, cluster.client(), rate=400)
+    run = Shared(time.monotonic, recorder, cluster.servers, rate=400)
     producers = {"librdkafka": Writer("writer", run), "the Java client": JavaWriter(run, directory), "kafkajs": KafkaJsWriter(run, directory)}
     for producer in producers.values():
         producer.start()
@@ -165,13 +132,14 @@ def failing_over(name: str, cluster: Cluster, directory: Path, kills: int) -> No
 
 
 def measure(directory: Path, tools: Tools, rounds: int, gigabytes: float, kills: int, beside_kafka: bool) -> None:
-    kinds: dict[str, type[Broker]] = {"ottla": Ottla} | ({"Apache Kafka": Member} if beside_kafka else {})
+    kinds: dict[str, type[Broker]] = {"ottla": Ottla} | ({"Apache Kafka": Shipped} if beside_kafka else {})
     numbers, records = itertools.count(), int(gigabytes * 1e9 / RECORD)
     with contextlib.ExitStack() as running:
         clusters = {}
         for name, kind in kinds.items():
-            clusters[name] = cluster = Cluster(kind, directory)
-            running.callback(cluster.stop)
+            clusters[name] = cluster = Cluster.static(directory / kind.__name__, kind=kind, settings=SETTINGS | (PAGE_CACHE if kind is Ottla else {}))
+            running.callback(cluster.kill)
+            cluster.start()
             for _ in range(1 if kind is Ottla else 4):
                 copying(cluster, tools, records, numbers)
         side_by_side("1 GB in, three copies", "CPU-s/GB", 2.5, 7.5, clusters, rounds, lambda cluster: copying(cluster, tools, records, numbers))

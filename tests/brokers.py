@@ -57,6 +57,11 @@ def free_port():
         return s.getsockname()[1]
 
 
+def random_id():
+    """A cluster or directory id. It has no "-", which Kafka's tools would take for an option."""
+    return base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=").replace("-", "A")
+
+
 class Broker:
     """One node. `address` is "host:port"; start and stop may be repeated on the same directory and port."""
 
@@ -72,7 +77,7 @@ class Broker:
         self.environment = dict(environment or {})
         self.wrapper = list(wrapper)
         self.process = None
-        self.port = 0
+        self.host, self.port, self.controller_port = "127.0.0.1", 0, 0
         self.starts = 0
 
     # What the two kinds of broker differ in
@@ -89,7 +94,7 @@ class Broker:
 
     @property
     def address(self):
-        return f"127.0.0.1:{self.port}"
+        return f"{self.host}:{self.port}"
 
     @property
     def pid(self):
@@ -172,8 +177,10 @@ def clean_environment():
 class Ottla(Broker):
     """Our server, by its command line. Settings become `--override KEY=VALUE`."""
 
+    binary = BINARY
+
     def command(self):
-        command = [str(BINARY), "serve"]
+        command = [str(self.binary), "serve"]
         if "listeners" not in self.settings:
             command += ["--listen", f"127.0.0.1:{self.port}"]
         if "log.dirs" not in self.settings:
@@ -226,7 +233,7 @@ class Apache(Broker):
 
     def __init__(self, directory, cluster_id=None, **options):
         super().__init__(directory, **options)
-        self.cluster_id, self.controller_port = cluster_id, 0
+        self.cluster_id = cluster_id
 
     def java(self, main, *arguments):
         return jvm.java(main, *arguments, flags=self.flags, jars=self.jars)
@@ -237,13 +244,15 @@ class Apache(Broker):
 
     def configured(self):
         """The file of its settings."""
-        self.port, self.controller_port = self.port or free_port(), self.controller_port or free_port()
+        self.port = self.port or free_port()
+        if "controller" in self.roles:
+            self.controller_port = self.controller_port or free_port()
         properties = self.directory / "server.properties"
-        listeners = {"broker": f"PLAINTEXT://127.0.0.1:{self.port}", "controller": f"CONTROLLER://127.0.0.1:{self.controller_port}"}
+        listeners = {"broker": f"PLAINTEXT://{self.address}", "controller": f"CONTROLLER://{self.host}:{self.controller_port}"}
         listeners = ",".join(listeners[role] for role in self.roles)
         values = {**self.VOTER_SETTINGS, "listeners": listeners, "advertised.listeners": listeners, "log.dirs": str(self.data), **self.settings}
         if "controller.quorum.voters" not in values:
-            values.setdefault("controller.quorum.bootstrap.servers", f"127.0.0.1:{self.controller_port}")
+            values.setdefault("controller.quorum.bootstrap.servers", f"{self.host}:{self.controller_port}")
         if self.roles == ["controller"]:
             del values["inter.broker.listener.name"]
         properties.write_text("".join(f"{k}={v}\n" for k, v in values.items()))
@@ -252,7 +261,7 @@ class Apache(Broker):
     def format(self, *more):
         """Makes its directory, as an operator does before the first start. Who belongs to no cluster yet founds one."""
         alone = [] if self.cluster_id or "controller.quorum.voters" in self.settings else ["--standalone"]
-        name = self.cluster_id or base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=").replace("-", "A")
+        name = self.cluster_id or random_id()
         done = subprocess.run(
             self.java("kafka.tools.StorageTool", "format", "-t", name, "-c", str(self.configured()), *alone, *more),
             capture_output=True, text=True, cwd=self.directory)
@@ -267,21 +276,13 @@ class Apache(Broker):
         from wire import Connection, Refused
         try:
             if "broker" not in self.roles:
-                with Connection(f"127.0.0.1:{self.controller_port}", seconds=2) as c:
+                with Connection(f"{self.host}:{self.controller_port}", seconds=2) as c:
                     return bool(c.ask("ApiVersions", 3).api_keys)
             # The port opens before the broker is unfenced; a metadata answer that names a broker is the sign.
             with Connection(self.address, seconds=2) as c:
                 return bool(c.ask("Metadata", 12, topics=[]).brokers)
         except (OSError, Refused):
             return False
-
-
-def start_together(nodes):
-    """Starts brokers that serve only when others are there, too."""
-    for node in nodes:
-        node.launch()
-    for node in nodes:
-        node.await_ready()
 
 
 def broker_in(directory, **options):

@@ -7,47 +7,19 @@ from pathlib import Path
 from typing import Any
 
 import confluent_kafka
+import launcher
 import pytest
-from brokers import Ottla, free_port, start_together, wait_until
+from brokers import wait_until
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
-from wire import Connection
 
 PARTITIONS = 3
-# Kinds of coordinators, as FindCoordinator has them.
-GROUP, TRANSACTION = 0, 1
 
 
-class Cluster:
-    """Three nodes that know one another by `controller.quorum.voters`."""
-
-    def __init__(self, directory: Path) -> None:
-        controllers = {node: free_port() for node in (1, 2, 3)}
-        voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in controllers.items())
-        self.nodes: dict[int, Ottla] = {}
-        for node, port in controllers.items():
-            clients = free_port()
-            broker = Ottla(directory / f"node-{node}", settings={
-                "node.id": str(node), "controller.quorum.voters": voters, "controller.listener.names": "CONTROLLER",
-                "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-                "listeners": f"PLAINTEXT://127.0.0.1:{clients},CONTROLLER://127.0.0.1:{port}"})
-            broker.port, self.nodes[node] = clients, broker
-
-    @property
-    def servers(self) -> dict[str, Any]:
-        return {"bootstrap.servers": ",".join(broker.address for broker in self.nodes.values()), "log_level": 0}
-
-    def start(self, *nodes: int) -> None:
-        start_together([self.nodes[node] for node in nodes])
+class Cluster(launcher.Cluster):
+    """A cluster with the queries that these tests share."""
 
     def topic(self, name: str, **configs: str) -> None:
-        admin = AdminClient(self.servers)
-        admin.create_topics([NewTopic(name, PARTITIONS, 3, config=configs)])[name].result(30)
-
-    def partitions(self, name: str) -> dict[int, tuple[int, set[int]]]:
-        """Leader and in-sync replicas of each partition."""
-        topic = AdminClient(self.servers).list_topics(name, timeout=30).topics[name]
-        return {index: (partition.leader, set(partition.isrs)) for index, partition in topic.partitions.items()}
+        self.create_topic(name, PARTITIONS, 3, configs)
 
     def whole(self, name: str) -> bool:
         return all(isr == {1, 2, 3} for _, isr in self.partitions(name).values())
@@ -55,10 +27,8 @@ class Cluster:
     def coordinated_by(self, node: int, kind: int) -> str:
         """The name of a group, or of a transactional producer, whose coordinator is that node."""
         def found() -> str | None:
-            with Connection(next(iter(self.nodes.values())).address) as raw:
-                names = [f"name-{number}" for number in range(20)]
-                told = raw.ask("FindCoordinator", 4, key_type=kind, coordinator_keys=names).coordinators
-                return next((each.key for each in told if each.node_id == node), None)
+            coordinators = self.coordinators(kind, (f"name-{number}" for number in range(20)))
+            return next((key for key, coordinator in coordinators.items() if coordinator == node), None)
         return str(wait_until(found, f"a coordinator on node {node}"))
 
     def committed(self, name: str) -> list[int]:
@@ -118,20 +88,14 @@ class Writer:
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    yield from serving(Cluster(tmp_path))
+    yield from serving(Cluster.static(tmp_path))
 
 
 def serving(made: Cluster) -> Iterator[Cluster]:
     """For as long as a test takes: afterwards every node that still runs ends well."""
     made.start(1, 2, 3)
     yield made
-    running = [broker for broker in made.nodes.values() if broker.alive()]
-    for broker in running:
-        broker.process.terminate()
-    for broker in running:
-        assert broker.stop() == broker.CLEAN_EXIT, broker.log()
-    for broker in made.nodes.values():
-        assert "panicked" not in broker.log(10_000), broker.log()
+    made.stop()
 
 
 def hold(cluster: Cluster, writer: Writer) -> None:

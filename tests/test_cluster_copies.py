@@ -16,7 +16,7 @@ from test_cluster import PARTITIONS, Cluster, Writer, hold, serving
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path)
+    made = Cluster.static(tmp_path)
     for node, broker in made.nodes.items():
         broker.settings |= {
             "broker.rack": f"rack-{node}", "min.insync.replicas": "2",

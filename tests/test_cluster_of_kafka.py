@@ -11,10 +11,10 @@ from typing import Any
 
 import confluent_kafka
 import pytest
-from brokers import Apache, Broker, Ottla, free_port, wait_until
+from brokers import Apache, Ottla, free_port, wait_until
 from clients import Tools
-from confluent_kafka.admin import AdminClient, NewTopic
-from test_cluster import GROUP, PARTITIONS, TRANSACTION, Cluster, Writer, hold
+from launcher import GROUP, TRANSACTION
+from test_cluster import PARTITIONS, Cluster, Writer, hold
 
 KAFKAS, OURS = 1, 2
 
@@ -26,22 +26,13 @@ class Guest(Cluster):
         # Who is missing is missed soon.
         beats = {"broker.heartbeat.interval.ms": "300", "broker.session.timeout.ms": "2000"}
         acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
-        self.kafka = Apache(directory / "kafka", settings={**beats, **acls})
-        self.kafka.configured()
-        port = free_port()
-        listener = f"PLAINTEXT://127.0.0.1:{port}"
-        self.ours = Ottla(directory / "ours", settings={
-            **beats, "process.roles": "broker", "node.id": str(OURS), "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": f"{KAFKAS}@127.0.0.1:{self.kafka.controller_port}",
-            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-            "listeners": listener, "advertised.listeners": listener})
-        self.ours.port = port
-        self.nodes: dict[int, Broker] = {KAFKAS: self.kafka, OURS: self.ours}  # type: ignore[assignment]
+        super().__init__(directory)
+        self.kafka = self.add(KAFKAS, settings={**beats, **acls}, kind=Apache)
+        self.ours = self.add(OURS, "broker", {**beats, "controller.quorum.voters": self.static_voters})
 
     def topic(self, name: str, **configs: str) -> None:
         """With a copy on each node."""
-        admin = AdminClient(self.servers)
-        admin.create_topics([NewTopic(name, PARTITIONS, 2, config=configs)])[name].result(30)
+        self.create_topic(name, PARTITIONS, 2, configs)
 
     def whole(self, name: str) -> bool:
         return all(isr == {KAFKAS, OURS} for _, isr in self.partitions(name).values())
@@ -55,11 +46,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guest]:
     made = Guest(tmp_path_factory.mktemp("cluster"))
     made.start(KAFKAS, OURS)
     yield made
-    # Ours first: it hands over by way of the controller.
-    for broker in (made.ours, made.kafka):
-        if broker.alive():
-            assert broker.stop() == broker.CLEAN_EXIT, broker.log()
-    assert "panicked" not in made.ours.log(10_000), made.ours.log()
+    made.stop()
 
 
 def test_each_copies_what_the_other_leads(cluster: Guest) -> None:

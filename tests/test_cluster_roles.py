@@ -9,9 +9,10 @@ from typing import Any
 
 import confluent_kafka
 import pytest
-from brokers import Ottla, free_port, start_together, wait_until
+from brokers import Ottla, wait_until
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from launcher import Cluster
 
 # What Apache Kafka 4.3 ships in config/, by the roles. The rest of each file is the same.
 SAMPLES = {
@@ -53,54 +54,29 @@ log.retention.hours=168
 """
 
 
-class Nodes:
-    """Nodes of one cluster; each is known by its number."""
+class Nodes(Cluster):
+    """A cluster whose nodes start from Kafka's sample files."""
 
-    def __init__(self, directory: Path) -> None:
-        self.directory, self.nodes = directory, dict[int, Ottla]()
-        self.controllers, self.voting = dict[int, int](), list[Ottla]()
-
-    def add(self, node: int, roles: str, **settings: str) -> Ottla:
-        """One more, not yet started. Its controller, if it has one, gets a port of its own; who came first is whom it asks."""
-        home = self.directory / f"node-{node}"
-        home.mkdir()
-        (home / "kafkas.properties").write_text(SAMPLES[roles] + COMMON)
-        clients, listeners = free_port(), []
-        if "broker" in roles:
-            listeners.append(f"PLAINTEXT://127.0.0.1:{clients}")
-        if "controller" in roles:
-            self.controllers[node] = free_port()
-            listeners.append(f"CONTROLLER://127.0.0.1:{self.controllers[node]}")
-        first = next(iter(self.controllers.values()))
-        broker = Ottla(home, arguments=["--config", str(home / "kafkas.properties")], settings={
-            "node.id": str(node), "listeners": ",".join(listeners), "advertised.listeners": ",".join(listeners),
-            "controller.quorum.bootstrap.servers": f"127.0.0.1:{first}", **{key.replace("_", "."): value for key, value in settings.items()}})
-        broker.port, self.nodes[node] = clients, broker
-        if "controller" in roles:
-            self.voting.append(broker)
+    def add_sample(self, node: int, roles: str, **settings: str) -> Ottla:
+        """Adds a node that bootstraps from the first controller, without starting it."""
+        broker: Ottla = self.add(node, roles)
+        sample = broker.directory / "kafkas.properties"
+        sample.write_text(SAMPLES[roles] + COMMON)
+        broker.arguments += ["--config", str(sample)]
+        # The sample file sets these.
+        del broker.settings["process.roles"], broker.settings["controller.listener.names"]
+        broker.settings |= {
+            "advertised.listeners": broker.settings["listeners"],
+            "controller.quorum.bootstrap.servers": next(iter(self.controllers.values())),
+            **{key.replace("_", "."): value for key, value in settings.items()}}
         return broker
-
-    def start(self, *nodes: int) -> None:
-        start_together([self.nodes[node] for node in nodes])
-
-    def servers(self, *nodes: int) -> dict[str, Any]:
-        return {"bootstrap.servers": ",".join(self.nodes[node].address for node in nodes), "log_level": 0}
 
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[Nodes]:
     made = Nodes(tmp_path)
     yield made
-    running = [broker for broker in made.nodes.values() if broker.process and broker.alive()]
-    votes = [broker for broker in running if broker in made.voting]
-    # Brokers first: they hand over to others by way of their controllers. Those end together: the last one would wait for the others.
-    for some in ([broker for broker in running if broker not in votes], votes):
-        for broker in some:
-            broker.process.terminate()
-        for broker in some:
-            assert broker.stop() == broker.CLEAN_EXIT, broker.log()
-    for broker in made.nodes.values():
-        assert "panicked" not in broker.log(10_000), broker.log()
+    made.stop()
 
 
 def write(servers: dict[str, Any], topic: str, values: range) -> None:
@@ -131,10 +107,10 @@ def create(servers: dict[str, Any], topic: str, copies: int) -> None:
 
 
 def test_a_controller_and_a_broker_are_a_cluster(nodes: Nodes) -> None:
-    nodes.add(1, "controller")
-    nodes.add(2, "broker")
+    nodes.add_sample(1, "controller")
+    nodes.add_sample(2, "broker")
     nodes.start(2, 1)
-    servers = nodes.servers(2)
+    servers = nodes.servers_of(2)
     create(servers, "letters", 1)
     write(servers, "letters", range(100))
     nodes.nodes[1].kill()
@@ -149,31 +125,30 @@ def test_a_controller_and_a_broker_are_a_cluster(nodes: Nodes) -> None:
 
 
 def test_a_broker_joins_what_was_a_lone_node(nodes: Nodes) -> None:
-    nodes.add(1, "broker,controller")
+    nodes.add_sample(1, "broker,controller")
     nodes.start(1)
-    write(nodes.servers(1), "letters", range(100))
-    nodes.add(2, "broker")
+    write(nodes.servers_of(1), "letters", range(100))
+    nodes.add_sample(2, "broker")
     nodes.start(2)
-    create(nodes.servers(2), "copied", 2)
-    write(nodes.servers(2), "copied", range(100))
-    wait_until(lambda: set(AdminClient(nodes.servers(1)).list_topics("copied", timeout=30).topics["copied"].partitions[0].isrs) == {1, 2},
+    create(nodes.servers_of(2), "copied", 2)
+    write(nodes.servers_of(2), "copied", range(100))
+    wait_until(lambda: set(AdminClient(nodes.servers_of(1)).list_topics("copied", timeout=30).topics["copied"].partitions[0].isrs) == {1, 2},
                "both copies", seconds=60)
     nodes.nodes[2].kill()
-    assert read(nodes.servers(1), "copied", 100) == list(range(100))
+    assert read(nodes.servers_of(1), "copied", 100) == list(range(100))
     nodes.start(2)
-    assert read(nodes.servers(2), "letters", 100) == list(range(100))
+    assert read(nodes.servers_of(2), "letters", 100) == list(range(100))
 
 
 def test_three_controllers_elect_and_replace_one_another(nodes: Nodes) -> None:
-    ports = {node: free_port() for node in (1, 2, 3)}
-    voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in ports.items())
-    for node, port in ports.items():
-        nodes.add(node, "controller", controller_quorum_voters=voters, listeners=f"CONTROLLER://127.0.0.1:{port}", advertised_listeners="")
+    for node in (1, 2, 3):
+        nodes.add_sample(node, "controller", advertised_listeners="")
     for node in (4, 5):
-        nodes.add(node, "broker", controller_quorum_voters=voters)
+        nodes.add_sample(node, "broker")
+    nodes.configure({"controller.quorum.voters": nodes.static_voters})
     nodes.start(1, 2, 3, 4, 5)
-    servers = nodes.servers(4, 5)
-    for node in ports:
+    servers = nodes.servers_of(4, 5)
+    for node in nodes.controllers:
         nodes.nodes[node].kill()
         create(servers, f"without-{node}", 2)
         nodes.start(node)
@@ -193,11 +168,11 @@ def test_monitoring_with_a_dedicated_controller(nodes: Nodes) -> None:
     # These timeouts make a node give up on the quorum after two seconds.
     timeouts = {"controller_quorum_fetch_timeout_ms": "800", "controller_quorum_election_timeout_ms": "100"}
     controller, coordinator, leader = (
-        nodes.add(node, roles, **timeouts) for node, roles in ((1, "controller"), (2, "broker"), (3, "broker")))
+        nodes.add_sample(node, roles, **timeouts) for node, roles in ((1, "controller"), (2, "broker"), (3, "broker")))
     for node in (controller, coordinator, leader):
         node.arguments += ["--metrics", "127.0.0.1:0"]
     nodes.start(1, 2)
-    servers = nodes.servers(2)
+    servers = nodes.servers_of(2)
     consumer = confluent_kafka.Consumer({**servers, "group.id": "readers"})
     consumer.committed([TopicPartition("letters", 0)], 30)  # creates __consumer_offsets on broker 2
     nodes.start(3)
@@ -223,23 +198,23 @@ def test_monitoring_with_a_dedicated_controller(nodes: Nodes) -> None:
 
 
 def test_only_voter_stops_when_its_bootstrap_servers_are_another_cluster(nodes: Nodes) -> None:
-    first, second = nodes.add(1, "broker,controller"), nodes.add(2, "broker,controller")
-    second.settings["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{nodes.controllers[2]}"
+    first, second = nodes.add_sample(1, "broker,controller"), nodes.add_sample(2, "broker,controller")
+    second.settings["controller.quorum.bootstrap.servers"] = nodes.controllers[2]
     first.environment["CLUSTER_ID"], second.settings["cluster.id"] = "first", "second"
     nodes.start(1, 2)
     assert second.stop() == Ottla.CLEAN_EXIT, second.log()
-    second.settings["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{nodes.controllers[1]}"
+    second.settings["controller.quorum.bootstrap.servers"] = nodes.controllers[1]
     second.launch()
     assert second.process.wait(30) != Ottla.CLEAN_EXIT
     assert "only voter of cluster second" in second.log() and "controllers of cluster first" in second.log()
 
 
 def test_node_of_another_cluster_is_named_without_advice_to_discard_data(nodes: Nodes) -> None:
-    controller, broker = nodes.add(1, "controller"), nodes.add(2, "broker")
+    controller, broker = nodes.add_sample(1, "controller"), nodes.add_sample(2, "broker")
     nodes.start(1, 2)
     assert controller.stop() == Ottla.CLEAN_EXIT, controller.log()
     shutil.rmtree(controller.data)
     nodes.start(1)
-    wait_until(lambda: f"127.0.0.1:{nodes.controllers[1]} belongs to another cluster" in broker.log(), "the broker to name the controller")
+    wait_until(lambda: f"{nodes.controllers[1]} belongs to another cluster" in broker.log(), "the broker to name the controller")
     assert "empty directory" not in broker.log()
     broker.kill()

@@ -50,23 +50,18 @@ def quorum(tools: Tools, nodes: Nodes) -> Iterator[Quorum]:  # noqa: F811
     yield Quorum(tools, nodes)
 
 
-def servers_of(nodes: Nodes, *numbers: int) -> str:  # noqa: F811
-    return ",".join(f"127.0.0.1:{nodes.controllers[node]}" for node in numbers)
-
-
 def name_all(nodes: Nodes) -> None:  # noqa: F811
-    for node in nodes.nodes.values():
-        node.settings["controller.quorum.bootstrap.servers"] = servers_of(nodes, *nodes.controllers)
+    nodes.configure({"controller.quorum.bootstrap.servers": ",".join(nodes.controllers.values())})
 
 
 def test_nodes_that_name_one_another_become_a_cluster_and_replace_a_disk(quorum: Quorum) -> None:
     nodes = quorum.nodes  # noqa: F811
     for node in THREE:
-        nodes.add(node, "broker,controller")
+        nodes.add_sample(node, "broker,controller")
     name_all(nodes)
     nodes.start(*THREE)
     before = quorum.await_voters(2, *THREE)
-    servers = nodes.servers(*THREE)
+    servers = nodes.servers_of(*THREE)
     create(servers, "letters", 3)
     write(servers, "letters", range(100))
     # The first node founded the cluster; without its disk it must not found another one.
@@ -86,9 +81,9 @@ def test_nodes_that_name_one_another_become_a_cluster_and_replace_a_disk(quorum:
 def test_administrators_add_and_remove_controllers(quorum: Quorum, tmp_path: Path) -> None:
     nodes = quorum.nodes  # noqa: F811
     by_hand = {"controller_quorum_auto_join_enable": "false"}
-    nodes.add(1, "broker,controller")
+    nodes.add_sample(1, "broker,controller")
     nodes.start(1)
-    nodes.add(2, "controller", **by_hand)
+    nodes.add_sample(2, "controller", **by_hand)
     nodes.start(2)
     assert set(quorum.voters(1)) == {1}
     table = quorum.ask(1, "describe", "--replication")
@@ -103,7 +98,7 @@ def test_administrators_add_and_remove_controllers(quorum: Quorum, tmp_path: Pat
     assert "KRaft controller 2 with" in quorum.ask(1, *remove)
     assert set(quorum.voters(1)) == {1}
     nodes.nodes[2].kill()
-    create(nodes.servers(1), "alone-again", 1)
+    create(nodes.servers_of(1), "alone-again", 1)
     nodes.start(2)
 
 
@@ -136,14 +131,14 @@ def test_a_released_single_node_grows_to_three(own: Callable[..., Any], quorum: 
     alone = unpacked(own, release, "clean").start()
     assert alone.stop() == Ottla.CLEAN_EXIT, alone.log()
     nodes, ageless = quorum.nodes, {key.replace(".", "_"): value for key, value in AGELESS.items()}  # noqa: F811
-    nodes.add(1, "broker,controller", **ageless).data = alone.data
+    nodes.add_sample(1, "broker,controller", **ageless).data = alone.data
     nodes.start(1)
-    admin = AdminClient(nodes.servers(1))
+    admin = AdminClient(nodes.servers_of(1))
     admin.create_topics([NewTopic("letters", PARTITIONS)])["letters"].result(30)
-    at: Any = SimpleNamespace(servers=nodes.servers(1))
+    at: Any = SimpleNamespace(servers=nodes.servers_of(1))
     letters, reading = Producing(Writer(at, "letters")), Reading(at.servers, "letters")
     for node in (2, 3):
-        nodes.add(node, "broker,controller", **ageless)
+        nodes.add_sample(node, "broker,controller", **ageless)
     nodes.start(2, 3)
     quorum.await_voters(3, *THREE)
 

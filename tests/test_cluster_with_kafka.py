@@ -22,19 +22,14 @@ REPLICAS = [[KAFKAS, 1, 2], [1, KAFKAS, 3], [2, 3, KAFKAS]]
 class Mixed(Cluster):
     """Three nodes of ours, and one of Apache Kafka's that only has partitions."""
 
-    def __init__(self, directory: Path) -> None:
-        super().__init__(directory)
-        for broker in self.nodes.values():
-            broker.settings["metadata.log.max.record.bytes.between.snapshots"] = "1"
+    def start_with_kafka(self) -> None:
+        self.configure({"metadata.log.max.record.bytes.between.snapshots": "1"})
         self.start(*OURS)
         with Connection(self.nodes[1].address) as raw:
             name = raw.ask("Metadata", 12, topics=[]).cluster_id
-        voters = self.nodes[1].settings["controller.quorum.voters"]
-        self.kafka = Apache(directory / "kafka", cluster_id=name, settings={
-            "process.roles": "broker", "node.id": str(KAFKAS), "controller.quorum.voters": voters})
         wait_until(lambda: any(self.snapshots(broker) for broker in self.nodes.values()), "a snapshot of the metadata")
+        self.kafka = self.add(KAFKAS, "broker", {"controller.quorum.voters": self.static_voters}, kind=Apache, cluster_id=name)
         self.kafka.start()
-        self.nodes: dict[int, Broker] = {**self.nodes, KAFKAS: self.kafka}  # type: ignore[assignment]
 
     @staticmethod
     def snapshots(broker: Broker) -> list[Path]:
@@ -53,7 +48,8 @@ class Mixed(Cluster):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mixed]:
-    made = Mixed(tmp_path_factory.mktemp("cluster"))
+    made = Mixed.static(tmp_path_factory.mktemp("cluster"))
+    made.start_with_kafka()
     yield made
     ours = [made.nodes[node] for node in OURS]
     # Whoever has no controller ends first: it hands over by way of one. Controllers end together: the last one would wait for the others.
@@ -108,6 +104,7 @@ def test_it_becomes_a_controller_and_leads_ours(cluster: Mixed, tools: Tools) ->
     assert cluster.kafka.stop() == cluster.kafka.CLEAN_EXIT
     assert KAFKAS not in cluster.leaders("parcels"), "it has handed over before it ended"
     voters = cluster.kafka.settings.pop("controller.quorum.voters")
+    del cluster.kafka.settings["listeners"]
     cluster.kafka.settings.update({
         "process.roles": "broker,controller", "controller.quorum.bootstrap.servers": re.sub(r"\d@", "", voters),
         "controller.quorum.auto.join.enable": "true"})

@@ -10,11 +10,11 @@ from typing import Any
 
 import confluent_kafka
 import pytest
-from brokers import Apache, Broker, Ottla, free_port, wait_until
+from brokers import Apache, Broker, Ottla, wait_until
 from clients import Tools
-from confluent_kafka.admin import AdminClient, NewTopic
 from jvm import OLDEST_JARS
-from test_cluster import PARTITIONS, TRANSACTION, Cluster
+from launcher import TRANSACTION
+from test_cluster import PARTITIONS, Cluster
 from test_cluster_of_kafka import move
 from wire import Connection
 
@@ -25,33 +25,28 @@ INVALID_REQUEST = 42
 class Migration(Cluster):
     """Nodes of both kinds, each a broker and a controller. `own` is the fixture that creates and stops them."""
 
-    def __init__(self, own: Callable[..., Any], replicas: int) -> None:
+    def __init__(self, directory: Path, own: Callable[..., Any], replicas: int) -> None:
+        super().__init__(directory)
         self.own, self.replicas = own, replicas
-        self.nodes: dict[int, Broker] = {}  # type: ignore[assignment]
         self.common = {
-            "controller.listener.names": "CONTROLLER", "broker.heartbeat.interval.ms": "500",
+            "broker.heartbeat.interval.ms": "500",
             "offsets.topic.num.partitions": "3", "offsets.topic.replication.factor": str(replicas),
             "transaction.state.log.num.partitions": "3", "transaction.state.log.replication.factor": str(replicas),
             "transaction.state.log.min.isr": "1", "group.initial.rebalance.delay.ms": "0"}
 
+    def owned(self, kind: type[Broker]) -> Callable[..., Any]:
+        return lambda directory, **options: self.own(name=f"{kind.__name__}-{directory.name}", kind=kind, **options)
+
     def add_kafka(self, node: int) -> Apache:
-        kafka: Apache = self.own(name=f"kafka-{node}", kind=Apache, settings={**self.common, "node.id": str(node)})
+        kafka: Apache = self.add(node, settings=self.common, kind=self.owned(Apache))
         kafka.jars = OLDEST_JARS
-        kafka.configured()
-        self.nodes[node] = kafka
         return kafka
 
     def add_ottla(self, node: int, quorum: dict[str, str], ports: tuple[int, int] | None = None) -> Ottla:
-        port, controller_port = ports or (free_port(), free_port())
-        ottla: Ottla = self.own(name=f"ottla-{node}", kind=Ottla, settings={
-            **self.common, **quorum, "node.id": str(node),
-            "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}"})
-        ottla.port, self.nodes[node] = port, ottla
-        return ottla
+        return self.add(node, settings={**self.common, **quorum}, kind=self.owned(Ottla), ports=ports)
 
     def topic(self, name: str, **configs: str) -> None:
-        admin = AdminClient(self.servers)
-        admin.create_topics([NewTopic(name, PARTITIONS, self.replicas, config=configs)])[name].result(30)
+        self.create_topic(name, PARTITIONS, self.replicas, configs)
 
     def voters(self, tools: Tools, through: int) -> dict[int, str]:
         """The directory id of each voter."""
@@ -61,7 +56,7 @@ class Migration(Cluster):
 
 @pytest.mark.ottla_only
 def test_node_joins_the_oldest_supported_kafka(own: Callable[..., Any], tools: Tools, tmp_path: Path) -> None:
-    cluster = Migration(own, replicas=1)
+    cluster = Migration(tmp_path, own, replicas=1)
     kafka = cluster.add_kafka(1).start()
     cluster.topic("on-kafka")
     ottla = cluster.add_ottla(2, {"controller.quorum.bootstrap.servers": f"127.0.0.1:{kafka.controller_port}"}).start()

@@ -1,15 +1,13 @@
 """Both procedures of docs/migration.md, from three nodes of the oldest supported Apache Kafka, with clients that keep running."""
 
-import base64
 import json
-import uuid
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import confluent_kafka
 import pytest
-from brokers import Apache, wait_until
+from brokers import Apache, random_id, wait_until
 from clients import Tools
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -21,19 +19,15 @@ pytestmark = pytest.mark.ottla_only
 OLD, NEW = (1, 2, 3), (11, 12, 13)
 
 
-def random_id() -> str:
-    return base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=").replace("-", "A")
-
-
-def old_cluster(own: Callable[..., Any], static: bool) -> tuple[Migration, dict[int, Apache], dict[str, str]]:
+def old_cluster(directory: Path, own: Callable[..., Any], static: bool) -> tuple[Migration, dict[int, Apache], dict[str, str]]:
     """Three running Kafka nodes, and the setting that names their controllers."""
-    cluster, cluster_id = Migration(own, replicas=3), random_id()
+    cluster, cluster_id = Migration(directory, own, replicas=3), random_id()
     nodes = {node: cluster.add_kafka(node) for node in OLD}
-    voters = [f"{node}@127.0.0.1:{kafka.controller_port}" for node, kafka in nodes.items()]
+    voters = cluster.static_voters.split(",")
     if static:
-        quorum, options = {"controller.quorum.voters": ",".join(voters)}, []
+        quorum, options = {"controller.quorum.voters": cluster.static_voters}, []
     else:
-        quorum = {"controller.quorum.bootstrap.servers": ",".join(voter.split("@")[1] for voter in voters)}
+        quorum = {"controller.quorum.bootstrap.servers": ",".join(cluster.controllers.values())}
         options = ["--initial-controllers", ",".join(f"{voter}:{random_id()}" for voter in voters)]
     for kafka in nodes.values():
         kafka.cluster_id = cluster_id
@@ -82,15 +76,8 @@ def await_replicas(cluster: Migration, nodes: tuple[int, ...]) -> None:
                f"every partition to be in sync on {nodes}", seconds=120, pause=0.2)
 
 
-def stop_together(cluster: Migration) -> None:
-    for node in cluster.nodes.values():
-        node.process.terminate()
-    for node in cluster.nodes.values():
-        assert node.stop() == node.CLEAN_EXIT, node.log()
-
-
 def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any], tools: Tools, tmp_path: Path) -> None:
-    cluster, old, quorum = old_cluster(own, static=False)
+    cluster, old, quorum = old_cluster(tmp_path, own, static=False)
     clients = Clients(cluster)
     for node in NEW:
         cluster.add_ottla(node, quorum)
@@ -119,11 +106,11 @@ def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any]
                "the old controllers to stop counting", pause=0.5)
     clients.work()
     clients.verify()
-    stop_together(cluster)
+    cluster.stop()
 
 
-def test_nodes_of_a_cluster_with_static_voters_are_replaced_in_place(own: Callable[..., Any]) -> None:
-    cluster, old, quorum = old_cluster(own, static=True)
+def test_nodes_of_a_cluster_with_static_voters_are_replaced_in_place(own: Callable[..., Any], tmp_path: Path) -> None:
+    cluster, old, quorum = old_cluster(tmp_path, own, static=True)
     clients = Clients(cluster)
     for node, kafka in old.items():
         assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()
@@ -134,11 +121,11 @@ def test_nodes_of_a_cluster_with_static_voters_are_replaced_in_place(own: Callab
         await_replicas(cluster, OLD)
         clients.work()
     clients.verify()
-    stop_together(cluster)
+    cluster.stop()
 
 
-def test_voter_with_the_longer_log_wins_the_vote_of_a_kafka_without_pre_vote(own: Callable[..., Any]) -> None:
-    cluster, old, quorum = old_cluster(own, static=True)
+def test_voter_with_the_longer_log_wins_the_vote_of_a_kafka_without_pre_vote(own: Callable[..., Any], tmp_path: Path) -> None:
+    cluster, old, quorum = old_cluster(tmp_path, own, static=True)
     for node in (1, 2):
         kafka = old[node]
         assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()

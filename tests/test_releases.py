@@ -86,7 +86,7 @@ def test_cluster_of_the_first_release_keeps_its_id_and_replaces_a_disk(tmp_path:
     expected = (stored / "expected.txt").read_text().splitlines()
     with tarfile.open(stored / "nodes.tar.gz") as archive:
         archive.extractall(tmp_path / "stored", filter="tar")
-    cluster = Cluster(tmp_path)
+    cluster = Cluster.static(tmp_path)
     for number, node in cluster.nodes.items():
         node.data = tmp_path / "stored" / f"node-{number}"
         node.settings |= {**AGELESS, **SOON, "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
