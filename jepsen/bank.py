@@ -7,13 +7,11 @@ import random
 import time
 from dataclasses import dataclass
 
-from confluent_kafka import KafkaError, KafkaException, Message, Producer
+from confluent_kafka import KafkaError, KafkaException, Message
 
-from .clients import BANK, PARTITIONS, PATIENCE_SECONDS, Client, Shared
-from .history import ABORTED, COMMITTED, OK, UNKNOWN, Transaction, Write
-
-# A call that is not answered for so long is made again.
-CALL_SECONDS = 5
+from .clients import BANK, PARTITIONS, PATIENCE_SECONDS, Shared
+from .history import COMMITTED, OK, UNKNOWN, Transaction, Write
+from .transactions import TransactionalClient
 
 
 @dataclass(slots=True)
@@ -33,11 +31,10 @@ class Sent:
             self.outcome, self.offset = OK, -1 if offset is None else offset
 
 
-class Teller(Client):
+class Teller(TransactionalClient):
     def __init__(self, name: str, run: Shared) -> None:
         super().__init__(name, run)
         self.draw = random.Random(name)
-        self.producer: Producer | None = None
         self.sent = self.transactions = 0
 
     def turn(self) -> None:
@@ -46,15 +43,10 @@ class Teller(Client):
 
     def transfer(self, abort: bool) -> str:
         """One transaction; how it ended, or nothing when it could not begin."""
-        number, began, outcome = self.transactions, self.clock(), UNKNOWN
-        try:
-            if self.producer is None:
-                self.producer = Producer({**self.options, "transactional.id": self.name, "transaction.timeout.ms": 10_000, "linger.ms": 0})
-                self.producer.init_transactions(CALL_SECONDS)
-            self.producer.begin_transaction()
-        except KafkaException:
-            self.producer = None
+        number, began = self.transactions, self.clock()
+        if not self.begin():
             return ""
+        assert self.producer
         self.transactions += 1
         amount, accounts = self.draw.randrange(1, 100), self.draw.sample(range(PARTITIONS), 2)
         sent = []
@@ -73,35 +65,10 @@ class Teller(Client):
         self.recorder.note(Transaction(self.name, number, began, self.clock(), outcome))
         return outcome
 
-    def end(self, abort: bool) -> str:
-        assert self.producer
-        limit = time.monotonic() + PATIENCE_SECONDS
-        while True:
-            try:
-                if abort:
-                    self.producer.abort_transaction(CALL_SECONDS)
-                    return ABORTED
-                self.producer.commit_transaction(CALL_SECONDS)
-                return COMMITTED
-            except KafkaException as error:
-                # It goes on with the call that it has begun.
-                if not error.args[0].retriable() or time.monotonic() > limit:
-                    raise
-
-    def recover(self, error: KafkaError) -> str:
-        if error.txn_requires_abort():
-            try:
-                return self.end(abort=True)
-            except KafkaException:
-                pass
-        # Another producer of this name ends what this one has left open, one way or the other.
-        self.producer = None
-        return UNKNOWN
-
     def close(self) -> None:
         limit = time.monotonic() + PATIENCE_SECONDS
         while self.transfer(abort=False) != COMMITTED:
             if time.monotonic() > limit:
-                self.surprise(f"no transaction could be committed for {PATIENCE_SECONDS} seconds after everything was healed")
+                self.surprise(f"cannot commit a transaction {PATIENCE_SECONDS} seconds after the last fault")
                 return
             time.sleep(0.1)

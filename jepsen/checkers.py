@@ -22,17 +22,17 @@ Checker = Callable[[History], Iterator[Violation]]
 
 
 def lost(history: History) -> Iterator[Violation]:
-    """no record is missing that was acknowledged, and committed if it was part of a transaction"""
+    """every acknowledged record is present, unless its transaction did not commit"""
     there = {value for partition in history.log().values() for value in partition.values()}
     outcomes = history.outcomes()
     for write in history.writes:
         promised = write.outcome == OK and (write.transaction < 0 or outcomes.get((write.who, write.transaction)) == COMMITTED)
         if promised and write.value not in there:
-            yield Violation(write.ended, write.who, f"{write.value} was acknowledged at {write.partition}:{write.offset} and is gone")
+            yield Violation(write.ended, write.who, f"{write.value} was acknowledged at {write.partition}:{write.offset} but is missing")
 
 
 def duplicated(history: History) -> Iterator[Violation]:
-    """no record is there twice"""
+    """no record is stored twice"""
     sent = {write.value: write for write in history.writes}
     places: dict[str, tuple[str, int]] = {}
     for partition, records in sorted(history.log().items()):
@@ -44,7 +44,7 @@ def duplicated(history: History) -> Iterator[Violation]:
 
 
 def reordered(history: History) -> Iterator[Violation]:
-    """records of a producer are in the order in which it sent them"""
+    """each producer's records are in the order in which it sent them"""
     sent = {write.value: write for write in history.writes}
     for partition, records in sorted(history.log().items()):
         last: dict[str, int] = {}
@@ -58,17 +58,17 @@ def reordered(history: History) -> Iterator[Violation]:
 
 
 def invented(history: History) -> Iterator[Violation]:
-    """nobody reads what nobody wrote"""
+    """every consumed record was produced"""
     # Some clients do not say where a record goes that was not acknowledged.
     sent = {write.value: write.partition for write in history.writes}
     for read in history.reads:
         for partition, offset, value in read.records:
             if sent.get(value) not in (partition, ""):
-                yield Violation(read.ended, read.who, f"{value!r} at {partition}:{offset} was never written there")
+                yield Violation(read.ended, read.who, f"{value!r} at {partition}:{offset} was never produced to that partition")
 
 
 def rewritten(history: History) -> Iterator[Violation]:
-    """an offset has one record for ever: who was told of it, or read it, finds it there again"""
+    """the record at an offset never changes"""
     seen: dict[tuple[str, int], str] = {}
     events = [(write.ended, write.who, [(write.partition, write.offset, write.value)]) for write in history.writes if write.offset >= 0]
     events += [(read.ended, read.who, read.records) for read in history.reads]
@@ -76,11 +76,11 @@ def rewritten(history: History) -> Iterator[Violation]:
         for partition, offset, value in records:
             first = seen.setdefault((partition, offset), value)
             if first != value:
-                yield Violation(ended, who, f"{partition}:{offset} was {first} and is {value}")
+                yield Violation(ended, who, f"{partition}:{offset} changed from {first} to {value}")
 
 
 def skipped(history: History) -> Iterator[Violation]:
-    """who reads on, alone or as a group, is given every record"""
+    """a consumer or group that keeps reading receives every record"""
     read: dict[tuple[str, str], set[int]] = {}
     last: dict[tuple[str, str], tuple[float, int]] = {}
     for one in history.reads:
@@ -91,11 +91,11 @@ def skipped(history: History) -> Iterator[Violation]:
     for (who, partition), offsets in sorted(read.items()):
         at, furthest = last[who, partition]
         for missing in sorted(offset for offset in history.log().get(partition, {}).keys() - offsets if offset < furthest):
-            yield Violation(at, who, f"it read up to {partition}:{furthest}, and never {partition}:{missing}")
+            yield Violation(at, who, f"consumed up to {partition}:{furthest} but skipped offset {missing}")
 
 
 def torn(history: History) -> Iterator[Violation]:
-    """a transaction is there as a whole or not at all, and not at all when it was aborted"""
+    """transactions are atomic, and aborted ones are invisible"""
     members: dict[tuple[str, int], set[str]] = {}
     for write in history.writes:
         if write.transaction >= 0:
@@ -105,23 +105,23 @@ def torn(history: History) -> Iterator[Violation]:
     for read in history.reads:
         for partition, offset, value in read.records:
             if value in part_of and outcomes.get(part_of[value]) == ABORTED:
-                yield Violation(read.ended, read.who, f"{value} at {partition}:{offset} is of a transaction that was aborted")
+                yield Violation(read.ended, read.who, f"{value} at {partition}:{offset} belongs to an aborted transaction")
     for one in history.transactions:
         values = members.get((one.who, one.number), set())
         if one.outcome != ABORTED and values & there and values - there:
-            yield Violation(one.ended, one.who, f"of a transaction {', '.join(sorted(values & there))} is there, and {', '.join(sorted(values - there))} is not")
+            yield Violation(one.ended, one.who, f"partial transaction: {', '.join(sorted(values & there))} present, {', '.join(sorted(values - there))} missing")
 
 
 def unbalanced(history: History) -> Iterator[Violation]:
-    """the bank's total stays: what one account is given, another one has lost"""
+    """the total of all bank accounts is constant"""
     bank = [value for partition, records in history.log().items() if partition.startswith("bank-") for value in records.values()]
     total = sum(int(value.split()[-1]) for value in bank)
     if total:
-        yield Violation(max(read.ended for read in history.reads), "final", f"the total was 0 and is {total}")
+        yield Violation(max(read.ended for read in history.reads), "final", f"the total changed from 0 to {total}")
 
 
 def went_back(history: History) -> Iterator[Violation]:
-    """a group's committed offsets never go back"""
+    """no acknowledged offset commit is lost: a group's offsets never decrease"""
     # What is acknowledged before a question is asked has to be in its answer.
     events: list[tuple[float, int, Commit | Committed]] = [(one.ended, 0, one) for one in history.commits if one.outcome == OK]
     events += [(one.began, 1, one) for one in history.committed]
@@ -132,11 +132,28 @@ def went_back(history: History) -> Iterator[Violation]:
             if isinstance(one, Commit):
                 least[one.group, partition] = max(known, offset)
             elif offset < known:
-                yield Violation(one.ended, one.group, f"{known} was committed for {partition}, and {offset} is told")
+                yield Violation(one.ended, one.group, f"committed offset {known} for {partition}, but later fetched {offset}")
+
+
+def phantom_offset(history: History) -> Iterator[Violation]:
+    """every fetched offset was committed with that metadata, and not in an aborted transaction"""
+    commits = {(one.group, partition, offset): one
+               for one in history.commits if one.metadata for partition, offset in one.offsets.items()}
+    for fetch in history.committed:
+        for partition, offset in fetch.offsets.items():
+            if offset < 0 or partition not in fetch.metadata:
+                continue
+            commit, fetched = commits.get((fetch.group, partition, offset)), f"fetched offset {offset} for {partition}"
+            if commit is None or commit.began > fetch.ended:
+                yield Violation(fetch.ended, fetch.group, f"{fetched}, which no client had committed")
+            elif commit.outcome == ABORTED:
+                yield Violation(fetch.ended, fetch.group, f"{fetched}, which belongs to an aborted transaction")
+            elif commit.metadata.get(partition) != fetch.metadata[partition]:
+                yield Violation(fetch.ended, fetch.group, f"{fetched} with metadata that differs from the commit's")
 
 
 def unanswered(history: History) -> Iterator[Violation]:
-    """once all is healed every record is acknowledged, and every node and client is still there"""
+    """after healing, every record is acknowledged, and every node and client is still running"""
     for write in history.writes:
         # What belongs to a transaction is given up with it.
         if write.outcome != OK and write.transaction < 0:
@@ -147,7 +164,7 @@ def unanswered(history: History) -> Iterator[Violation]:
 
 CHECKERS: dict[str, Checker] = {
     checker.__name__.replace("_", " "): checker
-    for checker in (lost, duplicated, reordered, invented, rewritten, skipped, torn, unbalanced, went_back, unanswered)}
+    for checker in (lost, duplicated, reordered, invented, rewritten, skipped, torn, unbalanced, went_back, phantom_offset, unanswered)}
 
 
 def check(history: History) -> dict[str, list[Violation]]:

@@ -35,6 +35,10 @@ class Shared(NamedTuple):
 class Client(threading.Thread):
     """Does something again and again until it is asked to stop."""
 
+    # The coordinator faults target the coordinators of these, if the client has them.
+    group = ""
+    transactional_id = ""
+
     def __init__(self, name: str, run: Shared) -> None:
         super().__init__(name=name, daemon=True)
         self.clock, self.recorder, self.options, self.rate, self.acks = run
@@ -45,8 +49,8 @@ class Client(threading.Thread):
             while not self.stopping.is_set():
                 self.turn()
             self.close()
-        except Exception as error:  # noqa: BLE001: whatever ends a client has to be seen
-            self.surprise(f"the client has ended: {error!r}")
+        except Exception as error:  # whatever ends a client has to be seen
+            self.surprise(f"the client failed: {error!r}")
 
     def stop(self) -> None:
         """Asks it to end; `join` waits for it."""
@@ -85,7 +89,7 @@ class Writer(Client):
             except KafkaException as error:
                 # A fatal error: it takes no more records.
                 del self.open[number]
-                self.surprise(f"the producer has given up: {self.why or error}")
+                self.surprise(f"fatal producer error: {self.why or error}")
                 self.stopping.set()
         self.producer.poll(1 / self.rate)
 
@@ -116,6 +120,7 @@ class Reader(Client):
 
     def __init__(self, name: str, run: Shared, topics: list[str]) -> None:
         super().__init__(name, run)
+        self.group = name
         self.consumer = Consumer(reading(self.options, name))
         self.places = [TopicPartition(topic, partition, 0) for topic in topics for partition in range(PARTITIONS)]
         self.consumer.assign(self.places)

@@ -21,32 +21,43 @@ class Planned(NamedTuple):
     nodes: tuple[int, ...]
     # How many seconds a clock jumps
     ahead: float = 0
+    # How a coordinator fault or a wipe takes its node down: "kill", "restart" or "pause".
+    by: str = ""
 
     def __str__(self) -> str:
         ahead = f" by {self.ahead:+} s" if self.ahead else ""
-        return f"{self.kind} {'node' if len(self.nodes) == 1 else 'nodes'} {', '.join(map(str, self.nodes))}{ahead}"
+        by = f" ({self.by})" if self.by else ""
+        return f"{self.kind} {'node' if len(self.nodes) == 1 else 'nodes'} {', '.join(map(str, self.nodes))}{ahead}{by}"
 
+
+# These faults choose their node when they are injected.
+COORDINATORS = {
+    "group-coordinator": "kill, restart or pause the current coordinator of a group",
+    "txn-coordinator": "kill, restart or pause the current coordinator of a transactional id",
+}
 
 # What is done to processes
 PROCESSES = {
-    "kill": "kill -9; the node starts again later",
-    "pause": "SIGSTOP, and SIGCONT later: to the others it is gone, and it does not know",
-    "restart": "SIGTERM; the node starts again later",
-    "rolling": "one node after the other is restarted",
+    "kill": "SIGKILL, then a restart",
+    "pause": "SIGSTOP, then SIGCONT",
+    "restart": "SIGTERM, then a restart",
+    "rolling": "a rolling restart",
+    **COORDINATORS,
+    "wipe": "restart one node of a healthy cluster on an empty disk",
 }
 
 # What is done to the links between them
 NETWORK = {
-    "split": "nodes do not reach the others, nor the others them; clients reach all",
-    "one-way": "what nodes send to the others is lost; they hear them",
-    "bridge": "two halves that only one node reaches",
-    "flap": "a split that comes and goes",
-    "gone": "a split, and clients do not reach these nodes either",
+    "split": "a network partition between nodes; clients still reach all nodes",
+    "one-way": "some nodes receive packets, but their own packets are dropped",
+    "bridge": "two halves of the cluster are connected only through one node",
+    "flap": "a network partition that repeatedly appears and heals",
+    "gone": "a network partition that also cuts clients off from the isolated nodes",
 }
 # What is done to the rest of what surrounds them
 MACHINES = {
-    "full": "the disk is full",
-    "clock": "the date jumps by a second to 50 minutes, ahead or back, and later back again",
+    "full": "a full disk",
+    "clock": "the wall clock jumps forward or back by up to 50 minutes, and later returns",
 }
 KINDS = {**PROCESSES, **NETWORK, **MACHINES}
 
@@ -70,7 +81,8 @@ def plan(seed: int, seconds: float, nodes: int, kinds: tuple[str, ...]) -> list[
             break
         chosen = _nodes(draw, kind, nodes)
         ahead = draw.choice((-1, 1)) * round(3000 ** draw.random(), 1) if kind == "clock" else 0
-        faults.append(Planned(round(at, 1), round(length, 1), kind, chosen, ahead))
+        by = draw.choice(("kill", "restart", "pause")) if kind in COORDINATORS else draw.choice(("kill", "restart")) if kind == "wipe" else ""
+        faults.append(Planned(round(at, 1), round(length, 1), kind, chosen, ahead, by))
         at += length
     return faults
 
@@ -90,6 +102,10 @@ def read(text: str) -> list[list[Planned]]:
 def _nodes(draw: random.Random, kind: str, count: int) -> tuple[int, ...]:
     """Mostly one node; now and then as many as the others can do without, a majority, or all."""
     everyone = range(1, count + 1)
+    if kind in COORDINATORS:
+        return ()
+    if kind == "wipe":
+        return (draw.choice(everyone),)
     if kind == "rolling":
         return tuple(draw.sample(everyone, count))
     if kind in NETWORK:

@@ -15,5 +15,5 @@ def waits(history: History) -> str:
     times = sorted(write.ended for write in acknowledged)
     hole = max((after - before for before, after in zip(times, times[1:])), default=0)
     median, slow = (took[int(len(took) * part)] for part in (0.5, 0.99))
-    return (f"an acknowledgement took {1000 * median:.0f} ms (median), {1000 * slow:.0f} ms (99 %), {1000 * took[-1]:.0f} ms at most; "
-            f"the longest time without any was {hole:.1f} s")
+    return (f"produce latency: p50 {1000 * median:.0f} ms, p99 {1000 * slow:.0f} ms, max {1000 * took[-1]:.0f} ms; "
+            f"longest gap between acknowledgements: {hole:.1f} s")

@@ -57,7 +57,10 @@ class Commit:
     began: float
     ended: float
     offsets: dict[str, int]
+    # ABORTED if the commit was part of a transaction that was aborted or never began.
     outcome: str = OK
+    # The CRC-32 of each offset's metadata. Optional.
+    metadata: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +71,8 @@ class Committed:
     began: float
     ended: float
     offsets: dict[str, int]
+    # The CRC-32 of each offset's metadata. Set it only if the history has every commit of the group.
+    metadata: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,20 +179,20 @@ def load(lines: Iterator[str]) -> History:
             if line.strip():
                 history.add(_operation(json.loads(line)))
         except (ValueError, TypeError) as why:
-            raise ValueError(f"line {number} is no operation ({why}): jepsen/history.py has their form") from None
+            raise ValueError(f"line {number} is not a valid operation ({why}); see jepsen/history.py for the format") from None
     return history
 
 
 def _operation(values: Any) -> Operation:
     kind = KINDS.get(values.pop("op", "")) if isinstance(values, dict) else None
     if kind is None:
-        raise ValueError(f'"op" has to be one of {", ".join(KINDS)}')
+        raise ValueError(f'"op" must be one of {", ".join(KINDS)}')
     if "records" in values:
         values["records"] = [(str(partition), int(offset), str(value)) for partition, offset, value in values["records"]]
     for name, wanted in kind.__annotations__.items():
         allowed: Any = (int, float) if wanted is float else get_origin(wanted) or wanted
         if name in values and not isinstance(values[name], allowed):
-            raise ValueError(f'"{name}" is no {wanted.__name__}')
+            raise ValueError(f'"{name}" must be of type {wanted.__name__}')
     if "offsets" in values:
         values["offsets"] = {partition: int(offset) for partition, offset in values["offsets"].items()}
     return kind(**values)

@@ -8,14 +8,15 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 
-from .cluster import Cluster, Node
 from .faults import Planned, links
+from .nodes import Node, Nodes
 from .surroundings import Surroundings
 
-def perform(fault: Planned, cluster: Cluster, around: Surroundings, wait: Callable[[float], None]) -> Iterator[tuple[str, str]]:
+
+def perform(fault: Planned, cluster: Nodes, around: Surroundings, wait: Callable[[float], None]) -> Iterator[tuple[str, str]]:
     """Yields what should not have happened: the node's name and a sentence."""
-    nodes = [cluster.nodes[number] for number in fault.nodes]
-    match fault.kind:
+    nodes = [cluster.by_id[number] for number in fault.nodes]
+    match fault.by or fault.kind:
         case "kill":
             for node in nodes:
                 node.kill()
@@ -33,6 +34,8 @@ def perform(fault: Planned, cluster: Cluster, around: Surroundings, wait: Callab
             surround(fault, cluster.count, around, wait)
             return
     for node in nodes:
+        if fault.kind == "wipe":
+            node.wipe()
         if not node.running():
             node.start()
 
@@ -63,7 +66,7 @@ def surround(fault: Planned, count: int, around: Surroundings, wait: Callable[[f
 
 def stop(nodes: list[Node]) -> Iterator[tuple[str, str]]:
     for node in nodes:
-        node.ask_to_stop()
+        node.terminate()
     for node in nodes:
-        if trouble := node.stop():
+        if trouble := node.await_exit():
             yield node.name, trouble

@@ -15,6 +15,8 @@ GROUP = "members"
 
 
 class Member(Client):
+    group = GROUP
+
     def __init__(self, name: str, run: Shared) -> None:
         super().__init__(name, run)
         self.draw = random.Random(name)
@@ -51,6 +53,6 @@ class Member(Client):
             try:
                 self.consumer.close()
             except KafkaException as error:
-                self.surprise(f"it cannot leave its group: {error}")
+                self.surprise(f"cannot leave the group: {error}")
             self.consumer = None
             self.next.clear()

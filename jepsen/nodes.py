@@ -1,12 +1,12 @@
-"""The nodes of a run as processes of this machine, and what can be done to them.
+"""The cluster under test, and the process faults that its nodes can suffer.
 
-In: a directory, and how a server is started. Out: processes with a directory and a log each, ended by their pids.
+tests/launcher.py configures and starts the nodes. This module tracks which of them should be
+running, so that it can tell a crash from an injected fault.
 """
 
-import os
 import re
+import shutil
 import signal
-import socket
 import subprocess
 import threading
 import time
@@ -14,17 +14,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient, NewTopic
+from brokers import Apache, Broker, Ottla
+from launcher import Cluster
 
-from .servers import Server
-
-# Bounds on waiting, never a pace.
-START_SECONDS = 60
-# Half a minute to hand over what it leads, as much for requests under way.
+# A node may take 30 seconds for its controlled shutdown, and 30 more for requests in flight.
 STOP_SECONDS = 75
 
-# Quicker than the defaults to see that a node is gone, so that a short run sees much of it.
+# These timeouts are shorter than the defaults, so that a short run sees many failovers.
 SETTINGS = {
     "broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "3000", "group.initial.rebalance.delay.ms": "0",
     "replica.lag.time.max.ms": "5000",
@@ -33,11 +29,11 @@ SETTINGS = {
 
 
 class Failed(Exception):
-    """The run cannot go on; the text is a sentence for the user."""
+    """The run cannot continue. The message is for the user."""
 
 
 class Place(NamedTuple):
-    """Where a node lives: its address, what goes before its command, its directory, and more for its environment."""
+    """A node's host, command prefix, data directory and additional environment variables."""
 
     host: str
     before: list[str]
@@ -46,164 +42,120 @@ class Place(NamedTuple):
 
 
 class Node:
-    """One server. What it says goes to one log over all of its lives."""
+    """Supervises one server process across restarts."""
 
-    # What it may end with when it was asked to: -9 is ours, of a fault before; -15 is a process that had hardly begun, 143 a JVM's end.
+    # Exit codes that may follow SIGTERM: -9 from an earlier injected kill, -15 from a process that
+    # had no signal handler yet, and 143 from a JVM.
     CLEAN = (0, -9, -15, 143)
 
-    def __init__(self, number: int, directory: Path, command: list[str], environment: dict[str, str]) -> None:
-        self.number, self.name = number, f"node-{number}"
-        self.log = directory / f"{self.name}.log"
-        self.command, self.environment = command, environment
-        self.process: subprocess.Popen[bytes] | None = None
-        # Whether it should be running. It is no more before it is ended, and is again once it runs: `fell` looks from another thread.
-        self.wanted = False
+    def __init__(self, broker: Broker) -> None:
+        self.broker, self.name = broker, broker.directory.name
+        # Cleared before the process is stopped and set after it is started, because `crashed` runs
+        # on another thread.
+        self.should_run = False
         self.starting = threading.Lock()
 
     def start(self) -> None:
-        with self.log.open("ab") as log, self.starting:
-            log.write(f"--- starts at {time.strftime('%X')}\n".encode())
-            log.flush()
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
-            self.wanted = True
+        with self.starting:
+            self.broker.launch()
+            self.should_run = True
 
     def running(self) -> bool:
-        return self.process is not None and self.process.poll() is None
+        return self.broker.process is not None and bool(self.broker.alive())
 
-    def fell(self) -> bool:
-        """Whether it ended by itself; told once."""
+    def crashed(self) -> bool:
+        """Whether the process exited on its own. Reports each exit once."""
         with self.starting:
-            fell = not self.running() and self.wanted
-            self.wanted = self.wanted and not fell
-        return fell
+            crashed = not self.running() and self.should_run
+            self.should_run = self.should_run and not crashed
+        return crashed
 
     def signal(self, what: signal.Signals) -> None:
-        if self.process and self.running():
-            self.process.send_signal(what)
+        if self.broker.process and self.running():
+            self.broker.process.send_signal(what)
 
     def kill(self) -> None:
-        self.wanted = False
-        self.signal(signal.SIGKILL)
-        if self.process:
-            self.process.wait()
+        self.should_run = False
+        if self.running():
+            self.broker.kill()
 
-    def ask_to_stop(self) -> None:
-        self.wanted = False
+    def terminate(self) -> None:
+        self.should_run = False
         self.signal(signal.SIGTERM)
 
-    def stop(self) -> str:
-        """Asks it to end and waits for it; what was wrong with that."""
-        if not self.process:
-            return ""
-        self.ask_to_stop()
+    def await_exit(self) -> str:
+        """Waits for the exit after `terminate`. Returns an error message, or "" for a clean exit."""
+        assert self.broker.process
         try:
-            code = self.process.wait(STOP_SECONDS)
+            code = self.broker.process.wait(STOP_SECONDS)
         except subprocess.TimeoutExpired:
             self.kill()
-            return f"it has not ended within {STOP_SECONDS} seconds of SIGTERM"
-        return "" if code in self.CLEAN else f"it ended with {code} after SIGTERM: {self.last_words()}"
+            return f"did not exit within {STOP_SECONDS} seconds of SIGTERM"
+        return "" if code in self.CLEAN else f"exited with code {code} after SIGTERM: {self.last_error()}"
 
-    def last_words(self) -> str:
-        """What it said last, in a line."""
-        said = self.log.read_text(errors="replace").splitlines()[-40:]
-        return next((line for line in reversed(said) if re.search("panicked|error|cannot|failed", line, re.I)), said[-1] if said else "")
+    def wipe(self) -> None:
+        """Empties the data directory of a stopped node, like a disk replacement."""
+        shutil.rmtree(self.broker.data)
+        self.broker.data.mkdir()
 
-
-def clean_environment() -> dict[str, str]:
-    """Ours without anything that would configure a server."""
-    return {key: value for key, value in os.environ.items() if not key.startswith(("OTTLA_", "KAFKA_"))}
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports that nobody listens on now."""
-    taken = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in taken]
-    for one in taken:
-        one.close()
-    return ports
+    def last_error(self) -> str:
+        """The last line of the log that looks like an error, or else the last line."""
+        lines = self.broker.log(40).splitlines()
+        errors = [line for line in lines if re.search("panicked|error|cannot|failed", line, re.I)]
+        return (errors or lines or [""])[-1]
 
 
-class Cluster:
-    """All nodes; each of them votes."""
+class Nodes:
+    """A cluster of combined nodes with static voters. Without `binary`, they run Apache Kafka."""
 
-    def __init__(self, directory: Path, places: dict[int, Place], server: Server, settings: dict[str, str]) -> None:
-        self.count = len(places)
-        ports = free_ports(2 * self.count)
-        self.addresses = {number: (place.host, ports.pop(), ports.pop()) for number, place in places.items()}
-        self.admin: AdminClient | None = None
-        self.nodes: dict[int, Node] = {}
-        for number, place in places.items():
-            config = directory / f"node-{number}.properties"
-            values = {**self._settings(number), "log.dirs": str(place.data), **settings}
-            config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
-            self.nodes[number] = Node(number, directory, server(config, place.before), {**clean_environment(), **place.environment})
+    def __init__(self, directory: Path, places: dict[int, Place], binary: Path | None, settings: dict[str, str]) -> None:
+        self.count, self.replicas = len(places), min(len(places), 3)
+        replicas, min_isr = str(self.replicas), str(self.replicas // 2 + 1)
+        replication = {
+            "default.replication.factor": replicas, "min.insync.replicas": min_isr, "offsets.topic.replication.factor": replicas,
+            "transaction.state.log.replication.factor": replicas, "transaction.state.log.min.isr": min_isr}
+        self.cluster = Cluster.static(directory, self.count, Ottla if binary else Apache, replication | SETTINGS | settings,
+                                      host=lambda node_id: places[node_id].host)
+        for node_id, broker in self.cluster.nodes.items():
+            _, broker.wrapper, broker.data, broker.environment = places[node_id]
+            if binary:
+                broker.binary, broker.arguments = binary, ["--log", "info"]
+        self.by_id = {node_id: Node(broker) for node_id, broker in self.cluster.nodes.items()}
 
-    def _settings(self, number: int) -> dict[str, str]:
-        host, clients, controller = self.addresses[number]
-        copies, enough = min(self.count, 3), min(self.count, 3) // 2 + 1
-        return {
-            "node.id": str(number), "process.roles": "broker,controller", "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": ",".join(f"{one}@{where[0]}:{where[2]}" for one, where in self.addresses.items()),
-            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-            "listeners": f"PLAINTEXT://{host}:{clients},CONTROLLER://{host}:{controller}",
-            "default.replication.factor": str(copies), "min.insync.replicas": str(enough),
-            "offsets.topic.replication.factor": str(copies), "transaction.state.log.replication.factor": str(copies),
-            "transaction.state.log.min.isr": str(enough), **SETTINGS}
-
-    @property
-    def bootstrap(self) -> str:
-        return ",".join(f"{host}:{clients}" for host, clients, _ in self.addresses.values())
-
-    def client(self, **more: Any) -> dict[str, Any]:
-        """What every client of librdkafka is told. It looks again soon: nodes come back quickly here."""
-        return {"bootstrap.servers": self.bootstrap, "log_level": 0, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 500,
-                "retry.backoff.ms": 50, "retry.backoff.max.ms": 500, "socket.timeout.ms": 10_000,
-                "topic.metadata.refresh.interval.ms": 5_000, **more}
+    def client(self) -> dict[str, Any]:
+        """The settings of every librdkafka client. Backoffs are short because nodes return quickly."""
+        return {**self.cluster.servers, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 500, "retry.backoff.ms": 50,
+                "retry.backoff.max.ms": 500, "socket.timeout.ms": 10_000, "topic.metadata.refresh.interval.ms": 5_000}
 
     def start(self) -> None:
-        for node in self.nodes.values():
-            node.start()
-        admin = AdminClient(self.client())
-        if not waited(lambda: self._brokers(admin) == self.count, START_SECONDS):
-            logs = ", ".join(str(node.log) for node in self.nodes.values())
-            raise Failed(f"the cluster does not serve after {START_SECONDS} seconds: see {logs}")
-
-    def topic(self, name: str, partitions: int) -> None:
-        admin = AdminClient(self.client())
-        admin.create_topics([NewTopic(name, partitions, min(self.count, 3))])[name].result(30)
-
-    def whole(self, name: str) -> bool:
-        """Whether every partition of a topic has a leader and all of its copies."""
-        self.admin = self.admin or AdminClient(self.client())
         try:
-            topic = self.admin.list_topics(name, timeout=5).topics[name]
-        except KafkaException:
-            return False
-        return bool(topic.partitions) and all(
-            one.leader > 0 and len(one.isrs) == len(one.replicas) for one in topic.partitions.values())
+            self.cluster.start()
+        except AssertionError as error:
+            raise Failed(f"the cluster did not start: {error}") from None
+        for node in self.by_id.values():
+            node.should_run = True
+        if not self.await_replicas(60):
+            raise Failed(f"not all brokers registered within 60 seconds; see their logs in {self.cluster.directory}")
+
+    def await_replicas(self, seconds: float) -> bool:
+        """Waits until all nodes serve and every ISR is full. Returns False on a timeout."""
+        return waited(self.cluster.fully_replicated, seconds)
 
     def end(self) -> None:
-        """Whatever happened before, no process is left."""
-        for node in self.nodes.values():
+        """Stops all processes, whatever state the run left them in."""
+        running = [node for node in self.by_id.values() if node.running()]
+        for node in running:
             node.signal(signal.SIGCONT)
-            node.ask_to_stop()
-        for node in self.nodes.values():
-            node.stop()
-
-    @staticmethod
-    def _brokers(admin: AdminClient) -> int:
-        try:
-            return len(admin.list_topics(timeout=2).brokers)
-        except KafkaException:
-            return 0
+            node.terminate()
+        for node in running:
+            node.await_exit()
 
 
 def waited(condition: Callable[[], bool], seconds: float, pause: float = 0.2) -> bool:
-    """Whether it came true in time."""
+    """Whether the condition became true before the timeout."""
     limit = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > limit:
             return False
         time.sleep(pause)
     return True
-

@@ -9,7 +9,7 @@ from html import escape
 from math import sqrt
 
 from .checkers import CHECKERS, Violation
-from .faults import NETWORK, PROCESSES
+from .faults import COORDINATORS, NETWORK, PROCESSES
 from .figures import waits
 from .history import OK, Fault, History
 
@@ -20,6 +20,7 @@ STEPS = 300
 SHOWN = 50
 
 COLOURS = {"kill": "#c0392b", "power": "#7b241c", "pause": "#e0a030", "restart": "#7f6bb3", "full": "#8d6e4b", "clock": "#3f9d9d",
+           "wipe": "#1b1b1b", **dict.fromkeys(COORDINATORS, "#c2549d"),
            **dict.fromkeys(NETWORK, "#5b6fd6")}
 
 STYLE = """
@@ -102,7 +103,7 @@ def draw(history: History, found: dict[str, list[Violation]]) -> str:
 
 def page(title: str, history: History, found: dict[str, list[Violation]]) -> str:
     count = sum(map(len, found.values()))
-    verdict = f'<span class="broken">{count} violations</span>' if count else '<span class="holds">every promise was kept</span>'
+    verdict = f'<span class="broken">{count} violations</span>' if count else '<span class="holds">all checks passed</span>'
     kinds = dict.fromkeys(fault.kind for fault in history.faults)
     legend = " ".join(f'<span style="color:{COLOURS.get(kind, "#888")}">■</span> {escape(kind)}' for kind in kinds)
     rows = "".join(f"<tr><td>{'✗' if found[name] else '✓'}</td><td>{escape(name)}</td><td>{escape(checker.__doc__ or '')}</td>"

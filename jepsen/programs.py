@@ -28,7 +28,7 @@ def missing(kind: str) -> str:
     program, folder, stage = ("node", MODULES, "foreign") if kind == "kafkajs" else ("java", JARS, "java")
     if not shutil.which(program):
         return f"{program} is not installed"
-    return "" if folder.exists() else f"run ./test {stage} once, which fetches what it needs"
+    return "" if folder.exists() else f"its dependencies are missing; run ./test {stage} once to download them"
 
 
 class Program(Client):
@@ -47,7 +47,7 @@ class Program(Client):
                 self.hear(json.loads(line))
         code = self.process.wait()
         if not self.stopping.is_set() or code not in (0, 128 + signal.SIGTERM):
-            self.surprise(f"the program ended with {code}: see {self.name}.log")
+            self.surprise(f"exited with code {code}; see {self.name}.log")
         self.stopping.set()
 
     def hear(self, said: dict[str, Any]) -> None:
@@ -61,7 +61,7 @@ class Program(Client):
         """It gets its time to finish, and no more."""
         super().join(timeout or PATIENCE_SECONDS)
         if self.process.poll() is None:
-            self.surprise(f"the program has not ended within {PATIENCE_SECONDS} seconds")
+            self.surprise(f"did not exit within {PATIENCE_SECONDS} seconds of SIGTERM")
             self.process.kill()
             super().join()
 

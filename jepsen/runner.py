@@ -4,29 +4,35 @@ In: what was asked for. Out: a directory with history, logs and page; what the c
 Order: start the cluster; clients write and read while faults come and go; heal; wait until every copy is there; read everything; check.
 """
 
+import random
 import threading
 import time
 from pathlib import Path
 
+from launcher import GROUP as GROUP_KEY
+from launcher import TRANSACTION as TRANSACTION_KEY
+
 from .bank import Teller
 from .clients import BANK, LETTERS, PARTITIONS, PATIENCE_SECONDS, Client, Reader, Shared, Writer, read_all
-from .cluster import Cluster, waited
-from .faults import Planned
+from .committers import WIDE, WIDE_PARTITIONS, Committer, TransactionalCommitter
+from .faults import COORDINATORS, PROCESSES, Planned
 from .history import Fault, Recorder, Surprise
 from .injection import perform
 from .members import GROUP, Member
+from .nodes import Nodes, waited
 from .programs import JavaMember, JavaWriter, KafkaJsWriter
 from .surroundings import Surroundings
 from .verdict import Verdict, judge
 
 # Who takes part, and how many of them
 CLIENTS = {
-    "writers": "3 idempotent producers with acks=all (librdkafka)",
-    "readers": "2 consumers that read everything, commit, and ask what is committed",
-    "members": "2 members of one group that leave and come back",
-    "bank": "2 tellers whose transactions move money between accounts",
-    "java": "Apache Kafka's own producer, and its consumer in the same group",
-    "kafkajs": "an idempotent producer of kafkajs",
+    "writers": "3 idempotent librdkafka producers with acks=all",
+    "readers": "2 consumers that read everything, commit offsets and fetch them back",
+    "members": "2 members of one consumer group that leave and rejoin",
+    "bank": "2 transactional clients that transfer money between accounts",
+    "committers": "3 clients that commit up to 400 kB of offsets for up to 100 partitions, one in transactions",
+    "java": "Kafka's Java producer, and its consumer in the same group",
+    "kafkajs": "an idempotent KafkaJS producer",
 }
 # What a restarted node may take to have all copies again before the next one follows
 CATCH_UP_SECONDS = 20
@@ -37,14 +43,17 @@ BUSY_SECONDS = 0.5
 class Run:
     """A running cluster with its clients."""
 
-    def __init__(self, cluster: Cluster, around: Surroundings, directory: Path, kinds: tuple[str, ...], rate: int, acks: str) -> None:
-        self.cluster, self.around, self.directory, self.kinds, self.rate, self.acks = cluster, around, directory, kinds, rate, acks
+    def __init__(self, nodes: Nodes, around: Surroundings, directory: Path, kinds: tuple[str, ...], rate: int, acks: str) -> None:
+        self.nodes, self.around, self.directory, self.kinds, self.rate, self.acks = nodes, around, directory, kinds, rate, acks
         self.recorder = Recorder(directory / "history.jsonl")
         self.began = time.monotonic()
         # How much later than it wanted this process was woken: so may nodes and clients be.
         self.late = 0.0
         # What a fault could not be made for
         self.broken: Exception | None = None
+        self.clients: list[Client] = []
+        # Held during each network, disk or clock fault, and during a wipe, which must not overlap them.
+        self.environment_fault = threading.Lock()
 
     def clock(self) -> float:
         return round(time.monotonic() - self.began, 4)
@@ -53,14 +62,17 @@ class Run:
         print(f"{self.clock():7.1f}  {what}", flush=True)
 
     def perform(self, plans: list[list[Planned]], seconds: float, title: str) -> Verdict:
-        self.cluster.start()
+        self.nodes.start()
         topics = [LETTERS, BANK] if "bank" in self.kinds else [LETTERS]
         for topic in topics:
-            self.cluster.topic(topic, PARTITIONS)
+            self.nodes.cluster.create_topic(topic, PARTITIONS, self.nodes.replicas)
+        if "committers" in self.kinds:
+            self.nodes.cluster.create_topic(WIDE, WIDE_PARTITIONS, self.nodes.replicas)
         self.began = time.monotonic()
-        shared = Shared(self.clock, self.recorder, self.cluster.client(), self.rate, self.acks)
+        shared = Shared(self.clock, self.recorder, self.nodes.client(), self.rate, self.acks)
         writers, readers = line_up(self.kinds, shared, topics, self.directory)
-        for client in (*writers, *readers):
+        self.clients = [*writers, *readers]
+        for client in self.clients:
             client.start()
         # Nobody waits for them when the run is interrupted.
         threads = [threading.Thread(target=self.follow, args=(plan, seconds), daemon=True) for plan in plans]
@@ -76,15 +88,15 @@ class Run:
         self.heal()
         end(writers)
         if "members" in self.kinds and not waited(self.group_is_done, PATIENCE_SECONDS, pause=0.5):
-            self.surprise(GROUP, f"the group has not read everything {PATIENCE_SECONDS} seconds after everything was healed")
+            self.surprise(GROUP, f"has not consumed all records {PATIENCE_SECONDS} seconds after the last fault")
         end(readers)
-        self.say("all clients are done; everything is read once more")
+        self.say("all clients have stopped; reading all partitions")
         if not read_all(shared, topics):
-            self.surprise("final", f"not everything could be read within {PATIENCE_SECONDS} seconds")
+            self.surprise("final", f"could not read all partitions within {PATIENCE_SECONDS} seconds")
         self.look()
         self.recorder.close()
         if self.late > BUSY_SECONDS:
-            print(f"\nThis machine was busy: what had to happen at once happened up to {self.late:.1f} s later. What took too long may be its fault.")
+            print(f"\nThis machine was overloaded: timers fired up to {self.late:.1f} s late, which can cause timeouts.")
         return judge(title, self.recorder.history, self.directory / "index.html")
 
     def group_is_done(self) -> bool:
@@ -106,13 +118,13 @@ class Run:
                 time.sleep(max(0, fault.at - self.clock()))
                 if self.clock() < seconds:
                     self.do(fault)
-        except Exception as error:  # noqa: BLE001: it is raised where somebody sees it
+        except Exception as error:  # it is raised where somebody sees it
             self.broken = error
 
     def look(self) -> None:
-        for node in self.cluster.nodes.values():
-            if node.fell():
-                self.surprise(node.name, f"it ended by itself: {node.last_words()}")
+        for node in self.nodes.by_id.values():
+            if node.crashed():
+                self.surprise(node.name, f"exited unexpectedly: {node.last_error()}")
 
     def surprise(self, who: str, text: str) -> None:
         self.say(f"{who}: {text}")
@@ -122,23 +134,62 @@ class Run:
         """One fault from its beginning to its end."""
         if fault.kind == "rolling":
             for number in fault.nodes:
-                self.do(Planned(fault.at, 0, "restart", (number,)))
-                waited(lambda: self.cluster.whole(LETTERS), CATCH_UP_SECONDS)
+                self.inject(Planned(fault.at, 0, "restart", (number,)))
+                self.nodes.await_replicas(CATCH_UP_SECONDS)
+        elif fault.kind in COORDINATORS:
+            self.fail_coordinator(fault)
+        elif fault.kind == "wipe":
+            self.replace_disk(fault)
+        elif fault.kind in PROCESSES:
+            self.inject(fault)
+        else:
+            with self.environment_fault:
+                self.inject(fault)
+
+    def fail_coordinator(self, fault: Planned) -> None:
+        """Takes down the node that currently coordinates one of the clients."""
+        if fault.kind == "group-coordinator":
+            key_type, keys = GROUP_KEY, {client.group for client in self.clients} - {""}
+        else:
+            key_type, keys = TRANSACTION_KEY, {client.transactional_id for client in self.clients} - {""}
+        found: dict[str, int] = {}
+
+        def lookup() -> bool:
+            found.update(self.nodes.cluster.coordinators(key_type, keys))
+            return bool(found)
+
+        if not keys or not waited(lookup, CATCH_UP_SECONDS):
+            self.say(f"skipped {fault.kind}: no client has such a coordinator")
             return
+        key = random.Random(fault.at).choice(sorted(found))
+        self.say(f"node {found[key]} coordinates {key}")
+        self.inject(fault._replace(nodes=(found[key],)))
+
+    def replace_disk(self, fault: Planned) -> None:
+        """Follows docs/controllers.md: the cluster is healthy before the wipe, and recovers before the next fault."""
+        with self.environment_fault:
+            if not self.nodes.await_replicas(CATCH_UP_SECONDS):
+                self.say("skipped wipe: a node is down or a partition is under-replicated")
+                return
+            self.inject(fault)
+            if not self.nodes.await_replicas(PATIENCE_SECONDS):
+                self.surprise(f"node-{fault.nodes[0]}", f"has not caught up {PATIENCE_SECONDS} seconds after its disk was wiped")
+
+    def inject(self, fault: Planned) -> None:
         self.say(f"{fault} for {fault.seconds} s" if fault.seconds else str(fault))
         began = self.clock()
-        for who, text in perform(fault, self.cluster, self.around, time.sleep):
+        for who, text in perform(fault, self.nodes, self.around, time.sleep):
             self.surprise(who, text)
         self.recorder.note(Fault(fault.kind, list(fault.nodes), began, self.clock()))
 
     def heal(self) -> None:
         self.around.heal()
-        for node in self.cluster.nodes.values():
+        for node in self.nodes.by_id.values():
             if not node.running():
                 node.start()
-        self.say("all is healed; every copy has to come back")
-        if not waited(lambda: self.cluster.whole(LETTERS), PATIENCE_SECONDS):
-            self.surprise("cluster", f"a partition lacks its leader or a copy {PATIENCE_SECONDS} seconds after everything was healed")
+        self.say("all faults are healed; waiting for the replicas to catch up")
+        if not self.nodes.await_replicas(PATIENCE_SECONDS):
+            self.surprise("cluster", f"a node is down or a partition is under-replicated {PATIENCE_SECONDS} seconds after the last fault")
 
 
 def line_up(kinds: tuple[str, ...], run: Shared, topics: list[str], directory: Path) -> tuple[list[Client], list[Client]]:
@@ -153,6 +204,8 @@ def line_up(kinds: tuple[str, ...], run: Shared, topics: list[str], directory: P
         readers += [Member(f"member-{number}", run) for number in (1, 2)]
     if "bank" in kinds:
         writers += [Teller(f"teller-{number}", run) for number in (1, 2)]
+    if "committers" in kinds:
+        readers += [Committer("committer-1", run), Committer("committer-2", run), TransactionalCommitter("txn-committer", run)]
     if "java" in kinds:
         writers.append(JavaWriter(run, directory))
         readers.append(JavaMember(run, directory))

@@ -18,7 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .cluster import Place
+from .nodes import Place
 
 INSIDE = "JEPSEN_INSIDE"
 # Place 0 is that of the clients.
@@ -141,7 +141,7 @@ class Surroundings:
         disk, clock = self.disks.get(number), self.clocks.get(number)
         return Place(
             self.network.host(number) if self.network else "127.0.0.1", self.network.inside(number) if self.network else [],
-            disk.place / "data" if disk else directory / f"node-{number}", clock.environment if clock else {})
+            disk.place / "data" if disk else directory / f"node-{number}" / "data", clock.environment if clock else {})
 
     def heal(self) -> None:
         if self.network:
@@ -156,7 +156,7 @@ class Surroundings:
         for number, disk in self.disks.items():
             disk.free()
             if keep and (disk.place / "data").exists():
-                shutil.copytree(disk.place / "data", directory / f"node-{number}", dirs_exist_ok=True)
+                shutil.copytree(disk.place / "data", directory / f"node-{number}" / "data", dirs_exist_ok=True)
             subprocess.run(["umount", "--lazy", disk.place], check=True)
             disk.place.rmdir()
         self.disks.clear()
@@ -168,7 +168,7 @@ def surround(count: int, directory: Path, kinds: tuple[str, ...], inside: bool, 
     if inside:
         made.network = Network(count)
     if inside and "full" in kinds:
-        size = 128 * 2**20 + int(seconds) * 2**17
+        size = 128 * 2**20 + int(seconds) * 2**20
         made.disks = {number: Disk(directory / f"disk-{number}", size) for number in numbers}
     shim = clock_shim(directory) if "clock" in kinds else None
     if shim:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from .checkers import Violation, check
 from .figures import waits
-from .history import History
+from .history import OK, History
 from .page import page
 
 # So many violations of one kind are told; the page has more.
@@ -29,12 +29,13 @@ class Verdict:
 
     def __str__(self) -> str:
         history = self.history
-        lines = [f"{len(history.writes)} records written, {sum(len(read.records) for read in history.reads)} read, {len(history.faults)} faults",
+        lines = [f"{len(history.writes)} records produced, {sum(len(read.records) for read in history.reads)} consumed, "
+                 f"{sum(commit.outcome == OK for commit in history.commits)} offset commits, {len(history.faults)} faults",
                  waits(history)]
         for name, violations in self.found.items():
-            lines.append(f"  {name:<12} {len(violations) or 'none'}")
+            lines.append(f"  {name:<15} {len(violations) or 'ok'}")
             lines += [f"      {one.at:.2f} s, {one.who}: {one.text}" for one in violations[:SHOWN]]
-        return "\n".join([*lines, "", f"{'every promise was kept' if self.holds else 'BROKEN'}: {self.page}"])
+        return "\n".join([*lines, "", f"{'all checks passed' if self.holds else 'FAILED'}: {self.page}"])
 
 
 def judge(title: str, history: History, file: Path, without: tuple[str, ...] = ()) -> Verdict:

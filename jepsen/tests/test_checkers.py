@@ -26,6 +26,10 @@ def sound() -> History:
     # It may have been stored or not.
     history.add(Commit("reader", 21.3, 22, {LETTERS: 20}, UNKNOWN))
     history.add(Committed("reader", 22.1, 22.2, {LETTERS: 10}))
+    # The last commit was aborted, so the first one still applies.
+    history.add(Commit("committer", 1, 2, {"wide-0": 1, "wide-1": 1}, metadata={"wide-0": 7, "wide-1": 8}))
+    history.add(Commit("committer", 3, 4, {"wide-0": 2}, ABORTED, {"wide-0": 9}))
+    history.add(Committed("committer", 5, 6, {"wide-0": 1, "wide-1": 1, "wide-2": -1}, {"wide-0": 7, "wide-1": 8, "wide-2": 0}))
     # A transaction that was committed, one that was aborted, one whose end nobody was told; the last was committed.
     for number, outcome in enumerate((COMMITTED, ABORTED, UNKNOWN)):
         for account, change in zip(ACCOUNTS, (-5, 5)):
@@ -99,6 +103,22 @@ def forget_all_commits(history: History) -> None:
     history.add(Committed("reader", 23, 23.1, {LETTERS: -1001}))
 
 
+def lose_one_partition_of_a_commit(history: History) -> None:
+    history.committed[-1].offsets["wide-1"] = -1
+
+
+def fetch_an_aborted_offset(history: History) -> None:
+    history.add(Committed("committer", 7, 8, {"wide-0": 2}, {"wide-0": 9}))
+
+
+def fetch_an_uncommitted_offset(history: History) -> None:
+    history.committed[-1].offsets["wide-2"] = 1
+
+
+def corrupt_offset_metadata(history: History) -> None:
+    history.committed[-1].metadata["wide-1"] = 7
+
+
 def leave_unanswered(history: History) -> None:
     history.writes[5] = replace(history.writes[5], outcome=UNKNOWN, offset=-1)
 
@@ -110,7 +130,8 @@ def end_by_itself(history: History) -> None:
 PLANTED: list[tuple[str, Callable[[History], None]]] = [
     ("lost", lose), ("duplicated", repeat), ("reordered", swap), ("invented", invent), ("rewritten", rewrite), ("skipped", skip),
     ("skipped", skip_the_first), ("torn", read_what_was_aborted), ("torn", tear), ("unbalanced", rob), ("went back", forget_a_commit), ("went back", forget_all_commits), ("unanswered", leave_unanswered),
-    ("unanswered", end_by_itself)]
+    ("unanswered", end_by_itself), ("went back", lose_one_partition_of_a_commit), ("phantom offset", fetch_an_aborted_offset),
+    ("phantom offset", fetch_an_uncommitted_offset), ("phantom offset", corrupt_offset_metadata)]
 
 
 def test_a_sound_history_is_sound() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from jepsen.checkers import check
-from jepsen.faults import KINDS, PROCESSES, Planned, links, plan, read, write
+from jepsen.faults import COORDINATORS, KINDS, PROCESSES, Planned, links, plan, read, write
 from jepsen.history import Commit, Fault, History, Read, Recorder, Write, load
 from jepsen.page import page
 
@@ -18,7 +18,9 @@ def test_a_seed_is_a_plan() -> None:
     for seed in range(50):
         long = plan(seed, 300, 5, ALL)
         assert {fault.kind for fault in long} == set(ALL)
-        assert all(fault.at + fault.seconds <= 300 and set(fault.nodes) <= {1, 2, 3, 4, 5} and fault.nodes for fault in long)
+        assert all(fault.at + fault.seconds <= 300 and set(fault.nodes) <= {1, 2, 3, 4, 5} for fault in long)
+        assert all(bool(fault.nodes) != (fault.kind in COORDINATORS) for fault in long)
+        assert all(len(fault.nodes) == 1 and fault.by != "pause" for fault in long if fault.kind == "wipe")
         short = plan(seed, 60, 5, ALL)
         assert short == long[:len(short)]
     assert plan(1, 60, 3, ALL) != plan(2, 60, 3, ALL)
@@ -57,13 +59,13 @@ WRITE = '{"op":"write","who":"w","number":0,"partition":"t-0","value":"a","began
 
 
 @pytest.mark.parametrize(("text", "code", "said"), [
-    (f'\ufeff{WRITE}\r\n\r\n{{"op":"read","who":"r","ended":2,"records":[["t-0",0,"a"]],"final":true}}', 0, "every promise was kept"),
-    (f'{WRITE}\n{{"op":"read","who":"r","ended":2,"records":[],"final":true}}', 1, "is gone"),
-    (WRITE, 0, "not judged"),
-    (f"{WRITE}\n{WRITE[:30]}", 2, "line 2 is no operation"),
-    (WRITE.replace('"ended":1', '"ended":"1"'), 2, '"ended" is no float'),
-    ("[]", 2, '"op" has to be'),
-    ("", 2, "nothing to judge"),
+    (f'\ufeff{WRITE}\r\n\r\n{{"op":"read","who":"r","ended":2,"records":[["t-0",0,"a"]],"final":true}}', 0, "all checks passed"),
+    (f'{WRITE}\n{{"op":"read","who":"r","ended":2,"records":[],"final":true}}', 1, "is missing"),
+    (WRITE, 0, "not checked"),
+    (f"{WRITE}\n{WRITE[:30]}", 2, "line 2 is not a valid operation"),
+    (WRITE.replace('"ended":1', '"ended":"1"'), 2, '"ended" must be of type float'),
+    ("[]", 2, '"op" must be'),
+    ("", 2, "no client operations"),
 ])
 def test_a_file_is_judged_or_refused(tmp_path: Path, text: str, code: int, said: str) -> None:
     file = tmp_path / "history.jsonl"
