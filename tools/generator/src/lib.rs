@@ -1,17 +1,25 @@
-//! Turns the message specs into Rust.
+//! Generates Rust from the message specs.
 //!
-//! In: the files of `core/protocol/specs`: one per API, with its request and behind it its response, and one for each other
-//! message. Out: `core/protocol/src/messages/*.rs` and the table that the tests of that crate use. The output is committed; a
-//! test here fails when it is stale.
+//! The input is `core/protocol/specs`: one file per API with its request and response, and one for
+//! each other message. The output is `core/protocol/src/messages/*.rs` and a table for that crate's
+//! tests. It is committed, and a test here fails if it is stale.
 //!
-//! A spec is facts only. A message is first `<kind> <Name>`, then the lines `key`, `listeners`, `versions`, `unstable` (one
-//! more version that exists but is never advertised; of what is new as a whole, `versions` are `none`) and `flexible`, then a blank line and the fields, in the
-//! order of the wire, the fields of a struct indented below the field that introduces it. Structs that several
-//! fields share follow as `struct <Name> <versions>`. A field is
-//! `<Name> <type> <versions> [null <versions>] [tag <n>] [ignorable] [flexible none] [view] [= <default>]`.
+//! # Spec syntax
 //!
-//! `view` alone is no fact of Kafka's but a wish of ours: this array is not unpacked into a vector but read where it lies (`wire::Elements`),
-//! so that decoding takes no memory for it. It is for the long inner lists of requests that come most; their elements hold only numbers and bytes.
+//! A message starts with `<kind> <Name>` and the lines `key`, `listeners`, `versions`, `unstable`
+//! and `flexible`. `unstable` is one more version that is never advertised; a message that has no
+//! other version has `versions none`.
+//!
+//! A blank line and the fields follow, in wire order. A struct's fields are indented below the
+//! field that introduces it. Structs that several fields share follow as `struct <Name>
+//! <versions>`. A field is:
+//!
+//! `<Name> <type> <versions> [null <versions>] [tag <n>] [ignorable] [flexible none] [view] [=
+//! <default>]`
+//!
+//! Everything except `view` is a fact of Kafka's protocol. A `view` array is decoded in place
+//! (`wire::Elements`) instead of into a vector, so it allocates nothing. It is meant for the long
+//! inner arrays of the most frequent requests, whose elements hold only numbers and bytes.
 #![forbid(unsafe_code)]
 
 mod name;
@@ -30,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generated_files_are_fresh() {
+    fn generated_files_are_up_to_date() {
         let root = workspace();
         let files = generate(&read_specs(&root).unwrap()).unwrap();
         let stale = Generated::stale(&files, &root).unwrap();

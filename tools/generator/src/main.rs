@@ -1,4 +1,4 @@
-//! `cargo run -p ottla-generator`: writes the generated files anew.
+//! Regenerates the message code: `cargo run -p ottla-generator`.
 #![forbid(unsafe_code)]
 
 use ottla_generator::{Generated, generate, read_specs, workspace};
@@ -9,6 +9,6 @@ fn main() -> std::io::Result<()> {
     for line in Generated::write_all(&files, &root)? {
         println!("{line}");
     }
-    println!("{} files are as the specs say", files.len());
+    println!("{} generated files are up to date", files.len());
     Ok(())
 }

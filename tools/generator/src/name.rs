@@ -1,6 +1,6 @@
-//! From Kafka's names to Rust's.
+//! Converts Kafka's names to Rust's.
 
-/// `TopicData` to `topic_data`, as a file or a module is called.
+/// Converts `TopicData` to `topic_data`, for a file or a module.
 pub fn snake(name: &str) -> String {
     let name = name.replace("KRaft", "Kraft");
     let mut out = String::new();
@@ -14,7 +14,7 @@ pub fn snake(name: &str) -> String {
     out
 }
 
-/// The same for a field, where a keyword must be written raw.
+/// Converts a field name. A keyword becomes a raw identifier.
 pub fn field(name: &str) -> String {
     let name = snake(name);
     match name.as_str() {

@@ -1,7 +1,7 @@
-//! A message as Rust: one file with its structs, their defaults, and how they are read and written.
+//! Generates one message's file: its structs, their defaults, and their decoders and encoders.
 //!
-//! The code calls the primitives of the protocol crate's `wire` and nothing else, and decides at run time only
-//! what differs between versions.
+//! The code calls only the primitives in the protocol crate's `wire`. At run time, it branches only
+//! on what differs between versions.
 
 mod code;
 pub mod dump_fields;
@@ -13,7 +13,7 @@ use crate::name;
 use crate::spec::{Field, Message, Struct, Type, Versions};
 use std::fmt::Write;
 
-/// The text of the file, not yet formatted. A request knows its response.
+/// Generates the unformatted file. For a request, `response` is its response.
 pub fn file(message: &Message, response: Option<&Message>) -> String {
     let mut body = String::new();
     let top = Struct {
@@ -39,10 +39,13 @@ pub fn file(message: &Message, response: Option<&Message>) -> String {
             .all(&mut body);
         }
     }
-    let mut answer = String::new();
+    let mut response_import = String::new();
     if let Some(response) = response {
         body.push_str(&refusal::methods(message, response));
-        answer = format!("\nuse super::{} as answer;\n", name::snake(&response.name));
+        response_import = format!(
+            "\nuse super::{} as response_types;\n",
+            name::snake(&response.name)
+        );
     }
     let uses = |path: &str, words: &[&str]| {
         let used: Vec<&str> = words
@@ -66,7 +69,7 @@ pub fn file(message: &Message, response: Option<&Message>) -> String {
         "Writer",
     ];
     format!(
-        "//! {}. Generated from `specs/{}.spec`.\n\n{}{}{}{answer}\n{body}",
+        "//! {}. Generated from `specs/{}.spec`.\n\n{}{}{}{response_import}\n{body}",
         describe(message),
         message.file(),
         uses("crate", &["ApiKey", "Uuid"]),
@@ -102,7 +105,7 @@ fn describe(message: &Message) -> String {
     text
 }
 
-/// Whether a value of this type borrows from what it was read from.
+/// Whether a value of this type borrows from the input buffer.
 pub fn borrows(message: &Message, kind: &Type) -> bool {
     match kind {
         Type::String | Type::Bytes | Type::Records => true,
@@ -134,7 +137,7 @@ fn lives(message: &Message, field: &Field) -> bool {
     !field.versions.and(message.coded()).is_empty()
 }
 
-/// The fields that any version with code has.
+/// The fields that occur in at least one generated version.
 fn coded<'m>(message: &'m Message, structure: &'m Struct) -> impl Iterator<Item = &'m Field> {
     structure
         .fields
@@ -142,7 +145,7 @@ fn coded<'m>(message: &'m Message, structure: &'m Struct) -> impl Iterator<Item 
         .filter(|field| lives(message, field))
 }
 
-/// The fewest bytes that a struct takes in a version.
+/// The minimum encoded size of a struct in a version.
 fn least(message: &Message, fields: &[Field], version: i16) -> usize {
     let flexible = message.flexible.contains(version);
     let here = fields
@@ -167,7 +170,7 @@ fn least(message: &Message, fields: &[Field], version: i16) -> usize {
     sum + usize::from(flexible)
 }
 
-/// When a field is there, as a condition on `version`; `None` for always.
+/// The condition on `version` under which a field is present, or `None` if it always is.
 fn condition(versions: Versions, within: Versions) -> Option<String> {
     let Versions { first, last } = versions.and(within);
     match (first == within.first, last == within.last) {
@@ -195,7 +198,7 @@ struct Emit<'m> {
     message: &'m Message,
     structure: &'m Struct,
     top: bool,
-    /// The versions in which it occurs.
+    /// The versions in which the struct occurs.
     within: Versions,
 }
 
@@ -221,7 +224,7 @@ impl Emit<'_> {
         tagged
     }
 
-    fn life(&self) -> &'static str {
+    fn lifetime(&self) -> &'static str {
         if struct_borrows(self.message, self.structure) {
             "<'a>"
         } else {
@@ -270,7 +273,7 @@ impl Emit<'_> {
             out,
             "/// {doc}.\n#[derive(Clone, Debug{derived}, PartialEq)]"
         );
-        let _ = writeln!(out, "pub struct {name}{} {{", self.life());
+        let _ = writeln!(out, "pub struct {name}{} {{", self.lifetime());
         for field in self.fields() {
             let kind = match &field.kind {
                 Type::Array(element) if field.view => {
@@ -356,10 +359,14 @@ impl Emit<'_> {
         if self.has_plain_default() {
             return;
         }
-        let life = if self.life().is_empty() { "" } else { "<'_>" };
+        let lifetime = if self.lifetime().is_empty() {
+            ""
+        } else {
+            "<'_>"
+        };
         let _ = writeln!(
             out,
-            "impl Default for {}{life} {{\nfn default() -> Self {{\nSelf {{",
+            "impl Default for {}{lifetime} {{\nfn default() -> Self {{\nSelf {{",
             self.structure.name
         );
         for field in self.fields() {

@@ -1,15 +1,14 @@
-//! Sample bytes of every message, written from the spec alone and not by the generated code, so that the two
-//! check each other: what is read from a sample and written again must be the sample.
+//! Generates sample bytes for every message from the spec alone. The samples and the generated
+//! codec check each other: decoding and encoding a sample must reproduce it.
 //!
-//! Invariants
-//! - G1: a sample is canonical: a tagged field is there exactly when it is not at its default.
-//! - G2: the draws do not depend on whether strange tagged fields are asked for, so the sample with them and
-//!   the sample without are the same message.
+//! - A sample is canonical: a tagged field is present exactly if it differs from its default.
+//! - The random choices do not depend on whether unknown tagged fields are added, so both variants
+//!   of a sample are the same message.
 
 use crate::spec::{Field, Message, Struct, Type};
 use std::collections::BTreeSet;
 
-/// What a field was seen as.
+/// A form in which a field occurred in a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Seen {
     /// Anything but its default.
@@ -20,20 +19,20 @@ pub enum Seen {
     Empty,
     /// An array of two or more.
     Many,
-    /// A tagged field that is there.
+    /// A tagged field that is present.
     Present,
-    /// A tagged field that is not.
+    /// A tagged field that is absent.
     Absent,
 }
 
-/// Which fields were seen as what, over all samples.
+/// The forms in which each field has occurred, over all samples.
 #[derive(Debug, Default)]
 pub struct Coverage {
     seen: BTreeSet<(String, String, String, Seen)>,
 }
 
 impl Coverage {
-    /// What was never seen though the specs allow it.
+    /// The forms that the specs allow but no sample had.
     pub fn missing(&self, messages: &[Message]) -> Vec<String> {
         let mut missing = Vec::new();
         for message in messages {
@@ -72,18 +71,18 @@ impl Coverage {
         missing
     }
 
-    /// How many things were seen.
+    /// The number of covered pairs of field and form.
     pub fn len(&self) -> usize {
         self.seen.len()
     }
 
-    /// Whether nothing was.
+    /// Whether nothing is covered.
     pub fn is_empty(&self) -> bool {
         self.seen.is_empty()
     }
 }
 
-/// What a field can be seen as.
+/// The forms that a field can take.
 fn possible(field: &Field, nullable: bool) -> Vec<Seen> {
     let mut possible = vec![Seen::NotDefault];
     if nullable {
@@ -100,55 +99,55 @@ fn possible(field: &Field, nullable: bool) -> Vec<Seen> {
 
 /// How full a sample is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mood {
-    /// Nothing at its default, two of everything.
+enum Fullness {
+    /// No field has its default, and every array has two elements.
     Full,
     /// Everything null, empty or at its default.
-    Least,
-    /// Drawn.
-    Mixed,
+    Minimal,
+    /// Random.
+    Random,
 }
 
-/// Makes samples of one message in one version.
+/// Generates samples of one version of one message.
 pub struct Sampler<'m> {
     message: &'m Message,
     version: i16,
     flexible: bool,
-    mood: Mood,
+    fullness: Fullness,
     state: u64,
-    strangers: bool,
+    unknown_tags: bool,
     coverage: &'m mut Coverage,
 }
 
 impl<'m> Sampler<'m> {
-    /// A sampler that notes what it makes.
+    /// Creates a sampler that records its samples in `coverage`.
     pub fn new(message: &'m Message, version: i16, coverage: &'m mut Coverage) -> Sampler<'m> {
         let flexible = message.flexible.contains(version);
         Sampler {
             message,
             version,
             flexible,
-            mood: Mood::Mixed,
+            fullness: Fullness::Random,
             state: 0,
-            strangers: false,
+            unknown_tags: false,
             coverage,
         }
     }
 
-    /// The sample of that number: 0 is full, 1 holds the least, all others are drawn. With `strangers`, every
-    /// struct of a flexible version bears a tagged field that nobody knows.
-    pub fn sample(&mut self, number: u64, strangers: bool) -> Vec<u8> {
-        self.mood = match number {
-            0 => Mood::Full,
-            1 => Mood::Least,
-            _ => Mood::Mixed,
+    /// Generates a sample. Number 0 is full, 1 is minimal, and all others are random. With
+    /// `unknown_tags`, every flexible struct gets an unknown tagged field.
+    pub fn sample(&mut self, number: u64, unknown_tags: bool) -> Vec<u8> {
+        self.fullness = match number {
+            0 => Fullness::Full,
+            1 => Fullness::Minimal,
+            _ => Fullness::Random,
         };
         self.state = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.version as u64;
-        self.strangers = strangers;
+        self.unknown_tags = unknown_tags;
         self.fields(&self.message.name, &self.message.fields).0
     }
 
-    fn draw(&mut self, below: u64) -> u64 {
+    fn random_below(&mut self, below: u64) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
         z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -156,7 +155,7 @@ impl<'m> Sampler<'m> {
         (z ^ z >> 31) % below
     }
 
-    /// A struct's bytes, and whether all of it is at its default.
+    /// Encodes a struct, and returns whether all of its fields have their defaults.
     fn fields(&mut self, owner: &str, fields: &'m [Field]) -> (Vec<u8>, bool) {
         let (mut bytes, mut default, version) = (Vec::new(), true, self.version);
         let mut tagged: Vec<(u32, Vec<u8>)> = Vec::new();
@@ -177,7 +176,7 @@ impl<'m> Sampler<'m> {
         }
         if self.flexible {
             tagged.sort();
-            if self.strangers {
+            if self.unknown_tags {
                 tagged.push((1_000, vec![0xff; 3]));
             }
             uvarint(&mut bytes, tagged.len());
@@ -199,24 +198,24 @@ impl<'m> Sampler<'m> {
         ));
     }
 
-    /// A field's bytes, and whether it is at its default.
+    /// Encodes a field, and returns whether it has its default.
     fn field(&mut self, owner: &str, field: &'m Field) -> (Vec<u8>, bool) {
         let nullable = field.nullable.contains(self.version);
         let null = nullable
-            && match self.mood {
-                Mood::Full => false,
-                Mood::Least => field.tag.is_none() || field.defaults_to_null(),
-                Mood::Mixed => self.draw(3) == 0,
+            && match self.fullness {
+                Fullness::Full => false,
+                Fullness::Minimal => field.tag.is_none() || field.defaults_to_null(),
+                Fullness::Random => self.random_below(3) == 0,
             };
         let around = self.flexible;
         self.flexible &= !field.rigid;
         let (bytes, default) = match &field.kind {
             _ if null => (self.null(field), field.defaults_to_null()),
             Type::Array(element) => {
-                let count = match self.mood {
-                    Mood::Full => 2,
-                    Mood::Least => 0,
-                    Mood::Mixed => self.draw(4) as usize,
+                let count = match self.fullness {
+                    Fullness::Full => 2,
+                    Fullness::Minimal => 0,
+                    Fullness::Random => self.random_below(4) as usize,
                 };
                 let mut bytes = self.length(count, 4);
                 for _ in 0..count {
@@ -256,7 +255,7 @@ impl<'m> Sampler<'m> {
         }
     }
 
-    /// A length: compact, or in so many bytes.
+    /// Encodes a length, either compact or in `width` bytes.
     fn length(&self, length: usize, width: usize) -> Vec<u8> {
         let mut bytes = Vec::new();
         if self.flexible {
@@ -267,7 +266,7 @@ impl<'m> Sampler<'m> {
         bytes
     }
 
-    /// A value's bytes, and whether it is the default.
+    /// Encodes a value, and returns whether it is the default.
     fn value(&mut self, kind: &'m Type, default: Option<&str>) -> (Vec<u8>, bool) {
         match kind {
             Type::Bool => {
@@ -284,14 +283,14 @@ impl<'m> Sampler<'m> {
                 (value.to_be_bytes().to_vec(), value == 0.0)
             }
             Type::Uuid => {
-                let first = self.draw(255) as u8 + 1;
+                let first = self.random_below(255) as u8 + 1;
                 let first = self.one_of(0, first);
                 (vec![first; 16], first == 0)
             }
             Type::String => self.text(default.unwrap_or_default()),
             Type::Bytes | Type::Records => {
-                let long = self.draw(8) == 0;
-                let length = 1 + self.draw(if long { 200 } else { 9 }) as usize;
+                let long = self.random_below(8) == 0;
+                let length = 1 + self.random_below(if long { 200 } else { 9 }) as usize;
                 let length = self.one_of(0, length);
                 let mut bytes = self.length(length, 4);
                 bytes.extend((0..length).map(|index| index as u8 ^ 0x80));
@@ -310,10 +309,10 @@ impl<'m> Sampler<'m> {
     }
 
     fn one_of<T>(&mut self, default: T, other: T) -> T {
-        let other_wanted = match self.mood {
-            Mood::Full => true,
-            Mood::Least => false,
-            Mood::Mixed => self.draw(2) == 0,
+        let other_wanted = match self.fullness {
+            Fullness::Full => true,
+            Fullness::Minimal => false,
+            Fullness::Random => self.random_below(2) == 0,
         };
         if other_wanted { other } else { default }
     }
@@ -321,15 +320,15 @@ impl<'m> Sampler<'m> {
     fn number(&mut self, default: Option<&str>, width: usize) -> (Vec<u8>, bool) {
         let default: i64 = default.and_then(|text| text.parse().ok()).unwrap_or(0);
         let low = |value: i64| value.to_be_bytes()[8 - width..].to_vec();
-        let drawn = self.draw(u64::MAX) as i64;
-        let other = match self.draw(4) {
+        let drawn = self.random_below(u64::MAX) as i64;
+        let other = match self.random_below(4) {
             0 => 1,
             1 => -1,
             2 => i64::MAX >> (64 - 8 * width as u32),
             _ => drawn,
         };
         let value = low(self.one_of(default, other));
-        let value = if self.mood == Mood::Full && value == low(default) {
+        let value = if self.fullness == Fullness::Full && value == low(default) {
             low(default.wrapping_add(1))
         } else {
             value
@@ -339,8 +338,12 @@ impl<'m> Sampler<'m> {
     }
 
     fn text(&mut self, default: &str) -> (Vec<u8>, bool) {
-        let long = self.draw(8) == 0;
-        let letters = if long { 150 } else { 1 + self.draw(9) as usize };
+        let long = self.random_below(8) == 0;
+        let letters = if long {
+            150
+        } else {
+            1 + self.random_below(9) as usize
+        };
         let other: String = ["ö", "x", "-", "7"]
             .iter()
             .cycle()

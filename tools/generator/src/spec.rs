@@ -1,4 +1,4 @@
-//! The specs: their model.
+//! The data model of the message specs.
 
 mod parse;
 
@@ -7,9 +7,9 @@ use std::fmt;
 /// A range of versions, both ends included; empty when `first > last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The first.
+    /// The first version.
     pub first: i16,
-    /// The last; `i16::MAX` for "and all later ones".
+    /// The last version, or `i16::MAX` if the range is open.
     pub last: i16,
 }
 
@@ -17,7 +17,7 @@ impl Versions {
     /// No version.
     pub const NONE: Versions = Versions { first: 0, last: -1 };
 
-    /// `3+`, `3-7`, `3` or `none`.
+    /// Parses `3+`, `3-7`, `3` or `none`.
     pub fn parse(text: &str) -> Option<Versions> {
         if text == "none" {
             return Some(Versions::NONE);
@@ -35,17 +35,17 @@ impl Versions {
         })
     }
 
-    /// Whether there are none.
+    /// Whether the range is empty.
     pub fn is_empty(&self) -> bool {
         self.first > self.last
     }
 
-    /// Whether it is one of them.
+    /// Whether the range contains `version`.
     pub fn contains(&self, version: i16) -> bool {
         (self.first..=self.last).contains(&version)
     }
 
-    /// Those that are in both.
+    /// The intersection of two ranges.
     pub fn and(&self, other: Versions) -> Versions {
         let both = Versions {
             first: self.first.max(other.first),
@@ -59,18 +59,18 @@ impl Versions {
     }
 }
 
-/// What a message is for.
+/// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Asked of a broker or controller.
+    /// A request to a broker or controller.
     Request,
-    /// Its answer.
+    /// A response.
     Response,
-    /// What stands before one of them.
+    /// A request or response header.
     Header,
     /// A record of the cluster metadata.
     Metadata,
-    /// Something else that is stored.
+    /// Any other stored or embedded data.
     Data,
 }
 
@@ -101,14 +101,14 @@ pub enum Type {
     Bytes,
     /// Record batches.
     Records,
-    /// A struct of that name.
+    /// The struct with this name.
     Struct(String),
-    /// Many of something.
+    /// An array.
     Array(Box<Type>),
 }
 
 impl Type {
-    /// As a spec writes it.
+    /// Parses a type as written in a spec.
     pub fn parse(text: &str) -> Option<Type> {
         if let Some(element) = text.strip_prefix("[]") {
             return Some(Type::Array(Box::new(Type::parse(element)?)));
@@ -133,7 +133,7 @@ impl Type {
         })
     }
 
-    /// The struct that it is, or that it is an array of.
+    /// The name of the struct, for a struct or an array of structs.
     pub fn structure(&self) -> Option<&str> {
         match self {
             Type::Struct(name) => Some(name),
@@ -148,26 +148,26 @@ impl Type {
 pub struct Field {
     /// Kafka's name.
     pub name: String,
-    /// Its type.
+    /// The field's type.
     pub kind: Type,
     /// The versions that have it.
     pub versions: Versions,
     /// The versions in which it may be null.
     pub nullable: Versions,
-    /// Its tag.
+    /// The tag, for a tagged field.
     pub tag: Option<u32>,
-    /// Whether a version without it may lose it silently.
+    /// Whether encoding may drop the field silently in versions that lack it.
     pub ignorable: bool,
-    /// Whether it keeps its old encoding where everything around it is flexible.
+    /// Whether the field keeps its non-compact encoding in flexible versions.
     pub rigid: bool,
-    /// Whether it is an array that is read where it lies.
+    /// Whether the field is an array that is decoded in place.
     pub view: bool,
-    /// Its value where it is absent, if that is not zero, empty or false.
+    /// The default value, unless it is zero, empty or false.
     pub default: Option<String>,
 }
 
 impl Field {
-    /// Whether it is null where it is absent.
+    /// Whether the default is null.
     pub fn defaults_to_null(&self) -> bool {
         self.default.as_deref() == Some("null") || self.kind == Type::Records
     }
@@ -185,32 +185,32 @@ pub struct Struct {
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// What it is for.
+    /// The kind of message.
     pub kind: Kind,
     /// Kafka's name.
     pub name: String,
     /// The API key, or the type of the record.
     pub key: Option<i16>,
-    /// Who listens for it.
+    /// The listeners that accept this request.
     pub listeners: Vec<String>,
-    /// The versions that Kafka serves; none of what is newer than it as a whole.
+    /// The stable versions. Empty if the message has only an unstable version.
     pub versions: Versions,
-    /// The version after those, if there is one.
+    /// The unstable version after the stable ones, if any.
     pub unstable: Option<i16>,
-    /// The flexible ones.
+    /// The flexible versions.
     pub flexible: Versions,
     /// Its fields, in order.
     pub fields: Vec<Field>,
-    /// The structs in it, each after the one that uses it first.
+    /// The nested structs, each after its first user.
     pub structs: Vec<Struct>,
 }
 
-/// A spec that cannot be read.
+/// An error in a spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadSpec {
-    /// The line, from 1; 0 for the whole.
+    /// The line number from 1, or 0 if the error concerns the entire spec.
     pub line: usize,
-    /// What is wrong.
+    /// The error message.
     pub what: String,
 }
 
@@ -223,7 +223,7 @@ impl fmt::Display for BadSpec {
 impl std::error::Error for BadSpec {}
 
 impl Message {
-    /// What its spec file is called: like its API, or like itself.
+    /// The name of the spec file: the API's name, or else the message's.
     pub fn file(&self) -> &str {
         let ending = match self.kind {
             Kind::Request => "Request",
@@ -233,7 +233,7 @@ impl Message {
         self.name.strip_suffix(ending).unwrap_or(&self.name)
     }
 
-    /// Every version for which there is code.
+    /// All versions for which code is generated.
     pub fn coded(&self) -> Versions {
         Versions {
             first: self.versions.first,
@@ -241,7 +241,7 @@ impl Message {
         }
     }
 
-    /// The versions in which something holds the struct of that name, and those between.
+    /// The smallest range that covers all versions in which the named struct occurs.
     pub fn reach(&self, name: &str) -> Versions {
         let whole = (self.coded(), &self.fields);
         let inside = self
@@ -271,7 +271,7 @@ impl Message {
         .unwrap_or(Versions::NONE)
     }
 
-    /// The fields of the struct of that name.
+    /// The struct with this name.
     pub fn structure(&self, name: &str) -> Option<&Struct> {
         self.structs.iter().find(|known| known.name == name)
     }

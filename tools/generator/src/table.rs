@@ -1,5 +1,5 @@
-//! What is generated about all messages together: the list of modules with the table of versions, the enums of
-//! metadata records and of the coordinators' records, and the table by which the tests reach every message.
+//! Generates the code that spans all messages: the module list with the version table, the enums of
+//! metadata and coordinator records, and the dispatch table for tests.
 
 use crate::name::snake;
 use crate::rust::{message_borrows, names_topics};
@@ -9,10 +9,10 @@ use std::fmt::Write;
 /// `messages/mod.rs`.
 pub fn modules(messages: &[Message]) -> String {
     let mut out = String::from(
-        "//! Kafka's messages: a module each, with the structs inside it. Generated from `specs/`.
+        "//! Kafka's messages, each in a module with its nested structs. Generated from `specs/`.
 //!
 //! Every message has `decode` and `encode` for each of its versions, and its spec's defaults.
-#![allow(clippy::field_reassign_with_default)] // a version sets what it has; the rest keeps its default
+#![allow(clippy::field_reassign_with_default)] // fields that a version lacks keep their defaults
 
 use crate::ApiKey;
 use std::ops::RangeInclusive;
@@ -62,7 +62,7 @@ pub fn refusal(messages: &[Message]) -> String {
         .collect();
     requests.sort_by_key(|message| message.key);
     let mut out = String::from(
-        "//! Refusals of requests that nobody has looked at, whatever their API. Generated from `specs/`.
+        "//! Error responses for undecoded requests of any API. Generated from `specs/`.
 //!
 //! Kafka calls this `getErrorResponse`.
 
@@ -71,7 +71,7 @@ use crate::{ApiKey, Uuid};
 
 use super::*;
 
-/// Writes the body of the answer that refuses all of a request with one error code.
+/// Writes the body of the response that rejects an entire request with one error code.
 pub fn refuse(key: ApiKey, version: i16, body: &[u8], error: i16, w: &mut Writer) -> Result<Result<(), EncodeError>, DecodeError> {
 let r = &mut Reader::of_request(body);
 Ok(match key {
@@ -86,7 +86,7 @@ Ok(match key {
     }
     out.push_str(
         "})\n}\n
-/// Whether a request names a topic that `is` one, by its name (else empty) or its id (else zero).
+/// Whether `is` accepts any topic in a request. An absent name is empty, and an absent id is zero.
 pub fn is_about(key: ApiKey, version: i16, body: &[u8], is: &dyn Fn(&str, Uuid) -> bool) -> Result<bool, DecodeError> {
 let r = &mut Reader::of_request(body);
 Ok(match key {
@@ -122,11 +122,11 @@ use crate::wire::{DecodeError, EncodeError, Reader, Writer};\n",
     let _ = writeln!(out, "use super::{{{}}};\n", names.join(", "));
     out.push_str("/// A record of the cluster metadata.\n#[derive(Clone, Debug, PartialEq)]\npub enum MetadataRecord<'a> {\n");
     for message in &records {
-        let life = if message_borrows(message) { "<'a>" } else { "" };
+        let lifetime = if message_borrows(message) { "<'a>" } else { "" };
         let key = message.key.unwrap_or_default();
         let _ = writeln!(
             out,
-            "/// Key {key}.\n{}({}{life}),",
+            "/// Key {key}.\n{}({}{lifetime}),",
             variant(message),
             message.name
         );
@@ -136,10 +136,10 @@ use crate::wire::{DecodeError, EncodeError, Reader, Writer};\n",
     out
 }
 
-/// What can be done with every record: one arm for each.
+/// Generates the methods of `MetadataRecord`, with one match arm per record.
 fn metadata_record_impl(records: &[&Message]) -> String {
     let mut out = String::from(
-        "impl<'a> MetadataRecord<'a> {\n/// Its number.\npub fn key(&self) -> u16 {\nmatch self {\n",
+        "impl<'a> MetadataRecord<'a> {\n/// The record type.\npub fn key(&self) -> u16 {\nmatch self {\n",
     );
     let arms = |out: &mut String, arm: &dyn Fn(&str, &str, i16) -> String| {
         for message in records {
@@ -155,20 +155,20 @@ fn metadata_record_impl(records: &[&Message]) -> String {
         format!("Self::{variant}(_) => {name}::KEY,\n")
     });
     out.push_str(
-        "}\n}\n\n/// The newest version of it.\npub fn max_version(&self) -> i16 {\nmatch self {\n",
+        "}\n}\n\n/// The newest version of this record type.\npub fn max_version(&self) -> i16 {\nmatch self {\n",
     );
     arms(&mut out, &|variant, name, _| {
         format!("Self::{variant}(_) => {name}::MAX_VERSION,\n")
     });
     out.push_str(
-        "}\n}\n\n/// Reads the body of the record of that number.
+        "}\n}\n\n/// Decodes the body of a record of type `key`.
 pub fn decode_body(key: u16, version: i16, r: &mut Reader<'a>) -> Result<Self, DecodeError> {\nOk(match key {\n",
     );
     arms(&mut out, &|variant, name, key| {
         format!("{key} => Self::{variant}({name}::decode(r, version)?),\n")
     });
     out.push_str(
-        "_ => return Err(DecodeError::Key { key: key.into() }),\n})\n}\n\n/// Writes its body.
+        "_ => return Err(DecodeError::Key { key: key.into() }),\n})\n}\n\n/// Encodes the record's body.
 pub fn encode_body(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {\nmatch self {\n",
     );
     arms(&mut out, &|variant, _, _| {
@@ -178,13 +178,13 @@ pub fn encode_body(&self, w: &mut Writer, version: i16) -> Result<(), EncodeErro
     out
 }
 
-/// Whose records lie in a topic.
+/// A coordinator that stores its records in an internal topic.
 struct Coordinator {
-    /// What its records are called together.
+    /// The name of the enum of its records.
     name: &'static str,
-    /// Where they lie.
+    /// The internal topic.
     topic: &'static str,
-    /// Whether a record, named without `Key`, is one of them.
+    /// Whether a record, named without `Key`, belongs to this coordinator.
     owns: fn(&str) -> bool,
 }
 
@@ -221,7 +221,7 @@ pub fn coordinator_record(messages: &[Message]) -> String {
         .filter(|m| m.kind == Kind::Data && m.key.is_some() && m.name.ends_with("Key"))
         .collect();
     keys.sort_by_key(|message| message.key);
-    let life = |name: &str| {
+    let lifetime = |name: &str| {
         let found = messages.iter().find(|message| message.name == name);
         match found.map(message_borrows) {
             Some(true) => format!("{name}<'a>"),
@@ -241,7 +241,7 @@ pub fn coordinator_record(messages: &[Message]) -> String {
             }
             let value = format!("{record}Value");
             let kind = message.key.unwrap_or_default();
-            let (key, of) = (life(&message.name), life(&value));
+            let (key, of) = (lifetime(&message.name), lifetime(&value));
             let _ = writeln!(body, "        {kind} {record}({key}, {of}),");
             used.extend([message.name.clone(), value]);
         }
@@ -249,7 +249,7 @@ pub fn coordinator_record(messages: &[Message]) -> String {
     }
     used.sort();
     format!(
-        "//! Every record of the coordinators, a type for each of their topics. Generated from `specs/`.\n
+        "//! The coordinators' records, with one enum per internal topic. Generated from `specs/`.\n
 use crate::coordinator_record::coordinator_records;
 use crate::wire::{{DecodeError, EncodeError, Reader}};
 use bytes::Bytes;
@@ -290,12 +290,12 @@ use super::value::{ToValue, Value, coordinator_record, metadata_record, structur
 pub fn recode(messages: &[Message]) -> String {
     let names: Vec<&str> = messages.iter().map(|message| &*message.name).collect();
     format!(
-        "//! Every message by its name. Generated from `specs/`.
+        "//! Round-trips any message by its name. Generated from `specs/`.
 
 use ottla_protocol::messages::*;
 use ottla_protocol::{{DecodeError, EncodeError, Reader, Writer}};
 
-/// Gives the name of every message to a macro, behind its own arguments.
+/// Invokes a macro with the given arguments, followed by the name of every message.
 #[macro_export]
 macro_rules! messages {{
     ($then:ident!($($with:tt)*)) => {{
@@ -306,12 +306,12 @@ macro_rules! messages {{
     }};
 }}
 
-/// What came of it.
+/// The result of a round trip.
 #[derive(Debug)]
 pub enum Recoded {{
-    /// It could not be read.
+    /// Decoding failed.
     Refused(DecodeError),
-    /// It was read, so many bytes of it; this is what writing it again gave.
+    /// The number of bytes decoded, and the result of encoding the message again.
     Written(usize, Result<Vec<u8>, EncodeError>),
 }}
 
@@ -329,12 +329,12 @@ macro_rules! recode {{
                     }}
                 }}
             }})*
-            name => panic!(\"no message is called {{name}}\"),
+            name => panic!(\"unknown message {{name}}\"),
         }}
     }};
 }}
 
-/// Reads a message and writes it again.
+/// Decodes a message and encodes it again.
 pub fn recode(name: &str, version: i16, bytes: &[u8]) -> Recoded {{
     messages!(recode!(name, version, bytes))
 }}

@@ -1,4 +1,4 @@
-//! The files: which specs are read, and what is made of them where.
+//! Reads the spec files and writes the generated files.
 
 use crate::spec::{Kind, Message};
 use crate::{name, rust, table};
@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 /// A generated file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Generated {
-    /// Where, from the root of the workspace.
+    /// The path, relative to the workspace root.
     pub path: PathBuf,
-    /// Its text, formatted.
+    /// The formatted text.
     pub text: String,
 }
 
@@ -42,7 +42,7 @@ pub fn read_specs(root: &Path) -> io::Result<Vec<Message>> {
     Ok(messages)
 }
 
-/// What a spec file of that name must hold: a message of that name, or an API's request and its response.
+/// Parses a spec file, which must hold the message or the API that it is named after.
 fn read_spec(stem: &str, text: &str) -> Result<Vec<Message>, String> {
     let messages = Message::parse(text).map_err(|bad| bad.to_string())?;
     let kinds: Vec<Kind> = messages.iter().map(|message| message.kind).collect();
@@ -50,23 +50,24 @@ fn read_spec(stem: &str, text: &str) -> Result<Vec<Message>, String> {
         kinds.as_slice(),
         [Kind::Request, Kind::Response] | [Kind::Header | Kind::Metadata | Kind::Data]
     ) {
-        return Err("a file holds a request and its response, or one other message".into());
+        return Err("a file must hold a request and its response, or one other message".into());
     }
     match messages.iter().find(|message| message.file() != stem) {
-        Some(message) => Err(format!("{} does not belong into this file", message.name)),
+        Some(message) => Err(format!("{} does not belong in this file", message.name)),
         None => Ok(messages),
     }
 }
 
-/// Everything that is generated, formatted.
+/// Generates and formats all files.
 pub fn generate(messages: &[Message]) -> io::Result<Vec<Generated>> {
     let mut files: Vec<(PathBuf, String)> = messages
         .iter()
         .map(|message| {
-            let answers = |it: &&Message| it.kind == Kind::Response && it.file() == message.file();
+            let is_response =
+                |it: &&Message| it.kind == Kind::Response && it.file() == message.file();
             let response = messages
                 .iter()
-                .find(|it| message.kind == Kind::Request && answers(it));
+                .find(|it| message.kind == Kind::Request && is_response(it));
             (
                 in_messages(&name::snake(&message.name)),
                 rust::file(message, response),
@@ -96,7 +97,7 @@ pub fn generate(messages: &[Message]) -> io::Result<Vec<Generated>> {
         .collect()
 }
 
-/// The files in the generated folder, from the root of the workspace.
+/// The existing files in the generated directory, relative to the workspace root.
 pub(crate) fn present(root: &Path) -> io::Result<Vec<PathBuf>> {
     let folder = Path::new(MESSAGES);
     let mut found = Vec::new();
@@ -107,7 +108,7 @@ pub(crate) fn present(root: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Generated {
-    /// Writes what has changed, and removes what is generated no more. Says what it did.
+    /// Writes the changed files and removes the obsolete ones. Returns a line for each change.
     pub fn write_all(files: &[Generated], root: &Path) -> io::Result<Vec<String>> {
         let mut done = Vec::new();
         std::fs::create_dir_all(root.join(MESSAGES))?;
@@ -127,7 +128,7 @@ impl Generated {
         Ok(done)
     }
 
-    /// What is not as it would be generated now.
+    /// The files that are out of date.
     pub fn stale(files: &[Generated], root: &Path) -> io::Result<Vec<PathBuf>> {
         let differs = |file: &&Generated| {
             std::fs::read_to_string(root.join(&file.path)).ok().as_ref() != Some(&file.text)
@@ -150,7 +151,7 @@ fn in_messages(module: &str) -> PathBuf {
     Path::new(MESSAGES).join(format!("{module}.rs"))
 }
 
-/// Through rustfmt, so that the output is what `cargo fmt` would leave alone.
+/// Runs rustfmt, so that `cargo fmt` leaves the output unchanged.
 fn format(path: &Path, text: &str) -> io::Result<String> {
     let mut child = Command::new("rustfmt")
         .args(["--edition", "2024", "--emit", "stdout", "--quiet"])
@@ -169,7 +170,7 @@ fn format(path: &Path, text: &str) -> io::Result<String> {
     match String::from_utf8(output.stdout) {
         Ok(formatted) if output.status.success() => Ok(formatted),
         _ => Err(io::Error::other(format!(
-            "{}: rustfmt refused\n{text}",
+            "{}: rustfmt failed\n{text}",
             path.display()
         ))),
     }
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_called_like_what_it_holds() {
+    fn spec_file_must_be_named_after_its_messages() {
         let head =
             |kind, name| format!("{kind} {name}\nversions 0\nflexible none\n\nA int8 0+\n\n");
         let (request, response) = (head("request", "XRequest"), head("response", "XResponse"));
@@ -199,8 +200,8 @@ mod tests {
         for (stem, text, why) in [
             ("Y", &both, "XRequest does not belong"),
             ("X", &stranger, "YResponse does not belong"),
-            ("X", &request, "a file holds"),
-            ("X", &String::new(), "a file holds"),
+            ("X", &request, "a file must hold"),
+            ("X", &String::new(), "a file must hold"),
             ("X", &record, "XRecord does not belong"),
         ] {
             let refused = read_spec(stem, text).unwrap_err();

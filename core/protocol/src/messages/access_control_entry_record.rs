@@ -26,7 +26,7 @@ pub struct AccessControlEntryRecord<'a> {
 }
 
 impl<'a> AccessControlEntryRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 18;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -35,7 +35,7 @@ impl<'a> AccessControlEntryRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -57,7 +57,7 @@ impl<'a> AccessControlEntryRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

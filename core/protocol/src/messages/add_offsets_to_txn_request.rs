@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::add_offsets_to_txn_response as answer;
+use super::add_offsets_to_txn_response as response_types;
 
 /// AddOffsetsToTxnRequest: key 25, versions 0 to 4, flexible from 3.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct AddOffsetsToTxnRequest<'a> {
 }
 
 impl<'a> AddOffsetsToTxnRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AddOffsetsToTxn;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -29,7 +29,7 @@ impl<'a> AddOffsetsToTxnRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl<'a> AddOffsetsToTxnRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {
@@ -72,9 +72,9 @@ impl<'a> AddOffsetsToTxnRequest<'a> {
 }
 
 impl<'a> AddOffsetsToTxnRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AddOffsetsToTxnResponse {
-        answer::AddOffsetsToTxnResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::AddOffsetsToTxnResponse {
+        response_types::AddOffsetsToTxnResponse {
             error_code: error,
             ..Default::default()
         }

@@ -13,7 +13,7 @@ pub struct AddOffsetsToTxnResponse {
 }
 
 impl AddOffsetsToTxnResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AddOffsetsToTxn;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -22,7 +22,7 @@ impl AddOffsetsToTxnResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl AddOffsetsToTxnResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {

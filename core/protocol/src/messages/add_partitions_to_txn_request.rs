@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::add_partitions_to_txn_response as answer;
+use super::add_partitions_to_txn_response as response_types;
 
 /// AddPartitionsToTxnRequest: key 24, versions 0 to 5, flexible from 3.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,7 +22,7 @@ pub struct AddPartitionsToTxnRequest<'a> {
 }
 
 impl<'a> AddPartitionsToTxnRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AddPartitionsToTxn;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -31,7 +31,7 @@ impl<'a> AddPartitionsToTxnRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -63,7 +63,7 @@ impl<'a> AddPartitionsToTxnRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -178,19 +178,23 @@ impl<'a> Element<'a> for AddPartitionsToTxnTopic<'a> {
 }
 
 impl<'a> AddPartitionsToTxnRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, version: i16, error: i16) -> answer::AddPartitionsToTxnResponse<'a> {
-        answer::AddPartitionsToTxnResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        version: i16,
+        error: i16,
+    ) -> response_types::AddPartitionsToTxnResponse<'a> {
+        response_types::AddPartitionsToTxnResponse {
             error_code: if version >= 4 { error } else { 0 },
             results_by_topic_v3_and_below: self
                 .v3_and_below_topics
                 .iter()
-                .map(|it| answer::AddPartitionsToTxnTopicResult {
+                .map(|it| response_types::AddPartitionsToTxnTopicResult {
                     name: it.name.clone(),
                     results_by_partition: it
                         .partitions
                         .iter()
-                        .map(|it| answer::AddPartitionsToTxnPartitionResult {
+                        .map(|it| response_types::AddPartitionsToTxnPartitionResult {
                             partition_index: it.to_owned(),
                             partition_error_code: error,
                         })
@@ -201,7 +205,7 @@ impl<'a> AddPartitionsToTxnRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.transactions
             .iter()

@@ -18,7 +18,7 @@ pub struct AddPartitionsToTxnResponse<'a> {
 }
 
 impl<'a> AddPartitionsToTxnResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AddPartitionsToTxn;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -27,7 +27,7 @@ impl<'a> AddPartitionsToTxnResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -54,7 +54,7 @@ impl<'a> AddPartitionsToTxnResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {

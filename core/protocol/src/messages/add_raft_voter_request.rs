@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::add_raft_voter_response as answer;
+use super::add_raft_voter_response as response_types;
 
 /// AddRaftVoterRequest: key 80, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +37,7 @@ impl Default for AddRaftVoterRequest<'_> {
 }
 
 impl<'a> AddRaftVoterRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AddRaftVoter;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -46,7 +46,7 @@ impl<'a> AddRaftVoterRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -68,7 +68,7 @@ impl<'a> AddRaftVoterRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -125,9 +125,9 @@ impl<'a> Element<'a> for Listener<'a> {
 }
 
 impl<'a> AddRaftVoterRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AddRaftVoterResponse<'a> {
-        answer::AddRaftVoterResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::AddRaftVoterResponse<'a> {
+        response_types::AddRaftVoterResponse {
             error_code: error,
             ..Default::default()
         }

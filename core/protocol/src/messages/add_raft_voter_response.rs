@@ -26,7 +26,7 @@ impl Default for AddRaftVoterResponse<'_> {
 }
 
 impl<'a> AddRaftVoterResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AddRaftVoter;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -35,7 +35,7 @@ impl<'a> AddRaftVoterResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -52,7 +52,7 @@ impl<'a> AddRaftVoterResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

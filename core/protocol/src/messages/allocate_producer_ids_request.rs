@@ -3,7 +3,7 @@
 use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 
-use super::allocate_producer_ids_response as answer;
+use super::allocate_producer_ids_response as response_types;
 
 /// AllocateProducerIdsRequest: key 67, version 0, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +24,7 @@ impl Default for AllocateProducerIdsRequest {
 }
 
 impl AllocateProducerIdsRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AllocateProducerIds;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -33,7 +33,7 @@ impl AllocateProducerIdsRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -49,7 +49,7 @@ impl AllocateProducerIdsRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -66,9 +66,13 @@ impl AllocateProducerIdsRequest {
 }
 
 impl AllocateProducerIdsRequest {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AllocateProducerIdsResponse {
-        answer::AllocateProducerIdsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::AllocateProducerIdsResponse {
+        response_types::AllocateProducerIdsResponse {
             error_code: error,
             ..Default::default()
         }

@@ -17,7 +17,7 @@ pub struct AllocateProducerIdsResponse {
 }
 
 impl AllocateProducerIdsResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AllocateProducerIds;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -26,7 +26,7 @@ impl AllocateProducerIdsResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl AllocateProducerIdsResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::alter_client_quotas_response as answer;
+use super::alter_client_quotas_response as response_types;
 
 /// AlterClientQuotasRequest: key 49, versions 0 to 1, flexible from 1.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct AlterClientQuotasRequest<'a> {
 }
 
 impl<'a> AlterClientQuotasRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterClientQuotas;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> AlterClientQuotasRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 1;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> AlterClientQuotasRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -173,13 +173,17 @@ impl<'a> Element<'a> for OpData<'a> {
 }
 
 impl<'a> AlterClientQuotasRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AlterClientQuotasResponse<'a> {
-        answer::AlterClientQuotasResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::AlterClientQuotasResponse<'a> {
+        response_types::AlterClientQuotasResponse {
             entries: self
                 .entries
                 .iter()
-                .map(|_| answer::EntryData {
+                .map(|_| response_types::EntryData {
                     error_code: error,
                     ..Default::default()
                 })

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::alter_configs_response as answer;
+use super::alter_configs_response as response_types;
 
 /// AlterConfigsRequest: key 33, versions 0 to 2, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct AlterConfigsRequest<'a> {
 }
 
 impl<'a> AlterConfigsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterConfigs;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> AlterConfigsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> AlterConfigsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -141,13 +141,13 @@ impl<'a> Element<'a> for AlterableConfig<'a> {
 }
 
 impl<'a> AlterConfigsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AlterConfigsResponse<'a> {
-        answer::AlterConfigsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::AlterConfigsResponse<'a> {
+        response_types::AlterConfigsResponse {
             responses: self
                 .resources
                 .iter()
-                .map(|it| answer::AlterConfigsResourceResponse {
+                .map(|it| response_types::AlterConfigsResourceResponse {
                     error_code: error,
                     resource_type: it.resource_type,
                     resource_name: it.resource_name.clone(),

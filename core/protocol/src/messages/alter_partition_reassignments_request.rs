@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::alter_partition_reassignments_response as answer;
+use super::alter_partition_reassignments_response as response_types;
 
 /// AlterPartitionReassignmentsRequest: key 45, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ impl Default for AlterPartitionReassignmentsRequest<'_> {
 }
 
 impl<'a> AlterPartitionReassignmentsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterPartitionReassignments;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> AlterPartitionReassignmentsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -56,7 +56,7 @@ impl<'a> AlterPartitionReassignmentsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -134,19 +134,19 @@ impl Element<'_> for ReassignablePartition {
 }
 
 impl<'a> AlterPartitionReassignmentsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::AlterPartitionReassignmentsResponse<'a> {
-        answer::AlterPartitionReassignmentsResponse {
+    ) -> response_types::AlterPartitionReassignmentsResponse<'a> {
+        response_types::AlterPartitionReassignmentsResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

@@ -32,7 +32,7 @@ impl Default for AlterPartitionReassignmentsResponse<'_> {
 }
 
 impl<'a> AlterPartitionReassignmentsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterPartitionReassignments;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -41,7 +41,7 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -62,7 +62,7 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

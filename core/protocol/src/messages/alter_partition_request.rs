@@ -3,7 +3,7 @@
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 
-use super::alter_partition_response as answer;
+use super::alter_partition_response as response_types;
 
 /// AlterPartitionRequest: key 56, versions 2 to 3, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,7 +27,7 @@ impl Default for AlterPartitionRequest {
 }
 
 impl AlterPartitionRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterPartition;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -36,7 +36,7 @@ impl AlterPartitionRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -53,7 +53,7 @@ impl AlterPartitionRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -192,15 +192,15 @@ impl Element<'_> for BrokerState {
 }
 
 impl AlterPartitionRequest {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AlterPartitionResponse {
-        answer::AlterPartitionResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::AlterPartitionResponse {
+        response_types::AlterPartitionResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is("", it.topic_id))
     }

@@ -15,7 +15,7 @@ pub struct AlterPartitionResponse {
 }
 
 impl AlterPartitionResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterPartition;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -24,7 +24,7 @@ impl AlterPartitionResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl AlterPartitionResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=3).contains(&version) {
             return Err(EncodeError::Version {

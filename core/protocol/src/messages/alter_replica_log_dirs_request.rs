@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::alter_replica_log_dirs_response as answer;
+use super::alter_replica_log_dirs_response as response_types;
 
 /// AlterReplicaLogDirsRequest: key 34, versions 1 to 2, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct AlterReplicaLogDirsRequest<'a> {
 }
 
 impl<'a> AlterReplicaLogDirsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterReplicaLogDirs;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> AlterReplicaLogDirsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> AlterReplicaLogDirsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -124,17 +124,21 @@ impl<'a> Element<'a> for AlterReplicaLogDirTopic<'a> {
 }
 
 impl<'a> AlterReplicaLogDirsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AlterReplicaLogDirsResponse<'a> {
-        answer::AlterReplicaLogDirsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::AlterReplicaLogDirsResponse<'a> {
+        response_types::AlterReplicaLogDirsResponse {
             results: self
                 .dirs
                 .iter()
-                .map(|it| answer::AlterReplicaLogDirTopicResult {
+                .map(|it| response_types::AlterReplicaLogDirTopicResult {
                     partitions: it
                         .topics
                         .iter()
-                        .map(|_| answer::AlterReplicaLogDirPartitionResult {
+                        .map(|_| response_types::AlterReplicaLogDirPartitionResult {
                             error_code: error,
                             ..Default::default()
                         })
@@ -146,7 +150,7 @@ impl<'a> AlterReplicaLogDirsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.dirs
             .iter()

@@ -14,7 +14,7 @@ pub struct AlterReplicaLogDirsResponse<'a> {
 }
 
 impl<'a> AlterReplicaLogDirsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterReplicaLogDirs;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> AlterReplicaLogDirsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -42,7 +42,7 @@ impl<'a> AlterReplicaLogDirsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::alter_user_scram_credentials_response as answer;
+use super::alter_user_scram_credentials_response as response_types;
 
 /// AlterUserScramCredentialsRequest: key 51, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct AlterUserScramCredentialsRequest<'a> {
 }
 
 impl<'a> AlterUserScramCredentialsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AlterUserScramCredentials;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -126,17 +126,17 @@ impl<'a> Element<'a> for ScramCredentialUpsertion<'a> {
 }
 
 impl<'a> AlterUserScramCredentialsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::AlterUserScramCredentialsResponse<'a> {
-        answer::AlterUserScramCredentialsResponse {
+    ) -> response_types::AlterUserScramCredentialsResponse<'a> {
+        response_types::AlterUserScramCredentialsResponse {
             results: self
                 .deletions
                 .iter()
-                .map(|_| answer::AlterUserScramCredentialsResult {
+                .map(|_| response_types::AlterUserScramCredentialsResult {
                     error_code: error,
                     ..Default::default()
                 })

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::api_versions_response as answer;
+use super::api_versions_response as response_types;
 
 /// ApiVersionsRequest: key 18, versions 0 to 5, flexible from 3.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Default for ApiVersionsRequest<'_> {
 }
 
 impl<'a> ApiVersionsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ApiVersions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -40,7 +40,7 @@ impl<'a> ApiVersionsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -69,7 +69,7 @@ impl<'a> ApiVersionsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -99,9 +99,9 @@ impl<'a> ApiVersionsRequest<'a> {
 }
 
 impl<'a> ApiVersionsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ApiVersionsResponse<'a> {
-        answer::ApiVersionsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::ApiVersionsResponse<'a> {
+        response_types::ApiVersionsResponse {
             error_code: error,
             ..Default::default()
         }

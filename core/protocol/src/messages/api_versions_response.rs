@@ -38,7 +38,7 @@ impl Default for ApiVersionsResponse<'_> {
 }
 
 impl<'a> ApiVersionsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ApiVersions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -47,7 +47,7 @@ impl<'a> ApiVersionsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -81,7 +81,7 @@ impl<'a> ApiVersionsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {

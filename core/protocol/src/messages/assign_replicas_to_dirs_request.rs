@@ -3,7 +3,7 @@
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 
-use super::assign_replicas_to_dirs_response as answer;
+use super::assign_replicas_to_dirs_response as response_types;
 
 /// AssignReplicasToDirsRequest: key 73, version 0, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,7 +27,7 @@ impl Default for AssignReplicasToDirsRequest {
 }
 
 impl AssignReplicasToDirsRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AssignReplicasToDirs;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -36,7 +36,7 @@ impl AssignReplicasToDirsRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -53,7 +53,7 @@ impl AssignReplicasToDirsRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -151,15 +151,19 @@ impl Element<'_> for PartitionData {
 }
 
 impl AssignReplicasToDirsRequest {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::AssignReplicasToDirsResponse {
-        answer::AssignReplicasToDirsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::AssignReplicasToDirsResponse {
+        response_types::AssignReplicasToDirsResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.directories
             .iter()

@@ -15,7 +15,7 @@ pub struct AssignReplicasToDirsResponse {
 }
 
 impl AssignReplicasToDirsResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::AssignReplicasToDirs;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -24,7 +24,7 @@ impl AssignReplicasToDirsResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl AssignReplicasToDirsResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

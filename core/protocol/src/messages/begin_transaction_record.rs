@@ -11,7 +11,7 @@ pub struct BeginTransactionRecord<'a> {
 }
 
 impl<'a> BeginTransactionRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 23;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -20,7 +20,7 @@ impl<'a> BeginTransactionRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -43,7 +43,7 @@ impl<'a> BeginTransactionRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

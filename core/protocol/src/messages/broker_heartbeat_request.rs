@@ -3,7 +3,7 @@
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 
-use super::broker_heartbeat_response as answer;
+use super::broker_heartbeat_response as response_types;
 
 /// BrokerHeartbeatRequest: key 63, versions 0 to 2, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +39,7 @@ impl Default for BrokerHeartbeatRequest {
 }
 
 impl BrokerHeartbeatRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::BrokerHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -48,7 +48,7 @@ impl BrokerHeartbeatRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -79,7 +79,7 @@ impl BrokerHeartbeatRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -115,9 +115,9 @@ impl BrokerHeartbeatRequest {
 }
 
 impl BrokerHeartbeatRequest {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::BrokerHeartbeatResponse {
-        answer::BrokerHeartbeatResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::BrokerHeartbeatResponse {
+        response_types::BrokerHeartbeatResponse {
             error_code: error,
             ..Default::default()
         }

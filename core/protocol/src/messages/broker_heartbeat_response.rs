@@ -31,7 +31,7 @@ impl Default for BrokerHeartbeatResponse {
 }
 
 impl BrokerHeartbeatResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::BrokerHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -40,7 +40,7 @@ impl BrokerHeartbeatResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -59,7 +59,7 @@ impl BrokerHeartbeatResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -21,7 +21,7 @@ pub struct BrokerRegistrationChangeRecord {
 }
 
 impl BrokerRegistrationChangeRecord {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 17;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -30,7 +30,7 @@ impl BrokerRegistrationChangeRecord {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -60,7 +60,7 @@ impl BrokerRegistrationChangeRecord {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=3).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::broker_registration_response as answer;
+use super::broker_registration_response as response_types;
 
 /// BrokerRegistrationRequest: key 62, versions 0 to 4, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,7 +46,7 @@ impl Default for BrokerRegistrationRequest<'_> {
 }
 
 impl<'a> BrokerRegistrationRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::BrokerRegistration;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -55,7 +55,7 @@ impl<'a> BrokerRegistrationRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -84,7 +84,7 @@ impl<'a> BrokerRegistrationRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {
@@ -184,9 +184,9 @@ impl<'a> Element<'a> for Feature<'a> {
 }
 
 impl<'a> BrokerRegistrationRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::BrokerRegistrationResponse {
-        answer::BrokerRegistrationResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::BrokerRegistrationResponse {
+        response_types::BrokerRegistrationResponse {
             error_code: error,
             ..Default::default()
         }

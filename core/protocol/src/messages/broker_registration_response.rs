@@ -25,7 +25,7 @@ impl Default for BrokerRegistrationResponse {
 }
 
 impl BrokerRegistrationResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::BrokerRegistration;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -34,7 +34,7 @@ impl BrokerRegistrationResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -51,7 +51,7 @@ impl BrokerRegistrationResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {

@@ -28,7 +28,7 @@ impl Default for ConfigRecord<'_> {
 }
 
 impl<'a> ConfigRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 4;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> ConfigRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -55,7 +55,7 @@ impl<'a> ConfigRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::consumer_group_describe_response as answer;
+use super::consumer_group_describe_response as response_types;
 
 /// ConsumerGroupDescribeRequest: key 69, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct ConsumerGroupDescribeRequest<'a> {
 }
 
 impl<'a> ConsumerGroupDescribeRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ConsumerGroupDescribe;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> ConsumerGroupDescribeRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> ConsumerGroupDescribeRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -58,13 +58,17 @@ impl<'a> ConsumerGroupDescribeRequest<'a> {
 }
 
 impl<'a> ConsumerGroupDescribeRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ConsumerGroupDescribeResponse<'a> {
-        answer::ConsumerGroupDescribeResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::ConsumerGroupDescribeResponse<'a> {
+        response_types::ConsumerGroupDescribeResponse {
             groups: self
                 .group_ids
                 .iter()
-                .map(|it| answer::DescribedGroup {
+                .map(|it| response_types::DescribedGroup {
                     error_code: error,
                     group_id: it.clone(),
                     ..Default::default()

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::consumer_group_heartbeat_response as answer;
+use super::consumer_group_heartbeat_response as response_types;
 
 /// ConsumerGroupHeartbeatRequest: key 68, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +49,7 @@ impl Default for ConsumerGroupHeartbeatRequest<'_> {
 }
 
 impl<'a> ConsumerGroupHeartbeatRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ConsumerGroupHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -58,7 +58,7 @@ impl<'a> ConsumerGroupHeartbeatRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -84,7 +84,7 @@ impl<'a> ConsumerGroupHeartbeatRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -141,15 +141,19 @@ impl Element<'_> for TopicPartitions {
 }
 
 impl<'a> ConsumerGroupHeartbeatRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ConsumerGroupHeartbeatResponse<'a> {
-        answer::ConsumerGroupHeartbeatResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::ConsumerGroupHeartbeatResponse<'a> {
+        response_types::ConsumerGroupHeartbeatResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.subscribed_topic_names
             .iter()

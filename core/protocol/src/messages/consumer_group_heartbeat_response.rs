@@ -24,7 +24,7 @@ pub struct ConsumerGroupHeartbeatResponse<'a> {
 }
 
 impl<'a> ConsumerGroupHeartbeatResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ConsumerGroupHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -33,7 +33,7 @@ impl<'a> ConsumerGroupHeartbeatResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -58,7 +58,7 @@ impl<'a> ConsumerGroupHeartbeatResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

@@ -13,7 +13,7 @@ pub struct ConsumerGroupTargetAssignmentMemberKey<'a> {
 }
 
 impl<'a> ConsumerGroupTargetAssignmentMemberKey<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 7;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -22,7 +22,7 @@ impl<'a> ConsumerGroupTargetAssignmentMemberKey<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -37,7 +37,7 @@ impl<'a> ConsumerGroupTargetAssignmentMemberKey<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -38,7 +38,7 @@ impl<'a> ConsumerProtocolSubscription<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -62,7 +62,7 @@ impl<'a> ConsumerProtocolSubscription<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=3).contains(&version) {
             return Err(EncodeError::Version {

@@ -26,7 +26,7 @@ impl Default for ControllerRegistrationResponse<'_> {
 }
 
 impl<'a> ControllerRegistrationResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ControllerRegistration;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -35,7 +35,7 @@ impl<'a> ControllerRegistrationResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -52,7 +52,7 @@ impl<'a> ControllerRegistrationResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

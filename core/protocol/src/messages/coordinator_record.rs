@@ -1,4 +1,4 @@
-//! Every record of the coordinators, a type for each of their topics. Generated from `specs/`.
+//! The coordinators' records, with one enum per internal topic. Generated from `specs/`.
 
 use crate::coordinator_record::coordinator_records;
 use crate::wire::{DecodeError, EncodeError, Reader};

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::create_acls_response as answer;
+use super::create_acls_response as response_types;
 
 /// CreateAclsRequest: key 30, versions 1 to 3, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct CreateAclsRequest<'a> {
 }
 
 impl<'a> CreateAclsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreateAcls;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> CreateAclsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> CreateAclsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -126,13 +126,13 @@ impl<'a> Element<'a> for AclCreation<'a> {
 }
 
 impl<'a> CreateAclsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::CreateAclsResponse<'a> {
-        answer::CreateAclsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::CreateAclsResponse<'a> {
+        response_types::CreateAclsResponse {
             results: self
                 .creations
                 .iter()
-                .map(|_| answer::AclCreationResult {
+                .map(|_| response_types::AclCreationResult {
                     error_code: error,
                     ..Default::default()
                 })

@@ -14,7 +14,7 @@ pub struct CreateAclsResponse<'a> {
 }
 
 impl<'a> CreateAclsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreateAcls;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> CreateAclsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -42,7 +42,7 @@ impl<'a> CreateAclsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {

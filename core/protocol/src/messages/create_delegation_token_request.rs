@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::create_delegation_token_response as answer;
+use super::create_delegation_token_response as response_types;
 
 /// CreateDelegationTokenRequest: key 38, versions 1 to 3, flexible from 2.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Default for CreateDelegationTokenRequest<'_> {
 }
 
 impl<'a> CreateDelegationTokenRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreateDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -40,7 +40,7 @@ impl<'a> CreateDelegationTokenRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -65,7 +65,7 @@ impl<'a> CreateDelegationTokenRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -135,9 +135,13 @@ impl<'a> Element<'a> for CreatableRenewers<'a> {
 }
 
 impl<'a> CreateDelegationTokenRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::CreateDelegationTokenResponse<'a> {
-        answer::CreateDelegationTokenResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::CreateDelegationTokenResponse<'a> {
+        response_types::CreateDelegationTokenResponse {
             error_code: error,
             ..Default::default()
         }

@@ -32,7 +32,7 @@ pub struct CreateDelegationTokenResponse<'a> {
 }
 
 impl<'a> CreateDelegationTokenResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreateDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -41,7 +41,7 @@ impl<'a> CreateDelegationTokenResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -73,7 +73,7 @@ impl<'a> CreateDelegationTokenResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::create_partitions_response as answer;
+use super::create_partitions_response as response_types;
 
 /// CreatePartitionsRequest: key 37, versions 0 to 3, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +18,7 @@ pub struct CreatePartitionsRequest<'a> {
 }
 
 impl<'a> CreatePartitionsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreatePartitions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -27,7 +27,7 @@ impl<'a> CreatePartitionsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -47,7 +47,7 @@ impl<'a> CreatePartitionsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -142,13 +142,17 @@ impl Element<'_> for CreatePartitionsAssignment {
 }
 
 impl<'a> CreatePartitionsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::CreatePartitionsResponse<'a> {
-        answer::CreatePartitionsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::CreatePartitionsResponse<'a> {
+        response_types::CreatePartitionsResponse {
             results: self
                 .topics
                 .iter()
-                .map(|it| answer::CreatePartitionsTopicResult {
+                .map(|it| response_types::CreatePartitionsTopicResult {
                     name: it.name.clone(),
                     error_code: error,
                     ..Default::default()
@@ -158,7 +162,7 @@ impl<'a> CreatePartitionsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::create_topics_response as answer;
+use super::create_topics_response as response_types;
 
 /// CreateTopicsRequest: key 19, versions 2 to 7, flexible from 5.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ impl Default for CreateTopicsRequest<'_> {
 }
 
 impl<'a> CreateTopicsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreateTopics;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -37,7 +37,7 @@ impl<'a> CreateTopicsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 5;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=7).contains(&version) {
             return Err(DecodeError::Version {
@@ -57,7 +57,7 @@ impl<'a> CreateTopicsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=7).contains(&version) {
             return Err(EncodeError::Version {
@@ -195,13 +195,13 @@ impl<'a> Element<'a> for CreatableTopicConfig<'a> {
 }
 
 impl<'a> CreateTopicsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::CreateTopicsResponse<'a> {
-        answer::CreateTopicsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::CreateTopicsResponse<'a> {
+        response_types::CreateTopicsResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::CreatableTopicResult {
+                .map(|it| response_types::CreatableTopicResult {
                     name: it.name.clone(),
                     error_code: error,
                     ..Default::default()
@@ -211,7 +211,7 @@ impl<'a> CreateTopicsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

@@ -14,7 +14,7 @@ pub struct CreateTopicsResponse<'a> {
 }
 
 impl<'a> CreateTopicsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::CreateTopics;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -23,7 +23,7 @@ impl<'a> CreateTopicsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 5;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=7).contains(&version) {
             return Err(DecodeError::Version {
@@ -42,7 +42,7 @@ impl<'a> CreateTopicsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=7).contains(&version) {
             return Err(EncodeError::Version {

@@ -23,7 +23,7 @@ pub struct DelegationTokenRecord<'a> {
 }
 
 impl<'a> DelegationTokenRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 10;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -32,7 +32,7 @@ impl<'a> DelegationTokenRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -53,7 +53,7 @@ impl<'a> DelegationTokenRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::delete_acls_response as answer;
+use super::delete_acls_response as response_types;
 
 /// DeleteAclsRequest: key 31, versions 1 to 3, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct DeleteAclsRequest<'a> {
 }
 
 impl<'a> DeleteAclsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DeleteAcls;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> DeleteAclsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> DeleteAclsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -126,13 +126,13 @@ impl<'a> Element<'a> for DeleteAclsFilter<'a> {
 }
 
 impl<'a> DeleteAclsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DeleteAclsResponse<'a> {
-        answer::DeleteAclsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DeleteAclsResponse<'a> {
+        response_types::DeleteAclsResponse {
             filter_results: self
                 .filters
                 .iter()
-                .map(|_| answer::DeleteAclsFilterResult {
+                .map(|_| response_types::DeleteAclsFilterResult {
                     error_code: error,
                     ..Default::default()
                 })

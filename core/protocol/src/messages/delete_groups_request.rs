@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::delete_groups_response as answer;
+use super::delete_groups_response as response_types;
 
 /// DeleteGroupsRequest: key 42, versions 0 to 3, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct DeleteGroupsRequest<'a> {
 }
 
 impl<'a> DeleteGroupsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DeleteGroups;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> DeleteGroupsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> DeleteGroupsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -60,13 +60,13 @@ impl<'a> DeleteGroupsRequest<'a> {
 }
 
 impl<'a> DeleteGroupsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DeleteGroupsResponse<'a> {
-        answer::DeleteGroupsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DeleteGroupsResponse<'a> {
+        response_types::DeleteGroupsResponse {
             results: self
                 .groups_names
                 .iter()
-                .map(|it| answer::DeletableGroupResult {
+                .map(|it| response_types::DeletableGroupResult {
                     group_id: it.clone(),
                     error_code: error,
                     ..Default::default()

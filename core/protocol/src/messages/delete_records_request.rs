@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::delete_records_response as answer;
+use super::delete_records_response as response_types;
 
 /// DeleteRecordsRequest: key 21, versions 0 to 2, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct DeleteRecordsRequest<'a> {
 }
 
 impl<'a> DeleteRecordsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DeleteRecords;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> DeleteRecordsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> DeleteRecordsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -128,18 +128,18 @@ impl Element<'_> for DeleteRecordsPartition {
 }
 
 impl<'a> DeleteRecordsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DeleteRecordsResponse<'a> {
-        answer::DeleteRecordsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DeleteRecordsResponse<'a> {
+        response_types::DeleteRecordsResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::DeleteRecordsTopicResult {
+                .map(|it| response_types::DeleteRecordsTopicResult {
                     name: it.name.clone(),
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::DeleteRecordsPartitionResult {
+                        .map(|it| response_types::DeleteRecordsPartitionResult {
                             partition_index: it.partition_index,
                             low_watermark: -1,
                             error_code: error,
@@ -151,7 +151,7 @@ impl<'a> DeleteRecordsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

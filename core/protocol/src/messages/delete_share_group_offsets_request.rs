@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::delete_share_group_offsets_response as answer;
+use super::delete_share_group_offsets_response as response_types;
 
 /// DeleteShareGroupOffsetsRequest: key 92, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct DeleteShareGroupOffsetsRequest<'a> {
 }
 
 impl<'a> DeleteShareGroupOffsetsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DeleteShareGroupOffsets;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> DeleteShareGroupOffsetsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> DeleteShareGroupOffsetsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -82,19 +82,19 @@ impl<'a> Element<'a> for DeleteShareGroupOffsetsRequestTopic<'a> {
 }
 
 impl<'a> DeleteShareGroupOffsetsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::DeleteShareGroupOffsetsResponse<'a> {
-        answer::DeleteShareGroupOffsetsResponse {
+    ) -> response_types::DeleteShareGroupOffsetsResponse<'a> {
+        response_types::DeleteShareGroupOffsetsResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.topic_name, Uuid::ZERO))
     }

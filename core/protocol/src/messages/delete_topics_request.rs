@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::delete_topics_response as answer;
+use super::delete_topics_response as response_types;
 
 /// DeleteTopicsRequest: key 20, versions 1 to 6, flexible from 4.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +18,7 @@ pub struct DeleteTopicsRequest<'a> {
 }
 
 impl<'a> DeleteTopicsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DeleteTopics;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -27,7 +27,7 @@ impl<'a> DeleteTopicsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -51,7 +51,7 @@ impl<'a> DeleteTopicsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=6).contains(&version) {
             return Err(EncodeError::Version {
@@ -106,29 +106,33 @@ impl<'a> Element<'a> for DeleteTopicState<'a> {
 }
 
 impl<'a> DeleteTopicsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DeleteTopicsResponse<'a> {
-        answer::DeleteTopicsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DeleteTopicsResponse<'a> {
+        response_types::DeleteTopicsResponse {
             responses: self
                 .topic_names
                 .iter()
-                .map(|it| answer::DeletableTopicResult {
+                .map(|it| response_types::DeletableTopicResult {
                     name: Some(it.clone()),
                     error_code: error,
                     ..Default::default()
                 })
-                .chain(self.topics.iter().map(|it| answer::DeletableTopicResult {
-                    name: it.name.clone(),
-                    topic_id: it.topic_id,
-                    error_code: error,
-                    ..Default::default()
-                }))
+                .chain(
+                    self.topics
+                        .iter()
+                        .map(|it| response_types::DeletableTopicResult {
+                            name: it.name.clone(),
+                            topic_id: it.topic_id,
+                            error_code: error,
+                            ..Default::default()
+                        }),
+                )
                 .collect(),
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics
             .iter()

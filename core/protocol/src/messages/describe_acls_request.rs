@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::describe_acls_response as answer;
+use super::describe_acls_response as response_types;
 
 /// DescribeAclsRequest: key 29, versions 1 to 3, flexible from 2.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,7 +40,7 @@ impl Default for DescribeAclsRequest<'_> {
 }
 
 impl<'a> DescribeAclsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeAcls;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -49,7 +49,7 @@ impl<'a> DescribeAclsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -73,7 +73,7 @@ impl<'a> DescribeAclsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -98,9 +98,9 @@ impl<'a> DescribeAclsRequest<'a> {
 }
 
 impl<'a> DescribeAclsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeAclsResponse<'a> {
-        answer::DescribeAclsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DescribeAclsResponse<'a> {
+        response_types::DescribeAclsResponse {
             error_code: error,
             ..Default::default()
         }

@@ -29,7 +29,7 @@ impl Default for DescribeAclsResponse<'_> {
 }
 
 impl<'a> DescribeAclsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeAcls;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -38,7 +38,7 @@ impl<'a> DescribeAclsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -59,7 +59,7 @@ impl<'a> DescribeAclsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {

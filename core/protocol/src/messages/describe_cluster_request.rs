@@ -3,7 +3,7 @@
 use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 
-use super::describe_cluster_response as answer;
+use super::describe_cluster_response as response_types;
 
 /// DescribeClusterRequest: key 60, versions 0 to 2, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,7 +27,7 @@ impl Default for DescribeClusterRequest {
 }
 
 impl DescribeClusterRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeCluster;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -36,7 +36,7 @@ impl DescribeClusterRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -57,7 +57,7 @@ impl DescribeClusterRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -83,9 +83,13 @@ impl DescribeClusterRequest {
 }
 
 impl DescribeClusterRequest {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeClusterResponse<'static> {
-        answer::DescribeClusterResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::DescribeClusterResponse<'static> {
+        response_types::DescribeClusterResponse {
             error_code: error,
             ..Default::default()
         }

@@ -41,7 +41,7 @@ impl Default for DescribeClusterResponse<'_> {
 }
 
 impl<'a> DescribeClusterResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeCluster;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -50,7 +50,7 @@ impl<'a> DescribeClusterResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -74,7 +74,7 @@ impl<'a> DescribeClusterResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

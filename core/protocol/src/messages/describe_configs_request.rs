@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::describe_configs_response as answer;
+use super::describe_configs_response as response_types;
 
 /// DescribeConfigsRequest: key 32, versions 1 to 4, flexible from 4.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +18,7 @@ pub struct DescribeConfigsRequest<'a> {
 }
 
 impl<'a> DescribeConfigsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeConfigs;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -27,7 +27,7 @@ impl<'a> DescribeConfigsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -49,7 +49,7 @@ impl<'a> DescribeConfigsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=4).contains(&version) {
             return Err(EncodeError::Version {
@@ -120,13 +120,17 @@ impl<'a> Element<'a> for DescribeConfigsResource<'a> {
 }
 
 impl<'a> DescribeConfigsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeConfigsResponse<'a> {
-        answer::DescribeConfigsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::DescribeConfigsResponse<'a> {
+        response_types::DescribeConfigsResponse {
             results: self
                 .resources
                 .iter()
-                .map(|it| answer::DescribeConfigsResult {
+                .map(|it| response_types::DescribeConfigsResult {
                     error_code: error,
                     resource_type: it.resource_type,
                     resource_name: it.resource_name.clone(),

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::describe_delegation_token_response as answer;
+use super::describe_delegation_token_response as response_types;
 
 /// DescribeDelegationTokenRequest: key 41, versions 1 to 3, flexible from 2.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ impl Default for DescribeDelegationTokenRequest<'_> {
 }
 
 impl<'a> DescribeDelegationTokenRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -31,7 +31,7 @@ impl<'a> DescribeDelegationTokenRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -49,7 +49,7 @@ impl<'a> DescribeDelegationTokenRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {
@@ -100,13 +100,13 @@ impl<'a> Element<'a> for DescribeDelegationTokenOwner<'a> {
 }
 
 impl<'a> DescribeDelegationTokenRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::DescribeDelegationTokenResponse<'a> {
-        answer::DescribeDelegationTokenResponse {
+    ) -> response_types::DescribeDelegationTokenResponse<'a> {
+        response_types::DescribeDelegationTokenResponse {
             error_code: error,
             ..Default::default()
         }

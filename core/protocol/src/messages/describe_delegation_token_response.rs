@@ -16,7 +16,7 @@ pub struct DescribeDelegationTokenResponse<'a> {
 }
 
 impl<'a> DescribeDelegationTokenResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -25,7 +25,7 @@ impl<'a> DescribeDelegationTokenResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=3).contains(&version) {
             return Err(DecodeError::Version {
@@ -45,7 +45,7 @@ impl<'a> DescribeDelegationTokenResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=3).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::describe_groups_response as answer;
+use super::describe_groups_response as response_types;
 
 /// DescribeGroupsRequest: key 15, versions 0 to 6, flexible from 5.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct DescribeGroupsRequest<'a> {
 }
 
 impl<'a> DescribeGroupsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeGroups;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> DescribeGroupsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 5;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -46,7 +46,7 @@ impl<'a> DescribeGroupsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=6).contains(&version) {
             return Err(EncodeError::Version {
@@ -70,13 +70,13 @@ impl<'a> DescribeGroupsRequest<'a> {
 }
 
 impl<'a> DescribeGroupsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeGroupsResponse<'a> {
-        answer::DescribeGroupsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DescribeGroupsResponse<'a> {
+        response_types::DescribeGroupsResponse {
             groups: self
                 .groups
                 .iter()
-                .map(|it| answer::DescribedGroup {
+                .map(|it| response_types::DescribedGroup {
                     error_code: error,
                     group_id: it.clone(),
                     ..Default::default()

@@ -14,7 +14,7 @@ pub struct DescribeGroupsResponse<'a> {
 }
 
 impl<'a> DescribeGroupsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeGroups;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> DescribeGroupsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 5;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> DescribeGroupsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=6).contains(&version) {
             return Err(EncodeError::Version {

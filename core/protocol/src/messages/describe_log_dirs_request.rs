@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::describe_log_dirs_response as answer;
+use super::describe_log_dirs_response as response_types;
 
 /// DescribeLogDirsRequest: key 35, versions 1 to 5, flexible from 2.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ impl Default for DescribeLogDirsRequest<'_> {
 }
 
 impl<'a> DescribeLogDirsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeLogDirs;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -31,7 +31,7 @@ impl<'a> DescribeLogDirsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -49,7 +49,7 @@ impl<'a> DescribeLogDirsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -100,15 +100,15 @@ impl<'a> Element<'a> for DescribableLogDirTopic<'a> {
 }
 
 impl<'a> DescribeLogDirsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, version: i16, error: i16) -> answer::DescribeLogDirsResponse<'a> {
-        answer::DescribeLogDirsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, version: i16, error: i16) -> response_types::DescribeLogDirsResponse<'a> {
+        response_types::DescribeLogDirsResponse {
             error_code: if version >= 3 { error } else { 0 },
             results: if version < 3 {
                 self.topics
                     .iter()
                     .flatten()
-                    .map(|_| answer::DescribeLogDirsResult {
+                    .map(|_| response_types::DescribeLogDirsResult {
                         error_code: error,
                         ..Default::default()
                     })
@@ -120,7 +120,7 @@ impl<'a> DescribeLogDirsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics
             .iter()

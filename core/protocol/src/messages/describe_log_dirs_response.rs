@@ -16,7 +16,7 @@ pub struct DescribeLogDirsResponse<'a> {
 }
 
 impl<'a> DescribeLogDirsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeLogDirs;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -25,7 +25,7 @@ impl<'a> DescribeLogDirsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -47,7 +47,7 @@ impl<'a> DescribeLogDirsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=5).contains(&version) {
             return Err(EncodeError::Version {

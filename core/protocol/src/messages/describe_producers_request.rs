@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::describe_producers_response as answer;
+use super::describe_producers_response as response_types;
 
 /// DescribeProducersRequest: key 61, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct DescribeProducersRequest<'a> {
 }
 
 impl<'a> DescribeProducersRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeProducers;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> DescribeProducersRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> DescribeProducersRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -82,18 +82,22 @@ impl<'a> Element<'a> for TopicRequest<'a> {
 }
 
 impl<'a> DescribeProducersRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeProducersResponse<'a> {
-        answer::DescribeProducersResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::DescribeProducersResponse<'a> {
+        response_types::DescribeProducersResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::TopicResponse {
+                .map(|it| response_types::TopicResponse {
                     name: it.name.clone(),
                     partitions: it
                         .partition_indexes
                         .iter()
-                        .map(|it| answer::PartitionResponse {
+                        .map(|it| response_types::PartitionResponse {
                             partition_index: it.to_owned(),
                             error_code: error,
                             ..Default::default()
@@ -105,7 +109,7 @@ impl<'a> DescribeProducersRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::describe_quorum_response as answer;
+use super::describe_quorum_response as response_types;
 
 /// DescribeQuorumRequest: key 55, versions 0 to 2, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct DescribeQuorumRequest<'a> {
 }
 
 impl<'a> DescribeQuorumRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeQuorum;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> DescribeQuorumRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> DescribeQuorumRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -106,15 +106,15 @@ impl Element<'_> for PartitionData {
 }
 
 impl<'a> DescribeQuorumRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeQuorumResponse<'a> {
-        answer::DescribeQuorumResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::DescribeQuorumResponse<'a> {
+        response_types::DescribeQuorumResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.topic_name, Uuid::ZERO))
     }

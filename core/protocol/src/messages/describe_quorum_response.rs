@@ -29,7 +29,7 @@ impl Default for DescribeQuorumResponse<'_> {
 }
 
 impl<'a> DescribeQuorumResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeQuorum;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -38,7 +38,7 @@ impl<'a> DescribeQuorumResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -60,7 +60,7 @@ impl<'a> DescribeQuorumResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::describe_share_group_offsets_response as answer;
+use super::describe_share_group_offsets_response as response_types;
 
 /// DescribeShareGroupOffsetsRequest: key 90, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct DescribeShareGroupOffsetsRequest<'a> {
 }
 
 impl<'a> DescribeShareGroupOffsetsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeShareGroupOffsets;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -119,27 +119,29 @@ impl<'a> Element<'a> for DescribeShareGroupOffsetsRequestTopic<'a> {
 }
 
 impl<'a> DescribeShareGroupOffsetsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::DescribeShareGroupOffsetsResponse<'a> {
-        answer::DescribeShareGroupOffsetsResponse {
+    ) -> response_types::DescribeShareGroupOffsetsResponse<'a> {
+        response_types::DescribeShareGroupOffsetsResponse {
             groups: self
                 .groups
                 .iter()
-                .map(|it| answer::DescribeShareGroupOffsetsResponseGroup {
-                    group_id: it.group_id.clone(),
-                    error_code: error,
-                    ..Default::default()
-                })
+                .map(
+                    |it| response_types::DescribeShareGroupOffsetsResponseGroup {
+                        group_id: it.group_id.clone(),
+                        error_code: error,
+                        ..Default::default()
+                    },
+                )
                 .collect(),
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.groups.iter().any(|it| {
             it.topics

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::describe_topic_partitions_response as answer;
+use super::describe_topic_partitions_response as response_types;
 
 /// DescribeTopicPartitionsRequest: key 75, version 0, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ impl Default for DescribeTopicPartitionsRequest<'_> {
 }
 
 impl<'a> DescribeTopicPartitionsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeTopicPartitions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> DescribeTopicPartitionsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -58,7 +58,7 @@ impl<'a> DescribeTopicPartitionsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -131,17 +131,17 @@ impl<'a> Element<'a> for Cursor<'a> {
 }
 
 impl<'a> DescribeTopicPartitionsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::DescribeTopicPartitionsResponse<'a> {
-        answer::DescribeTopicPartitionsResponse {
+    ) -> response_types::DescribeTopicPartitionsResponse<'a> {
+        response_types::DescribeTopicPartitionsResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::DescribeTopicPartitionsResponseTopic {
+                .map(|it| response_types::DescribeTopicPartitionsResponseTopic {
                     error_code: error,
                     name: Some(it.name.clone()),
                     ..Default::default()
@@ -151,7 +151,7 @@ impl<'a> DescribeTopicPartitionsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

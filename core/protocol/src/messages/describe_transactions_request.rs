@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::describe_transactions_response as answer;
+use super::describe_transactions_response as response_types;
 
 /// DescribeTransactionsRequest: key 65, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct DescribeTransactionsRequest<'a> {
 }
 
 impl<'a> DescribeTransactionsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeTransactions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> DescribeTransactionsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> DescribeTransactionsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -54,13 +54,17 @@ impl<'a> DescribeTransactionsRequest<'a> {
 }
 
 impl<'a> DescribeTransactionsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::DescribeTransactionsResponse<'a> {
-        answer::DescribeTransactionsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::DescribeTransactionsResponse<'a> {
+        response_types::DescribeTransactionsResponse {
             transaction_states: self
                 .transactional_ids
                 .iter()
-                .map(|it| answer::TransactionState {
+                .map(|it| response_types::TransactionState {
                     error_code: error,
                     transactional_id: it.clone(),
                     ..Default::default()

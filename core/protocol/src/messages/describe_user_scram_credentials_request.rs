@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::describe_user_scram_credentials_response as answer;
+use super::describe_user_scram_credentials_response as response_types;
 
 /// DescribeUserScramCredentialsRequest: key 50, version 0, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ impl Default for DescribeUserScramCredentialsRequest<'_> {
 }
 
 impl<'a> DescribeUserScramCredentialsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeUserScramCredentials;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -31,7 +31,7 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -46,7 +46,7 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -86,13 +86,13 @@ impl<'a> Element<'a> for UserName<'a> {
 }
 
 impl<'a> DescribeUserScramCredentialsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::DescribeUserScramCredentialsResponse<'a> {
-        answer::DescribeUserScramCredentialsResponse {
+    ) -> response_types::DescribeUserScramCredentialsResponse<'a> {
+        response_types::DescribeUserScramCredentialsResponse {
             error_code: error,
             ..Default::default()
         }

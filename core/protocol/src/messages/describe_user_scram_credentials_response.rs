@@ -29,7 +29,7 @@ impl Default for DescribeUserScramCredentialsResponse<'_> {
 }
 
 impl<'a> DescribeUserScramCredentialsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::DescribeUserScramCredentials;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -38,7 +38,7 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -56,7 +56,7 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::elect_leaders_response as answer;
+use super::elect_leaders_response as response_types;
 
 /// ElectLeadersRequest: key 43, versions 0 to 2, flexible from 2.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ impl Default for ElectLeadersRequest<'_> {
 }
 
 impl<'a> ElectLeadersRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ElectLeaders;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> ElectLeadersRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -59,7 +59,7 @@ impl<'a> ElectLeadersRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -116,20 +116,20 @@ impl<'a> Element<'a> for TopicPartitions<'a> {
 }
 
 impl<'a> ElectLeadersRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, version: i16, error: i16) -> answer::ElectLeadersResponse<'a> {
-        answer::ElectLeadersResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, version: i16, error: i16) -> response_types::ElectLeadersResponse<'a> {
+        response_types::ElectLeadersResponse {
             error_code: if version >= 1 { error } else { 0 },
             replica_election_results: if version < 1 {
                 self.topic_partitions
                     .iter()
                     .flatten()
-                    .map(|it| answer::ReplicaElectionResult {
+                    .map(|it| response_types::ReplicaElectionResult {
                         topic: it.topic.clone(),
                         partition_result: it
                             .partitions
                             .iter()
-                            .map(|it| answer::PartitionResult {
+                            .map(|it| response_types::PartitionResult {
                                 partition_id: it.to_owned(),
                                 error_code: error,
                                 ..Default::default()
@@ -144,7 +144,7 @@ impl<'a> ElectLeadersRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topic_partitions
             .iter()

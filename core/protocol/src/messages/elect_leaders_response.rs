@@ -16,7 +16,7 @@ pub struct ElectLeadersResponse<'a> {
 }
 
 impl<'a> ElectLeadersResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ElectLeaders;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> ElectLeadersResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -47,7 +47,7 @@ impl<'a> ElectLeadersResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -17,7 +17,7 @@ impl EndTxnMarker {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -31,7 +31,7 @@ impl EndTxnMarker {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::end_txn_response as answer;
+use super::end_txn_response as response_types;
 
 /// EndTxnRequest: key 26, versions 0 to 5, flexible from 3.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct EndTxnRequest<'a> {
 }
 
 impl<'a> EndTxnRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::EndTxn;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -29,7 +29,7 @@ impl<'a> EndTxnRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl<'a> EndTxnRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -72,9 +72,9 @@ impl<'a> EndTxnRequest<'a> {
 }
 
 impl<'a> EndTxnRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::EndTxnResponse {
-        answer::EndTxnResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::EndTxnResponse {
+        response_types::EndTxnResponse {
             error_code: error,
             ..Default::default()
         }

@@ -28,7 +28,7 @@ impl Default for EndTxnResponse {
 }
 
 impl EndTxnResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::EndTxn;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl EndTxnResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -62,7 +62,7 @@ impl EndTxnResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::expire_delegation_token_response as answer;
+use super::expire_delegation_token_response as response_types;
 
 /// ExpireDelegationTokenRequest: key 40, versions 1 to 2, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct ExpireDelegationTokenRequest<'a> {
 }
 
 impl<'a> ExpireDelegationTokenRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ExpireDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -25,7 +25,7 @@ impl<'a> ExpireDelegationTokenRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> ExpireDelegationTokenRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -64,9 +64,13 @@ impl<'a> ExpireDelegationTokenRequest<'a> {
 }
 
 impl<'a> ExpireDelegationTokenRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ExpireDelegationTokenResponse {
-        answer::ExpireDelegationTokenResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::ExpireDelegationTokenResponse {
+        response_types::ExpireDelegationTokenResponse {
             error_code: error,
             ..Default::default()
         }

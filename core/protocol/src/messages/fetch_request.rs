@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, Elements, EncodeError, Reader, Records, 
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::fetch_response as answer;
+use super::fetch_response as response_types;
 
 /// FetchRequest: key 1, versions 4 to 18, flexible from 12.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,7 +55,7 @@ impl Default for FetchRequest<'_> {
 }
 
 impl<'a> FetchRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Fetch;
     /// The first version.
     pub const MIN_VERSION: i16 = 4;
@@ -64,7 +64,7 @@ impl<'a> FetchRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 12;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(4..=18).contains(&version) {
             return Err(DecodeError::Version {
@@ -111,7 +111,7 @@ impl<'a> FetchRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(4..=18).contains(&version) {
             return Err(EncodeError::Version {
@@ -392,19 +392,19 @@ impl<'a> Element<'a> for ForgottenTopic<'a> {
 }
 
 impl<'a> FetchRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::FetchResponse<'a> {
-        answer::FetchResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::FetchResponse<'a> {
+        response_types::FetchResponse {
             responses: self
                 .topics
                 .iter()
-                .map(|it| answer::FetchableTopicResponse {
+                .map(|it| response_types::FetchableTopicResponse {
                     topic: it.topic.clone(),
                     topic_id: it.topic_id,
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::PartitionData {
+                        .map(|it| response_types::PartitionData {
                             partition_index: it.partition,
                             error_code: error,
                             high_watermark: -1,
@@ -418,7 +418,7 @@ impl<'a> FetchRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.topic, it.topic_id))
     }

@@ -20,7 +20,7 @@ pub struct FetchResponse<'a> {
 }
 
 impl<'a> FetchResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Fetch;
     /// The first version.
     pub const MIN_VERSION: i16 = 4;
@@ -29,7 +29,7 @@ impl<'a> FetchResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 12;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(4..=18).contains(&version) {
             return Err(DecodeError::Version {
@@ -63,7 +63,7 @@ impl<'a> FetchResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(4..=18).contains(&version) {
             return Err(EncodeError::Version {

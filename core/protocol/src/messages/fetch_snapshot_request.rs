@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::fetch_snapshot_response as answer;
+use super::fetch_snapshot_response as response_types;
 
 /// FetchSnapshotRequest: key 59, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Default for FetchSnapshotRequest<'_> {
 }
 
 impl<'a> FetchSnapshotRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::FetchSnapshot;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -40,7 +40,7 @@ impl<'a> FetchSnapshotRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -66,7 +66,7 @@ impl<'a> FetchSnapshotRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -197,15 +197,15 @@ impl Element<'_> for SnapshotId {
 }
 
 impl<'a> FetchSnapshotRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::FetchSnapshotResponse<'a> {
-        answer::FetchSnapshotResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::FetchSnapshotResponse<'a> {
+        response_types::FetchSnapshotResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

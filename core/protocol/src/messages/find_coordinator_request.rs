@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::find_coordinator_response as answer;
+use super::find_coordinator_response as response_types;
 
 /// FindCoordinatorRequest: key 10, versions 0 to 6, flexible from 3.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +18,7 @@ pub struct FindCoordinatorRequest<'a> {
 }
 
 impl<'a> FindCoordinatorRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::FindCoordinator;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -27,7 +27,7 @@ impl<'a> FindCoordinatorRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -53,7 +53,7 @@ impl<'a> FindCoordinatorRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=6).contains(&version) {
             return Err(EncodeError::Version {
@@ -86,14 +86,14 @@ impl<'a> FindCoordinatorRequest<'a> {
 }
 
 impl<'a> FindCoordinatorRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, version: i16, error: i16) -> answer::FindCoordinatorResponse<'a> {
-        answer::FindCoordinatorResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, version: i16, error: i16) -> response_types::FindCoordinatorResponse<'a> {
+        response_types::FindCoordinatorResponse {
             error_code: if version <= 3 { error } else { 0 },
             coordinators: self
                 .coordinator_keys
                 .iter()
-                .map(|it| answer::Coordinator {
+                .map(|it| response_types::Coordinator {
                     key: it.clone(),
                     error_code: error,
                     ..Default::default()

@@ -28,7 +28,7 @@ pub struct GetTelemetrySubscriptionsResponse<'a> {
 }
 
 impl<'a> GetTelemetrySubscriptionsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::GetTelemetrySubscriptions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -60,7 +60,7 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -11,7 +11,7 @@ pub struct GroupMetadataKey<'a> {
 }
 
 impl<'a> GroupMetadataKey<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 2;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -20,7 +20,7 @@ impl<'a> GroupMetadataKey<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -34,7 +34,7 @@ impl<'a> GroupMetadataKey<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -34,7 +34,7 @@ impl Default for GroupMetadataValue<'_> {
 }
 
 impl<'a> GroupMetadataValue<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 2;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -43,7 +43,7 @@ impl<'a> GroupMetadataValue<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -68,7 +68,7 @@ impl<'a> GroupMetadataValue<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::heartbeat_response as answer;
+use super::heartbeat_response as response_types;
 
 /// HeartbeatRequest: key 12, versions 0 to 4, flexible from 4.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct HeartbeatRequest<'a> {
 }
 
 impl<'a> HeartbeatRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Heartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -29,7 +29,7 @@ impl<'a> HeartbeatRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -52,7 +52,7 @@ impl<'a> HeartbeatRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {
@@ -78,9 +78,9 @@ impl<'a> HeartbeatRequest<'a> {
 }
 
 impl<'a> HeartbeatRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::HeartbeatResponse {
-        answer::HeartbeatResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::HeartbeatResponse {
+        response_types::HeartbeatResponse {
             error_code: error,
             ..Default::default()
         }

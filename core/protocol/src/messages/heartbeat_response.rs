@@ -13,7 +13,7 @@ pub struct HeartbeatResponse {
 }
 
 impl HeartbeatResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Heartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -22,7 +22,7 @@ impl HeartbeatResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -43,7 +43,7 @@ impl HeartbeatResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {

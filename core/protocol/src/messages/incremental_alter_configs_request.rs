@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::incremental_alter_configs_response as answer;
+use super::incremental_alter_configs_response as response_types;
 
 /// IncrementalAlterConfigsRequest: key 44, versions 0 to 1, flexible from 1.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct IncrementalAlterConfigsRequest<'a> {
 }
 
 impl<'a> IncrementalAlterConfigsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::IncrementalAlterConfigs;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 1;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -146,17 +146,17 @@ impl<'a> Element<'a> for AlterableConfig<'a> {
 }
 
 impl<'a> IncrementalAlterConfigsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::IncrementalAlterConfigsResponse<'a> {
-        answer::IncrementalAlterConfigsResponse {
+    ) -> response_types::IncrementalAlterConfigsResponse<'a> {
+        response_types::IncrementalAlterConfigsResponse {
             responses: self
                 .resources
                 .iter()
-                .map(|it| answer::AlterConfigsResourceResponse {
+                .map(|it| response_types::AlterConfigsResourceResponse {
                     error_code: error,
                     resource_type: it.resource_type,
                     resource_name: it.resource_name.clone(),

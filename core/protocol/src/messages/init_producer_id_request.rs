@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::init_producer_id_response as answer;
+use super::init_producer_id_response as response_types;
 
 /// InitProducerIdRequest: key 22, versions 0 to 5, 6 not advertised, flexible from 2.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +37,7 @@ impl Default for InitProducerIdRequest<'_> {
 }
 
 impl<'a> InitProducerIdRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::InitProducerId;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -46,7 +46,7 @@ impl<'a> InitProducerIdRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -77,7 +77,7 @@ impl<'a> InitProducerIdRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=6).contains(&version) {
             return Err(EncodeError::Version {
@@ -117,9 +117,9 @@ impl<'a> InitProducerIdRequest<'a> {
 }
 
 impl<'a> InitProducerIdRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::InitProducerIdResponse {
-        answer::InitProducerIdResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::InitProducerIdResponse {
+        response_types::InitProducerIdResponse {
             error_code: error,
             ..Default::default()
         }

@@ -34,7 +34,7 @@ impl Default for InitProducerIdResponse {
 }
 
 impl InitProducerIdResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::InitProducerId;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -43,7 +43,7 @@ impl InitProducerIdResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -70,7 +70,7 @@ impl InitProducerIdResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=6).contains(&version) {
             return Err(EncodeError::Version {

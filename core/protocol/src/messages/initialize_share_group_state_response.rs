@@ -12,7 +12,7 @@ pub struct InitializeShareGroupStateResponse<'a> {
 }
 
 impl<'a> InitializeShareGroupStateResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::InitializeShareGroupState;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -21,7 +21,7 @@ impl<'a> InitializeShareGroupStateResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -36,7 +36,7 @@ impl<'a> InitializeShareGroupStateResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

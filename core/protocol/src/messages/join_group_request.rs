@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::join_group_response as answer;
+use super::join_group_response as response_types;
 
 /// JoinGroupRequest: key 11, versions 0 to 9, flexible from 6.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,7 +43,7 @@ impl Default for JoinGroupRequest<'_> {
 }
 
 impl<'a> JoinGroupRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::JoinGroup;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -52,7 +52,7 @@ impl<'a> JoinGroupRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 6;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=9).contains(&version) {
             return Err(DecodeError::Version {
@@ -83,7 +83,7 @@ impl<'a> JoinGroupRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=9).contains(&version) {
             return Err(EncodeError::Version {
@@ -149,9 +149,9 @@ impl<'a> Element<'a> for JoinGroupRequestProtocol<'a> {
 }
 
 impl<'a> JoinGroupRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::JoinGroupResponse<'a> {
-        answer::JoinGroupResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::JoinGroupResponse<'a> {
+        response_types::JoinGroupResponse {
             error_code: error,
             ..Default::default()
         }

@@ -44,7 +44,7 @@ impl Default for JoinGroupResponse<'_> {
 }
 
 impl<'a> JoinGroupResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::JoinGroup;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -53,7 +53,7 @@ impl<'a> JoinGroupResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 6;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=9).contains(&version) {
             return Err(DecodeError::Version {
@@ -85,7 +85,7 @@ impl<'a> JoinGroupResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=9).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::leave_group_response as answer;
+use super::leave_group_response as response_types;
 
 /// LeaveGroupRequest: key 13, versions 0 to 5, flexible from 4.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +18,7 @@ pub struct LeaveGroupRequest<'a> {
 }
 
 impl<'a> LeaveGroupRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::LeaveGroup;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -27,7 +27,7 @@ impl<'a> LeaveGroupRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -51,7 +51,7 @@ impl<'a> LeaveGroupRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -120,9 +120,9 @@ impl<'a> Element<'a> for MemberIdentity<'a> {
 }
 
 impl<'a> LeaveGroupRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::LeaveGroupResponse<'a> {
-        answer::LeaveGroupResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::LeaveGroupResponse<'a> {
+        response_types::LeaveGroupResponse {
             error_code: error,
             ..Default::default()
         }

@@ -15,7 +15,7 @@ pub struct LegacyOffsetCommitValue<'a> {
 }
 
 impl<'a> LegacyOffsetCommitValue<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 0;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -24,7 +24,7 @@ impl<'a> LegacyOffsetCommitValue<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -40,7 +40,7 @@ impl<'a> LegacyOffsetCommitValue<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

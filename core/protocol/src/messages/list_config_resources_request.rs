@@ -3,7 +3,7 @@
 use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 
-use super::list_config_resources_response as answer;
+use super::list_config_resources_response as response_types;
 
 /// ListConfigResourcesRequest: key 74, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -13,7 +13,7 @@ pub struct ListConfigResourcesRequest {
 }
 
 impl ListConfigResourcesRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ListConfigResources;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -22,7 +22,7 @@ impl ListConfigResourcesRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -39,7 +39,7 @@ impl ListConfigResourcesRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -59,13 +59,13 @@ impl ListConfigResourcesRequest {
 }
 
 impl ListConfigResourcesRequest {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::ListConfigResourcesResponse<'static> {
-        answer::ListConfigResourcesResponse {
+    ) -> response_types::ListConfigResourcesResponse<'static> {
+        response_types::ListConfigResourcesResponse {
             error_code: error,
             ..Default::default()
         }

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::list_groups_response as answer;
+use super::list_groups_response as response_types;
 
 /// ListGroupsRequest: key 16, versions 0 to 5, flexible from 3.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct ListGroupsRequest<'a> {
 }
 
 impl<'a> ListGroupsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ListGroups;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> ListGroupsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -48,7 +48,7 @@ impl<'a> ListGroupsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -76,9 +76,9 @@ impl<'a> ListGroupsRequest<'a> {
 }
 
 impl<'a> ListGroupsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ListGroupsResponse<'a> {
-        answer::ListGroupsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::ListGroupsResponse<'a> {
+        response_types::ListGroupsResponse {
             error_code: error,
             ..Default::default()
         }

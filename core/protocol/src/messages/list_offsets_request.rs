@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::list_offsets_response as answer;
+use super::list_offsets_response as response_types;
 
 /// ListOffsetsRequest: key 2, versions 1 to 11, flexible from 6.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct ListOffsetsRequest<'a> {
 }
 
 impl<'a> ListOffsetsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ListOffsets;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -29,7 +29,7 @@ impl<'a> ListOffsetsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 6;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=11).contains(&version) {
             return Err(DecodeError::Version {
@@ -54,7 +54,7 @@ impl<'a> ListOffsetsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=11).contains(&version) {
             return Err(EncodeError::Version {
@@ -164,18 +164,18 @@ impl Element<'_> for ListOffsetsPartition {
 }
 
 impl<'a> ListOffsetsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ListOffsetsResponse<'a> {
-        answer::ListOffsetsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::ListOffsetsResponse<'a> {
+        response_types::ListOffsetsResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::ListOffsetsTopicResponse {
+                .map(|it| response_types::ListOffsetsTopicResponse {
                     name: it.name.clone(),
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::ListOffsetsPartitionResponse {
+                        .map(|it| response_types::ListOffsetsPartitionResponse {
                             partition_index: it.partition_index,
                             error_code: error,
                             ..Default::default()
@@ -187,7 +187,7 @@ impl<'a> ListOffsetsRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, Uuid::ZERO))
     }

@@ -14,7 +14,7 @@ pub struct ListOffsetsResponse<'a> {
 }
 
 impl<'a> ListOffsetsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ListOffsets;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> ListOffsetsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 6;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=11).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> ListOffsetsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=11).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::list_transactions_response as answer;
+use super::list_transactions_response as response_types;
 
 /// ListTransactionsRequest: key 66, versions 0 to 2, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Default for ListTransactionsRequest<'_> {
 }
 
 impl<'a> ListTransactionsRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ListTransactions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -40,7 +40,7 @@ impl<'a> ListTransactionsRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -62,7 +62,7 @@ impl<'a> ListTransactionsRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -89,9 +89,13 @@ impl<'a> ListTransactionsRequest<'a> {
 }
 
 impl<'a> ListTransactionsRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ListTransactionsResponse<'a> {
-        answer::ListTransactionsResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::ListTransactionsResponse<'a> {
+        response_types::ListTransactionsResponse {
             error_code: error,
             ..Default::default()
         }

@@ -18,7 +18,7 @@ pub struct ListTransactionsResponse<'a> {
 }
 
 impl<'a> ListTransactionsResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ListTransactions;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -27,7 +27,7 @@ impl<'a> ListTransactionsResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -45,7 +45,7 @@ impl<'a> ListTransactionsResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -72,7 +72,7 @@ pub enum MetadataRecord<'a> {
 }
 
 impl<'a> MetadataRecord<'a> {
-    /// Its number.
+    /// The record type.
     pub fn key(&self) -> u16 {
         match self {
             Self::RegisterBroker(_) => RegisterBrokerRecord::KEY,
@@ -105,7 +105,7 @@ impl<'a> MetadataRecord<'a> {
         }
     }
 
-    /// The newest version of it.
+    /// The newest version of this record type.
     pub fn max_version(&self) -> i16 {
         match self {
             Self::RegisterBroker(_) => RegisterBrokerRecord::MAX_VERSION,
@@ -138,7 +138,7 @@ impl<'a> MetadataRecord<'a> {
         }
     }
 
-    /// Reads the body of the record of that number.
+    /// Decodes the body of a record of type `key`.
     pub fn decode_body(key: u16, version: i16, r: &mut Reader<'a>) -> Result<Self, DecodeError> {
         Ok(match key {
             0 => Self::RegisterBroker(RegisterBrokerRecord::decode(r, version)?),
@@ -178,7 +178,7 @@ impl<'a> MetadataRecord<'a> {
         })
     }
 
-    /// Writes its body.
+    /// Encodes the record's body.
     pub fn encode_body(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         match self {
             Self::RegisterBroker(record) => record.encode(w, version),

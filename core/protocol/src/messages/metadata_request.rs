@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::metadata_response as answer;
+use super::metadata_response as response_types;
 
 /// MetadataRequest: key 3, versions 0 to 13, flexible from 9.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Default for MetadataRequest<'_> {
 }
 
 impl<'a> MetadataRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Metadata;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -40,7 +40,7 @@ impl<'a> MetadataRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 9;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=13).contains(&version) {
             return Err(DecodeError::Version {
@@ -67,7 +67,7 @@ impl<'a> MetadataRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=13).contains(&version) {
             return Err(EncodeError::Version {
@@ -158,14 +158,14 @@ impl<'a> Element<'a> for MetadataRequestTopic<'a> {
 }
 
 impl<'a> MetadataRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::MetadataResponse<'a> {
-        answer::MetadataResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::MetadataResponse<'a> {
+        response_types::MetadataResponse {
             topics: self
                 .topics
                 .iter()
                 .flatten()
-                .map(|it| answer::MetadataResponseTopic {
+                .map(|it| response_types::MetadataResponseTopic {
                     error_code: error,
                     name: it.name.clone(),
                     topic_id: it.topic_id,
@@ -176,7 +176,7 @@ impl<'a> MetadataRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics
             .iter()

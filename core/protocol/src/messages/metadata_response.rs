@@ -38,7 +38,7 @@ impl Default for MetadataResponse<'_> {
 }
 
 impl<'a> MetadataResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Metadata;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -47,7 +47,7 @@ impl<'a> MetadataResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 9;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=13).contains(&version) {
             return Err(DecodeError::Version {
@@ -81,7 +81,7 @@ impl<'a> MetadataResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=13).contains(&version) {
             return Err(EncodeError::Version {

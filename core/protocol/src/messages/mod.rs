@@ -1,7 +1,7 @@
-//! Kafka's messages: a module each, with the structs inside it. Generated from `specs/`.
+//! Kafka's messages, each in a module with its nested structs. Generated from `specs/`.
 //!
 //! Every message has `decode` and `encode` for each of its versions, and its spec's defaults.
-#![allow(clippy::field_reassign_with_default)] // a version sets what it has; the rest keeps its default
+#![allow(clippy::field_reassign_with_default)] // fields that a version lacks keep their defaults
 
 use crate::ApiKey;
 use std::ops::RangeInclusive;

@@ -7,7 +7,7 @@ use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 pub struct NoOpRecord {}
 
 impl NoOpRecord {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 20;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -16,7 +16,7 @@ impl NoOpRecord {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -30,7 +30,7 @@ impl NoOpRecord {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

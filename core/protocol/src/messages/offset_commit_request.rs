@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::offset_commit_response as answer;
+use super::offset_commit_response as response_types;
 
 /// OffsetCommitRequest: key 8, versions 2 to 10, flexible from 8.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +37,7 @@ impl Default for OffsetCommitRequest<'_> {
 }
 
 impl<'a> OffsetCommitRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::OffsetCommit;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -46,7 +46,7 @@ impl<'a> OffsetCommitRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 8;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=10).contains(&version) {
             return Err(DecodeError::Version {
@@ -73,7 +73,7 @@ impl<'a> OffsetCommitRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=10).contains(&version) {
             return Err(EncodeError::Version {
@@ -202,19 +202,19 @@ impl<'a> Element<'a> for OffsetCommitRequestPartition<'a> {
 }
 
 impl<'a> OffsetCommitRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::OffsetCommitResponse<'a> {
-        answer::OffsetCommitResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::OffsetCommitResponse<'a> {
+        response_types::OffsetCommitResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::OffsetCommitResponseTopic {
+                .map(|it| response_types::OffsetCommitResponseTopic {
                     name: it.name.clone(),
                     topic_id: it.topic_id,
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::OffsetCommitResponsePartition {
+                        .map(|it| response_types::OffsetCommitResponsePartition {
                             partition_index: it.partition_index,
                             error_code: error,
                         })
@@ -225,7 +225,7 @@ impl<'a> OffsetCommitRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, it.topic_id))
     }

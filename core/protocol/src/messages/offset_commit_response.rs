@@ -14,7 +14,7 @@ pub struct OffsetCommitResponse<'a> {
 }
 
 impl<'a> OffsetCommitResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::OffsetCommit;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -23,7 +23,7 @@ impl<'a> OffsetCommitResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 8;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=10).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> OffsetCommitResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=10).contains(&version) {
             return Err(EncodeError::Version {

@@ -35,7 +35,7 @@ impl Default for OffsetCommitValue<'_> {
 }
 
 impl<'a> OffsetCommitValue<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 1;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -44,7 +44,7 @@ impl<'a> OffsetCommitValue<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -79,7 +79,7 @@ impl<'a> OffsetCommitValue<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {

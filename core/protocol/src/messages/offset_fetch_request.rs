@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::offset_fetch_response as answer;
+use super::offset_fetch_response as response_types;
 
 /// OffsetFetchRequest: key 9, versions 1 to 10, flexible from 6.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Default for OffsetFetchRequest<'_> {
 }
 
 impl<'a> OffsetFetchRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::OffsetFetch;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -40,7 +40,7 @@ impl<'a> OffsetFetchRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 6;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=10).contains(&version) {
             return Err(DecodeError::Version {
@@ -69,7 +69,7 @@ impl<'a> OffsetFetchRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=10).contains(&version) {
             return Err(EncodeError::Version {
@@ -237,19 +237,19 @@ impl<'a> Element<'a> for OffsetFetchRequestTopics<'a> {
 }
 
 impl<'a> OffsetFetchRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, version: i16, error: i16) -> answer::OffsetFetchResponse<'a> {
-        answer::OffsetFetchResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, version: i16, error: i16) -> response_types::OffsetFetchResponse<'a> {
+        response_types::OffsetFetchResponse {
             topics: if version < 2 {
                 self.topics
                     .iter()
                     .flatten()
-                    .map(|it| answer::OffsetFetchResponseTopic {
+                    .map(|it| response_types::OffsetFetchResponseTopic {
                         name: it.name.clone(),
                         partitions: it
                             .partition_indexes
                             .iter()
-                            .map(|it| answer::OffsetFetchResponsePartition {
+                            .map(|it| response_types::OffsetFetchResponsePartition {
                                 partition_index: it.to_owned(),
                                 committed_offset: -1,
                                 error_code: error,
@@ -265,7 +265,7 @@ impl<'a> OffsetFetchRequest<'a> {
             groups: self
                 .groups
                 .iter()
-                .map(|it| answer::OffsetFetchResponseGroup {
+                .map(|it| response_types::OffsetFetchResponseGroup {
                     group_id: it.group_id.clone(),
                     error_code: error,
                     ..Default::default()
@@ -275,7 +275,7 @@ impl<'a> OffsetFetchRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics
             .iter()

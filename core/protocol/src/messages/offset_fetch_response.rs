@@ -18,7 +18,7 @@ pub struct OffsetFetchResponse<'a> {
 }
 
 impl<'a> OffsetFetchResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::OffsetFetch;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -27,7 +27,7 @@ impl<'a> OffsetFetchResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 6;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=10).contains(&version) {
             return Err(DecodeError::Version {
@@ -56,7 +56,7 @@ impl<'a> OffsetFetchResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=10).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::offset_for_leader_epoch_response as answer;
+use super::offset_for_leader_epoch_response as response_types;
 
 /// OffsetForLeaderEpochRequest: key 23, versions 2 to 4, flexible from 4.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ impl Default for OffsetForLeaderEpochRequest<'_> {
 }
 
 impl<'a> OffsetForLeaderEpochRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::OffsetForLeaderEpoch;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -34,7 +34,7 @@ impl<'a> OffsetForLeaderEpochRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -55,7 +55,7 @@ impl<'a> OffsetForLeaderEpochRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=4).contains(&version) {
             return Err(EncodeError::Version {
@@ -155,18 +155,22 @@ impl Element<'_> for OffsetForLeaderPartition {
 }
 
 impl<'a> OffsetForLeaderEpochRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::OffsetForLeaderEpochResponse<'a> {
-        answer::OffsetForLeaderEpochResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::OffsetForLeaderEpochResponse<'a> {
+        response_types::OffsetForLeaderEpochResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::OffsetForLeaderTopicResult {
+                .map(|it| response_types::OffsetForLeaderTopicResult {
                     topic: it.topic.clone(),
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::EpochEndOffset {
+                        .map(|it| response_types::EpochEndOffset {
                             error_code: error,
                             partition: it.partition,
                             ..Default::default()
@@ -178,7 +182,7 @@ impl<'a> OffsetForLeaderEpochRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.topic, Uuid::ZERO))
     }

@@ -14,7 +14,7 @@ pub struct OffsetForLeaderEpochResponse<'a> {
 }
 
 impl<'a> OffsetForLeaderEpochResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::OffsetForLeaderEpoch;
     /// The first version.
     pub const MIN_VERSION: i16 = 2;
@@ -23,7 +23,7 @@ impl<'a> OffsetForLeaderEpochResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(2..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -42,7 +42,7 @@ impl<'a> OffsetForLeaderEpochResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(2..=4).contains(&version) {
             return Err(EncodeError::Version {

@@ -49,7 +49,7 @@ impl Default for PartitionChangeRecord {
 }
 
 impl PartitionChangeRecord {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 5;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -58,7 +58,7 @@ impl PartitionChangeRecord {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -93,7 +93,7 @@ impl PartitionChangeRecord {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

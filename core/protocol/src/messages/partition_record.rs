@@ -55,7 +55,7 @@ impl Default for PartitionRecord {
 }
 
 impl PartitionRecord {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 3;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -64,7 +64,7 @@ impl PartitionRecord {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -103,7 +103,7 @@ impl PartitionRecord {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, Elements, EncodeError, Reader, Records, 
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::produce_response as answer;
+use super::produce_response as response_types;
 
 /// ProduceRequest: key 0, versions 3 to 13, flexible from 9.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct ProduceRequest<'a> {
 }
 
 impl<'a> ProduceRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Produce;
     /// The first version.
     pub const MIN_VERSION: i16 = 3;
@@ -29,7 +29,7 @@ impl<'a> ProduceRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 9;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(3..=13).contains(&version) {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl<'a> ProduceRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(3..=13).contains(&version) {
             return Err(EncodeError::Version {
@@ -148,19 +148,19 @@ impl<'a> Element<'a> for PartitionProduceData<'a> {
 }
 
 impl<'a> ProduceRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ProduceResponse<'a> {
-        answer::ProduceResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::ProduceResponse<'a> {
+        response_types::ProduceResponse {
             responses: self
                 .topic_data
                 .iter()
-                .map(|it| answer::TopicProduceResponse {
+                .map(|it| response_types::TopicProduceResponse {
                     name: it.name.clone(),
                     topic_id: it.topic_id,
                     partition_responses: it
                         .partition_data
                         .iter()
-                        .map(|it| answer::PartitionProduceResponse {
+                        .map(|it| response_types::PartitionProduceResponse {
                             index: it.index,
                             error_code: error,
                             base_offset: -1,
@@ -173,7 +173,7 @@ impl<'a> ProduceRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topic_data.iter().any(|it| is(&it.name, it.topic_id))
     }

@@ -16,7 +16,7 @@ pub struct ProduceResponse<'a> {
 }
 
 impl<'a> ProduceResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::Produce;
     /// The first version.
     pub const MIN_VERSION: i16 = 3;
@@ -25,7 +25,7 @@ impl<'a> ProduceResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 9;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(3..=13).contains(&version) {
             return Err(DecodeError::Version {
@@ -53,7 +53,7 @@ impl<'a> ProduceResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(3..=13).contains(&version) {
             return Err(EncodeError::Version {

@@ -24,7 +24,7 @@ impl Default for ProducerIdsRecord {
 }
 
 impl ProducerIdsRecord {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 15;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -33,7 +33,7 @@ impl ProducerIdsRecord {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl ProducerIdsRecord {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -19,7 +19,7 @@ impl ProducerSnapshot {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 1 {
             return Err(DecodeError::Version {
@@ -34,7 +34,7 @@ impl ProducerSnapshot {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 1 {
             return Err(EncodeError::Version {

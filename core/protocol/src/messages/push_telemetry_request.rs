@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::push_telemetry_response as answer;
+use super::push_telemetry_response as response_types;
 
 /// PushTelemetryRequest: key 72, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,7 +22,7 @@ pub struct PushTelemetryRequest<'a> {
 }
 
 impl<'a> PushTelemetryRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::PushTelemetry;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -31,7 +31,7 @@ impl<'a> PushTelemetryRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl<'a> PushTelemetryRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -70,9 +70,9 @@ impl<'a> PushTelemetryRequest<'a> {
 }
 
 impl<'a> PushTelemetryRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::PushTelemetryResponse {
-        answer::PushTelemetryResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::PushTelemetryResponse {
+        response_types::PushTelemetryResponse {
             error_code: error,
             ..Default::default()
         }

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::read_share_group_state_response as answer;
+use super::read_share_group_state_response as response_types;
 
 /// ReadShareGroupStateRequest: key 84, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct ReadShareGroupStateRequest<'a> {
 }
 
 impl<'a> ReadShareGroupStateRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ReadShareGroupState;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> ReadShareGroupStateRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> ReadShareGroupStateRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -114,18 +114,22 @@ impl Element<'_> for PartitionData {
 }
 
 impl<'a> ReadShareGroupStateRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ReadShareGroupStateResponse<'a> {
-        answer::ReadShareGroupStateResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::ReadShareGroupStateResponse<'a> {
+        response_types::ReadShareGroupStateResponse {
             results: self
                 .topics
                 .iter()
-                .map(|it| answer::ReadStateResult {
+                .map(|it| response_types::ReadStateResult {
                     topic_id: it.topic_id,
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::PartitionResult {
+                        .map(|it| response_types::PartitionResult {
                             partition: it.partition,
                             error_code: error,
                             start_offset: -1,
@@ -137,7 +141,7 @@ impl<'a> ReadShareGroupStateRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is("", it.topic_id))
     }

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::read_share_group_state_summary_response as answer;
+use super::read_share_group_state_summary_response as response_types;
 
 /// ReadShareGroupStateSummaryRequest: key 87, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct ReadShareGroupStateSummaryRequest<'a> {
 }
 
 impl<'a> ReadShareGroupStateSummaryRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ReadShareGroupStateSummary;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -114,22 +114,22 @@ impl Element<'_> for PartitionData {
 }
 
 impl<'a> ReadShareGroupStateSummaryRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::ReadShareGroupStateSummaryResponse<'a> {
-        answer::ReadShareGroupStateSummaryResponse {
+    ) -> response_types::ReadShareGroupStateSummaryResponse<'a> {
+        response_types::ReadShareGroupStateSummaryResponse {
             results: self
                 .topics
                 .iter()
-                .map(|it| answer::ReadStateSummaryResult {
+                .map(|it| response_types::ReadStateSummaryResult {
                     topic_id: it.topic_id,
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::PartitionResult {
+                        .map(|it| response_types::PartitionResult {
                             partition: it.partition,
                             error_code: error,
                             start_offset: -1,
@@ -141,7 +141,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is("", it.topic_id))
     }

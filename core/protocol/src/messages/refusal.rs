@@ -1,4 +1,4 @@
-//! Refusals of requests that nobody has looked at, whatever their API. Generated from `specs/`.
+//! Error responses for undecoded requests of any API. Generated from `specs/`.
 //!
 //! Kafka calls this `getErrorResponse`.
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, Uuid};
 
 use super::*;
 
-/// Writes the body of the answer that refuses all of a request with one error code.
+/// Writes the body of the response that rejects an entire request with one error code.
 pub fn refuse(
     key: ApiKey,
     version: i16,
@@ -303,7 +303,7 @@ pub fn refuse(
     })
 }
 
-/// Whether a request names a topic that `is` one, by its name (else empty) or its id (else zero).
+/// Whether `is` accepts any topic in a request. An absent name is empty, and an absent id is zero.
 pub fn is_about(
     key: ApiKey,
     version: i16,

@@ -50,7 +50,7 @@ impl Default for RegisterBrokerRecord<'_> {
 }
 
 impl<'a> RegisterBrokerRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 0;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -59,7 +59,7 @@ impl<'a> RegisterBrokerRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=4).contains(&version) {
             return Err(DecodeError::Version {
@@ -98,7 +98,7 @@ impl<'a> RegisterBrokerRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=4).contains(&version) {
             return Err(EncodeError::Version {

@@ -20,7 +20,7 @@ pub struct RegisterControllerRecord<'a> {
 }
 
 impl<'a> RegisterControllerRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 27;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -29,7 +29,7 @@ impl<'a> RegisterControllerRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -48,7 +48,7 @@ impl<'a> RegisterControllerRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

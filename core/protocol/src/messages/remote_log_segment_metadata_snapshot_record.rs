@@ -32,7 +32,7 @@ pub struct RemoteLogSegmentMetadataSnapshotRecord<'a> {
 }
 
 impl<'a> RemoteLogSegmentMetadataSnapshotRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 3;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -41,7 +41,7 @@ impl<'a> RemoteLogSegmentMetadataSnapshotRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -74,7 +74,7 @@ impl<'a> RemoteLogSegmentMetadataSnapshotRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

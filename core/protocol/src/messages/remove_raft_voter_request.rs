@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::remove_raft_voter_response as answer;
+use super::remove_raft_voter_response as response_types;
 
 /// RemoveRaftVoterRequest: key 81, version 0, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ impl Default for RemoveRaftVoterRequest<'_> {
 }
 
 impl<'a> RemoveRaftVoterRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::RemoveRaftVoter;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> RemoveRaftVoterRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -54,7 +54,7 @@ impl<'a> RemoveRaftVoterRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -72,9 +72,13 @@ impl<'a> RemoveRaftVoterRequest<'a> {
 }
 
 impl<'a> RemoveRaftVoterRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::RemoveRaftVoterResponse<'a> {
-        answer::RemoveRaftVoterResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::RemoveRaftVoterResponse<'a> {
+        response_types::RemoveRaftVoterResponse {
             error_code: error,
             ..Default::default()
         }

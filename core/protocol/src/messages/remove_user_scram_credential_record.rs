@@ -13,7 +13,7 @@ pub struct RemoveUserScramCredentialRecord<'a> {
 }
 
 impl<'a> RemoveUserScramCredentialRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 22;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -22,7 +22,7 @@ impl<'a> RemoveUserScramCredentialRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> RemoveUserScramCredentialRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

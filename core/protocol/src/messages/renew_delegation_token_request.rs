@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::renew_delegation_token_response as answer;
+use super::renew_delegation_token_response as response_types;
 
 /// RenewDelegationTokenRequest: key 39, versions 1 to 2, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,7 +16,7 @@ pub struct RenewDelegationTokenRequest<'a> {
 }
 
 impl<'a> RenewDelegationTokenRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::RenewDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -25,7 +25,7 @@ impl<'a> RenewDelegationTokenRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl<'a> RenewDelegationTokenRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -64,9 +64,13 @@ impl<'a> RenewDelegationTokenRequest<'a> {
 }
 
 impl<'a> RenewDelegationTokenRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::RenewDelegationTokenResponse {
-        answer::RenewDelegationTokenResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::RenewDelegationTokenResponse {
+        response_types::RenewDelegationTokenResponse {
             error_code: error,
             ..Default::default()
         }

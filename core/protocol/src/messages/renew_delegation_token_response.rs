@@ -15,7 +15,7 @@ pub struct RenewDelegationTokenResponse {
 }
 
 impl RenewDelegationTokenResponse {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::RenewDelegationToken;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -24,7 +24,7 @@ impl RenewDelegationTokenResponse {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -44,7 +44,7 @@ impl RenewDelegationTokenResponse {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -17,7 +17,7 @@ impl ResponseHeader {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 1;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -35,7 +35,7 @@ impl ResponseHeader {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

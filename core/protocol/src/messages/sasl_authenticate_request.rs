@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::sasl_authenticate_response as answer;
+use super::sasl_authenticate_response as response_types;
 
 /// SaslAuthenticateRequest: key 36, versions 0 to 2, flexible from 2.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct SaslAuthenticateRequest<'a> {
 }
 
 impl<'a> SaslAuthenticateRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::SaslAuthenticate;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> SaslAuthenticateRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> SaslAuthenticateRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -60,9 +60,13 @@ impl<'a> SaslAuthenticateRequest<'a> {
 }
 
 impl<'a> SaslAuthenticateRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::SaslAuthenticateResponse<'a> {
-        answer::SaslAuthenticateResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::SaslAuthenticateResponse<'a> {
+        response_types::SaslAuthenticateResponse {
             error_code: error,
             ..Default::default()
         }

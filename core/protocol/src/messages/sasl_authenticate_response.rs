@@ -29,7 +29,7 @@ impl Default for SaslAuthenticateResponse<'_> {
 }
 
 impl<'a> SaslAuthenticateResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::SaslAuthenticate;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -38,7 +38,7 @@ impl<'a> SaslAuthenticateResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 2;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -61,7 +61,7 @@ impl<'a> SaslAuthenticateResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {

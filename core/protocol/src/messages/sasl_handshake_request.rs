@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::sasl_handshake_response as answer;
+use super::sasl_handshake_response as response_types;
 
 /// SaslHandshakeRequest: key 17, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct SaslHandshakeRequest<'a> {
 }
 
 impl<'a> SaslHandshakeRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::SaslHandshake;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> SaslHandshakeRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -37,7 +37,7 @@ impl<'a> SaslHandshakeRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -52,9 +52,9 @@ impl<'a> SaslHandshakeRequest<'a> {
 }
 
 impl<'a> SaslHandshakeRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::SaslHandshakeResponse<'a> {
-        answer::SaslHandshakeResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::SaslHandshakeResponse<'a> {
+        response_types::SaslHandshakeResponse {
             error_code: error,
             ..Default::default()
         }

@@ -14,7 +14,7 @@ pub struct SaslHandshakeResponse<'a> {
 }
 
 impl<'a> SaslHandshakeResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::SaslHandshake;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -23,7 +23,7 @@ impl<'a> SaslHandshakeResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> SaslHandshakeResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

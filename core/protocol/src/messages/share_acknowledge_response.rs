@@ -22,7 +22,7 @@ pub struct ShareAcknowledgeResponse<'a> {
 }
 
 impl<'a> ShareAcknowledgeResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ShareAcknowledge;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -31,7 +31,7 @@ impl<'a> ShareAcknowledgeResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -53,7 +53,7 @@ impl<'a> ShareAcknowledgeResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::share_fetch_response as answer;
+use super::share_fetch_response as response_types;
 
 /// ShareFetchRequest: key 78, versions 1 to 2, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,7 +55,7 @@ impl Default for ShareFetchRequest<'_> {
 }
 
 impl<'a> ShareFetchRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ShareFetch;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -64,7 +64,7 @@ impl<'a> ShareFetchRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -94,7 +94,7 @@ impl<'a> ShareFetchRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -243,15 +243,15 @@ impl Element<'_> for ForgottenTopic {
 }
 
 impl<'a> ShareFetchRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ShareFetchResponse<'a> {
-        answer::ShareFetchResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::ShareFetchResponse<'a> {
+        response_types::ShareFetchResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is("", it.topic_id))
     }

@@ -14,7 +14,7 @@ pub struct ShareGroupDescribeResponse<'a> {
 }
 
 impl<'a> ShareGroupDescribeResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ShareGroupDescribe;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> ShareGroupDescribeResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 1 {
             return Err(DecodeError::Version {
@@ -39,7 +39,7 @@ impl<'a> ShareGroupDescribeResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 1 {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::share_group_heartbeat_response as answer;
+use super::share_group_heartbeat_response as response_types;
 
 /// ShareGroupHeartbeatRequest: key 76, version 1, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,7 +22,7 @@ pub struct ShareGroupHeartbeatRequest<'a> {
 }
 
 impl<'a> ShareGroupHeartbeatRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::ShareGroupHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -31,7 +31,7 @@ impl<'a> ShareGroupHeartbeatRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 1 {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl<'a> ShareGroupHeartbeatRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 1 {
             return Err(EncodeError::Version {
@@ -70,15 +70,19 @@ impl<'a> ShareGroupHeartbeatRequest<'a> {
 }
 
 impl<'a> ShareGroupHeartbeatRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::ShareGroupHeartbeatResponse<'a> {
-        answer::ShareGroupHeartbeatResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::ShareGroupHeartbeatResponse<'a> {
+        response_types::ShareGroupHeartbeatResponse {
             error_code: error,
             ..Default::default()
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.subscribed_topic_names
             .iter()

@@ -39,7 +39,7 @@ impl Default for ShareSnapshotValue {
 }
 
 impl ShareSnapshotValue {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 0;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -48,7 +48,7 @@ impl ShareSnapshotValue {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -78,7 +78,7 @@ impl ShareSnapshotValue {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

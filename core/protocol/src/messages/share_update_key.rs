@@ -16,7 +16,7 @@ pub struct ShareUpdateKey<'a> {
 }
 
 impl<'a> ShareUpdateKey<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 1;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> ShareUpdateKey<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -41,7 +41,7 @@ impl<'a> ShareUpdateKey<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

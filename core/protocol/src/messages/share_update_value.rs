@@ -30,7 +30,7 @@ impl Default for ShareUpdateValue {
 }
 
 impl ShareUpdateValue {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 1;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -39,7 +39,7 @@ impl ShareUpdateValue {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -66,7 +66,7 @@ impl ShareUpdateValue {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

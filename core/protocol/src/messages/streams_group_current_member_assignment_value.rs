@@ -27,7 +27,7 @@ pub struct StreamsGroupCurrentMemberAssignmentValue<'a> {
 }
 
 impl<'a> StreamsGroupCurrentMemberAssignmentValue<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 22;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -36,7 +36,7 @@ impl<'a> StreamsGroupCurrentMemberAssignmentValue<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -59,7 +59,7 @@ impl<'a> StreamsGroupCurrentMemberAssignmentValue<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

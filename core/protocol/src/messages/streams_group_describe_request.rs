@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::streams_group_describe_response as answer;
+use super::streams_group_describe_response as response_types;
 
 /// StreamsGroupDescribeRequest: key 89, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +18,7 @@ pub struct StreamsGroupDescribeRequest<'a> {
 }
 
 impl<'a> StreamsGroupDescribeRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::StreamsGroupDescribe;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -27,7 +27,7 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -46,7 +46,7 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -68,13 +68,17 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
 }
 
 impl<'a> StreamsGroupDescribeRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::StreamsGroupDescribeResponse<'a> {
-        answer::StreamsGroupDescribeResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::StreamsGroupDescribeResponse<'a> {
+        response_types::StreamsGroupDescribeResponse {
             groups: self
                 .group_ids
                 .iter()
-                .map(|it| answer::DescribedGroup {
+                .map(|it| response_types::DescribedGroup {
                     error_code: error,
                     group_id: it.clone(),
                     ..Default::default()

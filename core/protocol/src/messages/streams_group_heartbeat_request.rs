@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::streams_group_heartbeat_response as answer;
+use super::streams_group_heartbeat_response as response_types;
 
 /// StreamsGroupHeartbeatRequest: key 88, versions 0 to 1, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,7 +70,7 @@ impl Default for StreamsGroupHeartbeatRequest<'_> {
 }
 
 impl<'a> StreamsGroupHeartbeatRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::StreamsGroupHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -79,7 +79,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -118,7 +118,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {
@@ -416,9 +416,13 @@ impl<'a> Element<'a> for TaskIds<'a> {
 }
 
 impl<'a> StreamsGroupHeartbeatRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::StreamsGroupHeartbeatResponse<'a> {
-        answer::StreamsGroupHeartbeatResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::StreamsGroupHeartbeatResponse<'a> {
+        response_types::StreamsGroupHeartbeatResponse {
             error_code: error,
             ..Default::default()
         }

@@ -65,7 +65,7 @@ impl Default for StreamsGroupHeartbeatResponse<'_> {
 }
 
 impl<'a> StreamsGroupHeartbeatResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::StreamsGroupHeartbeat;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -74,7 +74,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -110,7 +110,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

@@ -43,7 +43,7 @@ impl Default for StreamsGroupMemberMetadataValue<'_> {
 }
 
 impl<'a> StreamsGroupMemberMetadataValue<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 19;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -52,7 +52,7 @@ impl<'a> StreamsGroupMemberMetadataValue<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -79,7 +79,7 @@ impl<'a> StreamsGroupMemberMetadataValue<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

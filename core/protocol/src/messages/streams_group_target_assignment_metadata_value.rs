@@ -12,7 +12,7 @@ pub struct StreamsGroupTargetAssignmentMetadataValue {
 }
 
 impl StreamsGroupTargetAssignmentMetadataValue {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 20;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -21,7 +21,7 @@ impl StreamsGroupTargetAssignmentMetadataValue {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -45,7 +45,7 @@ impl StreamsGroupTargetAssignmentMetadataValue {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

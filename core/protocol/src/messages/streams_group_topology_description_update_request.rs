@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::streams_group_topology_description_update_response as answer;
+use super::streams_group_topology_description_update_response as response_types;
 
 /// StreamsGroupTopologyDescriptionUpdateRequest: key 93, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct StreamsGroupTopologyDescriptionUpdateRequest<'a> {
 }
 
 impl<'a> StreamsGroupTopologyDescriptionUpdateRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::StreamsGroupTopologyDescriptionUpdate;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -29,7 +29,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -47,7 +47,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -194,13 +194,13 @@ impl<'a> Element<'a> for TopologyDescriptionGlobalStore<'a> {
 }
 
 impl<'a> StreamsGroupTopologyDescriptionUpdateRequest<'a> {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::StreamsGroupTopologyDescriptionUpdateResponse<'a> {
-        answer::StreamsGroupTopologyDescriptionUpdateResponse {
+    ) -> response_types::StreamsGroupTopologyDescriptionUpdateResponse<'a> {
+        response_types::StreamsGroupTopologyDescriptionUpdateResponse {
             error_code: error,
             ..Default::default()
         }

@@ -16,7 +16,7 @@ pub struct StreamsGroupTopologyDescriptionUpdateResponse<'a> {
 }
 
 impl<'a> StreamsGroupTopologyDescriptionUpdateResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::StreamsGroupTopologyDescriptionUpdate;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -25,7 +25,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -42,7 +42,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -54,7 +54,7 @@ impl<'a> SubscriptionInfoData<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = i16::MAX;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=11).contains(&version) {
             return Err(DecodeError::Version {
@@ -93,7 +93,7 @@ impl<'a> SubscriptionInfoData<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=11).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::sync_group_response as answer;
+use super::sync_group_response as response_types;
 
 /// SyncGroupRequest: key 14, versions 0 to 5, flexible from 4.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,7 +26,7 @@ pub struct SyncGroupRequest<'a> {
 }
 
 impl<'a> SyncGroupRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::SyncGroup;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -35,7 +35,7 @@ impl<'a> SyncGroupRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -65,7 +65,7 @@ impl<'a> SyncGroupRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {
@@ -130,9 +130,9 @@ impl<'a> Element<'a> for SyncGroupRequestAssignment<'a> {
 }
 
 impl<'a> SyncGroupRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::SyncGroupResponse<'a> {
-        answer::SyncGroupResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::SyncGroupResponse<'a> {
+        response_types::SyncGroupResponse {
             error_code: error,
             ..Default::default()
         }

@@ -20,7 +20,7 @@ pub struct SyncGroupResponse<'a> {
 }
 
 impl<'a> SyncGroupResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::SyncGroup;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -29,7 +29,7 @@ impl<'a> SyncGroupResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 4;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=5).contains(&version) {
             return Err(DecodeError::Version {
@@ -57,7 +57,7 @@ impl<'a> SyncGroupResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=5).contains(&version) {
             return Err(EncodeError::Version {

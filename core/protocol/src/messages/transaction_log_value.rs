@@ -49,7 +49,7 @@ impl Default for TransactionLogValue<'_> {
 }
 
 impl<'a> TransactionLogValue<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 0;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -58,7 +58,7 @@ impl<'a> TransactionLogValue<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 1;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -94,7 +94,7 @@ impl<'a> TransactionLogValue<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

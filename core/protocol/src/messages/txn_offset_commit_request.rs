@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::txn_offset_commit_response as answer;
+use super::txn_offset_commit_response as response_types;
 
 /// TxnOffsetCommitRequest: key 28, versions 0 to 6, flexible from 3.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,7 +43,7 @@ impl Default for TxnOffsetCommitRequest<'_> {
 }
 
 impl<'a> TxnOffsetCommitRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::TxnOffsetCommit;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -52,7 +52,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 3;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=6).contains(&version) {
             return Err(DecodeError::Version {
@@ -83,7 +83,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=6).contains(&version) {
             return Err(EncodeError::Version {
@@ -220,19 +220,23 @@ impl<'a> Element<'a> for TxnOffsetCommitRequestPartition<'a> {
 }
 
 impl<'a> TxnOffsetCommitRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::TxnOffsetCommitResponse<'a> {
-        answer::TxnOffsetCommitResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::TxnOffsetCommitResponse<'a> {
+        response_types::TxnOffsetCommitResponse {
             topics: self
                 .topics
                 .iter()
-                .map(|it| answer::TxnOffsetCommitResponseTopic {
+                .map(|it| response_types::TxnOffsetCommitResponseTopic {
                     name: it.name.clone(),
                     topic_id: it.topic_id,
                     partitions: it
                         .partitions
                         .iter()
-                        .map(|it| answer::TxnOffsetCommitResponsePartition {
+                        .map(|it| response_types::TxnOffsetCommitResponsePartition {
                             partition_index: it.partition_index,
                             error_code: error,
                         })
@@ -243,7 +247,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.topics.iter().any(|it| is(&it.name, it.topic_id))
     }

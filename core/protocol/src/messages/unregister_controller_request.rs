@@ -3,7 +3,7 @@
 use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 
-use super::unregister_controller_response as answer;
+use super::unregister_controller_response as response_types;
 
 /// UnregisterControllerRequest: key 94, version 0, flexible from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -13,7 +13,7 @@ pub struct UnregisterControllerRequest {
 }
 
 impl UnregisterControllerRequest {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::UnregisterController;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -22,7 +22,7 @@ impl UnregisterControllerRequest {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -37,7 +37,7 @@ impl UnregisterControllerRequest {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -53,13 +53,13 @@ impl UnregisterControllerRequest {
 }
 
 impl UnregisterControllerRequest {
-    /// The answer that refuses all of it with this error code.
+    /// The response that rejects the entire request with this error code.
     pub fn refused(
         &self,
         _version: i16,
         error: i16,
-    ) -> answer::UnregisterControllerResponse<'static> {
-        answer::UnregisterControllerResponse {
+    ) -> response_types::UnregisterControllerResponse<'static> {
+        response_types::UnregisterControllerResponse {
             error_code: error,
             ..Default::default()
         }

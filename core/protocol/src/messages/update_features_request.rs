@@ -4,7 +4,7 @@ use crate::ApiKey;
 use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use std::borrow::Cow;
 
-use super::update_features_response as answer;
+use super::update_features_response as response_types;
 
 /// UpdateFeaturesRequest: key 57, versions 0 to 2, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ impl Default for UpdateFeaturesRequest<'_> {
 }
 
 impl<'a> UpdateFeaturesRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::UpdateFeatures;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -37,7 +37,7 @@ impl<'a> UpdateFeaturesRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -56,7 +56,7 @@ impl<'a> UpdateFeaturesRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -137,9 +137,9 @@ impl<'a> Element<'a> for FeatureUpdateKey<'a> {
 }
 
 impl<'a> UpdateFeaturesRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::UpdateFeaturesResponse<'a> {
-        answer::UpdateFeaturesResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(&self, _version: i16, error: i16) -> response_types::UpdateFeaturesResponse<'a> {
+        response_types::UpdateFeaturesResponse {
             error_code: error,
             ..Default::default()
         }

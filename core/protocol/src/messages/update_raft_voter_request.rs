@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::update_raft_voter_response as answer;
+use super::update_raft_voter_response as response_types;
 
 /// UpdateRaftVoterRequest: key 82, version 0, flexible from 0.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +37,7 @@ impl Default for UpdateRaftVoterRequest<'_> {
 }
 
 impl<'a> UpdateRaftVoterRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::UpdateRaftVoter;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -46,7 +46,7 @@ impl<'a> UpdateRaftVoterRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -66,7 +66,7 @@ impl<'a> UpdateRaftVoterRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {
@@ -147,9 +147,13 @@ impl Element<'_> for KRaftVersionFeature {
 }
 
 impl<'a> UpdateRaftVoterRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::UpdateRaftVoterResponse<'a> {
-        answer::UpdateRaftVoterResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::UpdateRaftVoterResponse<'a> {
+        response_types::UpdateRaftVoterResponse {
             error_code: error,
             ..Default::default()
         }

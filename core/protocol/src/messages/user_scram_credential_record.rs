@@ -21,7 +21,7 @@ pub struct UserScramCredentialRecord<'a> {
 }
 
 impl<'a> UserScramCredentialRecord<'a> {
-    /// Which record.
+    /// The record type.
     pub const KEY: u16 = 11;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -30,7 +30,7 @@ impl<'a> UserScramCredentialRecord<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if version != 0 {
             return Err(DecodeError::Version {
@@ -50,7 +50,7 @@ impl<'a> UserScramCredentialRecord<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if version != 0 {
             return Err(EncodeError::Version {

@@ -12,7 +12,7 @@ pub struct WriteShareGroupStateResponse<'a> {
 }
 
 impl<'a> WriteShareGroupStateResponse<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::WriteShareGroupState;
     /// The first version.
     pub const MIN_VERSION: i16 = 0;
@@ -21,7 +21,7 @@ impl<'a> WriteShareGroupStateResponse<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 0;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(0..=1).contains(&version) {
             return Err(DecodeError::Version {
@@ -36,7 +36,7 @@ impl<'a> WriteShareGroupStateResponse<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(0..=1).contains(&version) {
             return Err(EncodeError::Version {

@@ -4,7 +4,7 @@ use crate::wire::{DecodeError, Element, EncodeError, Reader, Writer};
 use crate::{ApiKey, Uuid};
 use std::borrow::Cow;
 
-use super::write_txn_markers_response as answer;
+use super::write_txn_markers_response as response_types;
 
 /// WriteTxnMarkersRequest: key 27, versions 1 to 2, flexible from 1.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub struct WriteTxnMarkersRequest<'a> {
 }
 
 impl<'a> WriteTxnMarkersRequest<'a> {
-    /// Which API.
+    /// The API key.
     pub const KEY: ApiKey = ApiKey::WriteTxnMarkers;
     /// The first version.
     pub const MIN_VERSION: i16 = 1;
@@ -23,7 +23,7 @@ impl<'a> WriteTxnMarkersRequest<'a> {
     /// The first flexible version.
     pub const FIRST_FLEXIBLE: i16 = 1;
 
-    /// Reads it.
+    /// Decodes the message.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !(1..=2).contains(&version) {
             return Err(DecodeError::Version {
@@ -38,7 +38,7 @@ impl<'a> WriteTxnMarkersRequest<'a> {
         Ok(it)
     }
 
-    /// Writes it.
+    /// Encodes the message.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(1..=2).contains(&version) {
             return Err(EncodeError::Version {
@@ -130,23 +130,27 @@ impl<'a> Element<'a> for WritableTxnMarkerTopic<'a> {
 }
 
 impl<'a> WriteTxnMarkersRequest<'a> {
-    /// The answer that refuses all of it with this error code.
-    pub fn refused(&self, _version: i16, error: i16) -> answer::WriteTxnMarkersResponse<'a> {
-        answer::WriteTxnMarkersResponse {
+    /// The response that rejects the entire request with this error code.
+    pub fn refused(
+        &self,
+        _version: i16,
+        error: i16,
+    ) -> response_types::WriteTxnMarkersResponse<'a> {
+        response_types::WriteTxnMarkersResponse {
             markers: self
                 .markers
                 .iter()
-                .map(|it| answer::WritableTxnMarkerResult {
+                .map(|it| response_types::WritableTxnMarkerResult {
                     producer_id: it.producer_id,
                     topics: it
                         .topics
                         .iter()
-                        .map(|it| answer::WritableTxnMarkerTopicResult {
+                        .map(|it| response_types::WritableTxnMarkerTopicResult {
                             name: it.name.clone(),
                             partitions: it
                                 .partition_indexes
                                 .iter()
-                                .map(|it| answer::WritableTxnMarkerPartitionResult {
+                                .map(|it| response_types::WritableTxnMarkerPartitionResult {
                                     partition_index: it.to_owned(),
                                     error_code: error,
                                 })
@@ -158,7 +162,7 @@ impl<'a> WriteTxnMarkersRequest<'a> {
         }
     }
 
-    /// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+    /// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
     pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {
         self.markers
             .iter()

@@ -1,9 +1,9 @@
-//! Every message by its name. Generated from `specs/`.
+//! Round-trips any message by its name. Generated from `specs/`.
 
 use ottla_protocol::messages::*;
 use ottla_protocol::{DecodeError, EncodeError, Reader, Writer};
 
-/// Gives the name of every message to a macro, behind its own arguments.
+/// Invokes a macro with the given arguments, followed by the name of every message.
 #[macro_export]
 macro_rules! messages {
     ($then:ident!($($with:tt)*)) => {
@@ -292,12 +292,12 @@ macro_rules! messages {
     };
 }
 
-/// What came of it.
+/// The result of a round trip.
 #[derive(Debug)]
 pub enum Recoded {
-    /// It could not be read.
+    /// Decoding failed.
     Refused(DecodeError),
-    /// It was read, so many bytes of it; this is what writing it again gave.
+    /// The number of bytes decoded, and the result of encoding the message again.
     Written(usize, Result<Vec<u8>, EncodeError>),
 }
 
@@ -315,12 +315,12 @@ macro_rules! recode {
                     }
                 }
             })*
-            name => panic!("no message is called {name}"),
+            name => panic!("unknown message {name}"),
         }
     };
 }
 
-/// Reads a message and writes it again.
+/// Decodes a message and encodes it again.
 pub fn recode(name: &str, version: i16, bytes: &[u8]) -> Recoded {
     messages!(recode!(name, version, bytes))
 }

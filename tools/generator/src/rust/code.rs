@@ -1,7 +1,6 @@
-//! The code of a struct: how it is read and how it is written.
+//! Generates a struct's decoder and encoder.
 //!
-//! Invariants
-//! - C1: fields are read and written in the order of the spec, tagged ones behind them in the order of their tags.
+//! Fields are in spec order, followed by the tagged fields in tag order.
 
 use super::{Emit, condition, least, mentions, not};
 use crate::name;
@@ -9,7 +8,7 @@ use crate::spec::{Field, Kind, Type, Versions};
 use std::fmt::Write;
 
 impl Emit<'_> {
-    /// Whether a field is not at its default, as an expression.
+    /// An expression that is true if the field differs from its default.
     fn differs(&self, field: &Field) -> String {
         let it = format!("self.{}", name::field(&field.name));
         if self.nullable(field) {
@@ -34,7 +33,7 @@ impl Emit<'_> {
         }
     }
 
-    /// The word for "this version is flexible".
+    /// An expression that is true in flexible versions.
     fn flexible(&self) -> &'static str {
         let within = self.within;
         let flexible = self.message.flexible.and(within);
@@ -45,7 +44,7 @@ impl Emit<'_> {
         }
     }
 
-    /// The same for a field's own encoding.
+    /// An expression that is true if this field uses the compact encoding.
     fn encoding(&self, field: &Field) -> &'static str {
         if field.rigid {
             "false"
@@ -56,22 +55,26 @@ impl Emit<'_> {
 
     pub(super) fn message_methods(&self, out: &mut String) {
         let message = self.message;
-        let (life, any) = (
-            self.life(),
-            if self.life().is_empty() { "'_" } else { "'a" },
+        let (lifetime, any) = (
+            self.lifetime(),
+            if self.lifetime().is_empty() {
+                "'_"
+            } else {
+                "'a"
+            },
         );
-        let _ = writeln!(out, "impl{life} {}{life} {{", message.name);
+        let _ = writeln!(out, "impl{lifetime} {}{lifetime} {{", message.name);
         let Versions { first, last } = message.versions;
         match (message.kind, message.key) {
             (Kind::Request | Kind::Response, _) => {
                 let api = message.file();
                 let _ = writeln!(
                     out,
-                    "/// Which API.\npub const KEY: ApiKey = ApiKey::{api};"
+                    "/// The API key.\npub const KEY: ApiKey = ApiKey::{api};"
                 );
             }
             (_, Some(key)) => {
-                let _ = writeln!(out, "/// Which record.\npub const KEY: u16 = {key};");
+                let _ = writeln!(out, "/// The record type.\npub const KEY: u16 = {key};");
             }
             (_, None) => {}
         }
@@ -105,13 +108,13 @@ impl Emit<'_> {
         let name = &message.name;
         let _ = writeln!(
             out,
-            "/// Reads it.\npub fn decode(r: &mut Reader<{any}>, version: i16) -> Result<Self, DecodeError> {{
+            "/// Decodes the message.\npub fn decode(r: &mut Reader<{any}>, version: i16) -> Result<Self, DecodeError> {{
             if {known} {{ return Err(DecodeError::Version {{ of: {name:?}, version: version.into() }}); }}\n{flexible}"
         );
         self.read(out);
         let _ = writeln!(
             out,
-            "}}\n\n/// Writes it.\npub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{
+            "}}\n\n/// Encodes the message.\npub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{
             if {known} {{ return Err(EncodeError::Version {{ of: {name:?}, version }}); }}\n{flexible}"
         );
         self.write(out);
@@ -119,9 +122,13 @@ impl Emit<'_> {
     }
 
     pub(super) fn element(&self, out: &mut String) {
-        let (life, any) = (
-            self.life(),
-            if self.life().is_empty() { "'_" } else { "'a" },
+        let (lifetime, any) = (
+            self.lifetime(),
+            if self.lifetime().is_empty() {
+                "'_"
+            } else {
+                "'a"
+            },
         );
         let Versions { first, last } = self.within;
         let least =
@@ -139,7 +146,7 @@ impl Emit<'_> {
         };
         let _ = writeln!(
             out,
-            "impl{life} Element<{any}> for {name}{life} {{\nconst LEAST: usize = {least};\n
+            "impl{lifetime} Element<{any}> for {name}{lifetime} {{\nconst LEAST: usize = {least};\n
             fn read(r: &mut Reader<{any}>, {}: bool, {}: i16) -> Result<Self, DecodeError> {{\n{read}}}\n
             fn write(&self, w: &mut Writer, {}: bool, {}: i16) -> Result<(), EncodeError> {{\n{write}}}\n}}\n",
             word(&read, "flexible"),
@@ -223,7 +230,7 @@ impl Emit<'_> {
             (Type::Array(_), false) => format!("r.array({flexible}, version)?"),
             (Type::Array(_), true) => format!("r.nullable_array({flexible}, version, {null})?"),
             (Type::Struct(_), false) => format!("Element::read(r, {flexible}, version)?"),
-            // Kafka writes whether a struct is there as a byte, but as a varint inside a tagged field.
+            // Kafka encodes a struct's presence as a byte, but as a varint inside a tagged field.
             (Type::Struct(_), true) if field.tag.is_some() => format!(
                 "if r.uvarint()? > 0 {{ Some(Element::read(r, {flexible}, version)?) }} else {{ None }}"
             ),

@@ -36,7 +36,7 @@ pub fn structures(messages: &[Message]) -> String {
                 "structure! {{ {}::{}{}: {} }}",
                 name::snake(&message.name),
                 structure.name,
-                emit.life(),
+                emit.lifetime(),
                 fields.join(" ")
             );
         }

@@ -1,7 +1,7 @@
-//! What a request knows of its answer: how all of it is refused with one error. And whether it is about a topic.
+//! Generates a request's error response, and the test of whether it names a given topic.
 //!
-//! An error stands as far out as the answer has a place for it: at the top, else beside each group, topic or partition that was asked about,
-//! which the answer calls as the request does.
+//! The error code goes in the outermost place that the response has for it: the top level, or else
+//! each requested group, topic or partition. Their names are copied from the request.
 
 use std::fmt::Write;
 
@@ -9,16 +9,16 @@ use super::{condition, mentions, message_borrows, not};
 use crate::name;
 use crate::spec::{Field, Message, Type, Versions};
 
-/// APIs whose clients look for errors beside the topics, although there is a place for one at the top.
-const INSIDE: [&str; 2] = ["Fetch", "Metadata"];
+/// APIs whose clients expect errors per topic, although the response has a top-level error code.
+const PER_TOPIC_ERRORS: [&str; 2] = ["Fetch", "Metadata"];
 
-/// What a request may call otherwise than its answer.
-const SAME: [&[&str]; 2] = [
+/// Groups of field names that mean the same in a request and in its response.
+const SYNONYMS: [&[&str]; 2] = [
     &["Name", "Topic", "TopicName"],
     &["Index", "Partition", "PartitionIndex"],
 ];
 
-/// The fields of a message or of a struct in it, and the versions that have them.
+/// The fields of a message or nested struct, and the versions that have them.
 #[derive(Clone, Copy)]
 struct Level<'m> {
     message: &'m Message,
@@ -26,46 +26,50 @@ struct Level<'m> {
     within: Versions,
 }
 
-/// What an element of an answer is made from.
+/// The part of the request that a response element is built from.
 #[derive(Clone, Copy)]
-enum Asked<'m> {
-    /// The request, or an element of it that has fields.
+enum RequestPart<'m> {
+    /// The request, or a struct inside it.
     Fields(Level<'m>),
-    /// A plain element, such as a group's name.
+    /// A primitive element, such as a group id.
     Plain(&'m Type),
 }
 
-/// The methods of a request, for its file.
+/// Generates the request's methods.
 pub(super) fn methods(request: &Message, response: &Message) -> String {
-    let (asks, answers) = (message_borrows(request), message_borrows(response));
-    let (of, life) = if asks { ("<'a>", "<'a>") } else { ("", "") };
-    let answer = match (asks, answers) {
+    let (request_borrows, response_borrows) = (message_borrows(request), message_borrows(response));
+    let (of, lifetime) = if request_borrows {
+        ("<'a>", "<'a>")
+    } else {
+        ("", "")
+    };
+    let response_lifetime = match (request_borrows, response_borrows) {
         (_, false) => "",
         (true, true) => "<'a>",
         (false, true) => "<'static>",
     };
-    let asked = Level::top(request);
-    let body = Level::top(response).refused(Asked::Fields(asked), "self", true);
+    let requested = Level::top(request);
+    let body = Level::top(response).refused(RequestPart::Fields(requested), "self", true);
     let used = |word| {
         let unused = if mentions(&body, word) { "" } else { "_" };
         format!("{unused}{word}")
     };
     let mut out = format!(
-        "impl{life} {}{of} {{
-        /// The answer that refuses all of it with this error code.
-        pub fn refused(&self, {}: i16, {}: i16) -> answer::{}{answer} {{
-        answer::{} {{ {body} }}\n}}\n",
+        "impl{lifetime} {}{of} {{
+        /// The response that rejects the entire request with this error code.
+        pub fn refused(&self, {}: i16, {}: i16) -> response_types::{}{response_lifetime} {{
+        response_types::{} {{ {body} }}\n}}\n",
         request.name,
         used("version"),
         used("error"),
         response.name,
         response.name
     );
-    let names = asked.names("self", "");
+    let names = requested.names("self", "");
     if !names.is_empty() {
         let _ = writeln!(
             out,
-            "\n/// Whether it names a topic that `is` one, by its name (else empty) or its id (else zero).
+            "\n/// Whether `is` accepts any topic in the request. An absent name is empty, and an absent id is zero.
             pub fn is_about(&self, is: &dyn Fn(&str, Uuid) -> bool) -> bool {{\n{}\n}}",
             names.join("\n|| ")
         );
@@ -104,7 +108,7 @@ impl<'m> Level<'m> {
         self.fields.iter().filter(lives)
     }
 
-    /// An offset that nobody knows beside an error: clients believe 0.
+    /// Whether the field is an offset that must be -1 with an error, because clients would trust 0.
     fn is_position(self, field: &Field) -> bool {
         let named = ["Offset", "Watermark"]
             .iter()
@@ -121,40 +125,40 @@ impl<'m> Level<'m> {
             .is_empty()
     }
 
-    /// The versions in which an error has a place here.
-    fn told(self) -> Versions {
+    /// The versions that have an error code at this level.
+    fn error_versions(self) -> Versions {
         let code = self.here().find(|field| is_code(field));
         code.map_or(Versions::NONE, |field| field.versions.and(self.within))
     }
 
-    /// Whether an error has a place here or further inside.
-    fn tells(self) -> bool {
+    /// Whether this level or a nested one has an error code.
+    fn has_error_code(self) -> bool {
         let inside = self.here().filter_map(|field| self.inside(field));
-        !self.told().is_empty() || inside.into_iter().any(Level::tells)
+        !self.error_versions().is_empty() || inside.into_iter().any(Level::has_error_code)
     }
 
-    /// A value of this level, made from what was asked.
-    fn refused(self, asked: Asked<'m>, it: &str, top: bool) -> String {
-        let told = if top && INSIDE.contains(&self.message.file()) {
+    /// Generates the error response for this level.
+    fn refused(self, requested: RequestPart<'m>, it: &str, top: bool) -> String {
+        let error_versions = if top && PER_TOPIC_ERRORS.contains(&self.message.file()) {
             Versions::NONE
         } else {
-            self.told()
+            self.error_versions()
         };
         let mut set = Vec::new();
         for field in self.here() {
-            let value = if is_code(field) && !told.is_empty() {
-                Some(when(condition(told, self.within), "error", "0"))
+            let value = if is_code(field) && !error_versions.is_empty() {
+                Some(when(condition(error_versions, self.within), "error", "0"))
             } else if field.kind == Type::Records {
-                // Clients want none of them, not null.
+                // Clients expect empty records, not null.
                 Some("Some(Records::Bytes(&[]))".to_owned())
             } else if self.is_position(field) && !top {
                 Some("-1".to_owned())
             } else if let Type::Array(_) = field.kind {
-                self.elements(field, told, asked, it)
+                self.elements(field, error_versions, requested, it)
             } else if top {
                 None
             } else {
-                self.copied(field, asked, it)
+                self.copied(field, requested, it)
             };
             let name = name::field(&field.name);
             set.extend(value.map(|value| {
@@ -171,20 +175,29 @@ impl<'m> Level<'m> {
         set.join(",\n")
     }
 
-    /// An array with an element for each that was asked about, in the versions that have no place for the error further out.
-    fn elements(self, field: &Field, told: Versions, asked: Asked<'m>, it: &str) -> Option<String> {
-        let inside = self.inside(field).filter(|inside| inside.tells())?;
-        let Asked::Fields(asked) = asked else {
+    /// Generates an array with one element per requested element, for the versions that have no
+    /// error code further out.
+    fn elements(
+        self,
+        field: &Field,
+        error_versions: Versions,
+        requested: RequestPart<'m>,
+        it: &str,
+    ) -> Option<String> {
+        let inside = self
+            .inside(field)
+            .filter(|inside| inside.has_error_code())?;
+        let RequestPart::Fields(requested) = requested else {
             return None;
         };
         let here = field.versions.and(self.within);
-        if told.and(here) == here {
+        if error_versions.and(here) == here {
             return None;
         }
         let mut sources = Vec::new();
         let mut left = here;
         while !left.is_empty() {
-            let arrays = asked.here().filter(|array| {
+            let arrays = requested.here().filter(|array| {
                 matches!(array.kind, Type::Array(_)) && array.versions.contains(left.first)
             });
             let arrays: Vec<&Field> = arrays.collect();
@@ -198,12 +211,12 @@ impl<'m> Level<'m> {
             let Type::Array(element) = &source.kind else {
                 continue;
             };
-            let from = match asked.inside(source) {
-                Some(level) => Asked::Fields(level),
-                None => Asked::Plain(element),
+            let from = match requested.inside(source) {
+                Some(level) => RequestPart::Fields(level),
+                None => RequestPart::Plain(element),
             };
             let name = field.kind.structure()?;
-            let flat = if asked.nullable(source) {
+            let flat = if requested.nullable(source) {
                 ".iter().flatten()"
             } else {
                 ".iter()"
@@ -211,7 +224,7 @@ impl<'m> Level<'m> {
             let element = inside.refused(from, "it", false);
             let it_is = if mentions(&element, "it") { "it" } else { "_" };
             let made = format!(
-                "{it}.{}{flat}.map(|{it_is}| answer::{name} {{ {element} }})",
+                "{it}.{}{flat}.map(|{it_is}| response_types::{name} {{ {element} }})",
                 name::field(&source.name),
             );
             if chained.is_empty() {
@@ -221,9 +234,9 @@ impl<'m> Level<'m> {
             }
         }
         let all = format!("{chained}.collect()");
-        let all = match condition(told, here) {
-            _ if told.and(here).is_empty() => all,
-            Some(told) => when(Some(not(&told)), &all, "Vec::new()"),
+        let all = match condition(error_versions, here) {
+            _ if error_versions.and(here).is_empty() => all,
+            Some(error_versions) => when(Some(not(&error_versions)), &all, "Vec::new()"),
             None => all,
         };
         Some(if self.nullable(field) {
@@ -233,10 +246,10 @@ impl<'m> Level<'m> {
         })
     }
 
-    /// What the answer calls as the request does.
-    fn copied(self, field: &Field, asked: Asked<'m>, it: &str) -> Option<String> {
-        let (value, nullable) = match asked {
-            Asked::Plain(kind) => {
+    /// Generates an expression that copies an identifying field from the request.
+    fn copied(self, field: &Field, requested: RequestPart<'m>, it: &str) -> Option<String> {
+        let (value, nullable) = match requested {
+            RequestPart::Plain(kind) => {
                 let first = self
                     .here()
                     .find(|field| field.kind == *kind && is_named(field))?;
@@ -247,17 +260,17 @@ impl<'m> Level<'m> {
                 };
                 (field.name == first.name).then_some((value, false))?
             }
-            Asked::Fields(asked) => {
+            RequestPart::Fields(requested) => {
                 let alike =
                     |other: &&Field| other.kind == field.kind && is_same(&field.name, &other.name);
-                let from = asked.here().find(alike).filter(|_| is_named(field))?;
+                let from = requested.here().find(alike).filter(|_| is_named(field))?;
                 let value = format!("{it}.{}", name::field(&from.name));
                 let value = if is_copy(&from.kind) {
                     value
                 } else {
                     format!("{value}.clone()")
                 };
-                (value, asked.nullable(from))
+                (value, requested.nullable(from))
             }
         };
         Some(match (nullable, self.nullable(field)) {
@@ -267,12 +280,16 @@ impl<'m> Level<'m> {
         })
     }
 
-    /// Where it names topics, as expressions.
+    /// Generates an expression for each place that names a topic.
     fn names(self, it: &str, array: &str) -> Vec<String> {
         let find = |names: &[&str]| self.here().find(|field| names.contains(&&*field.name));
         let topics = array.contains("Topic");
-        let name = find(if topics { SAME[0] } else { &SAME[0][1..] })
-            .filter(|field| field.kind == Type::String);
+        let name = find(if topics {
+            SYNONYMS[0]
+        } else {
+            &SYNONYMS[0][1..]
+        })
+        .filter(|field| field.kind == Type::String);
         let id = find(&["TopicId"]).filter(|field| field.kind == Type::Uuid);
         let mut found = Vec::new();
         if name.is_some() || id.is_some() {
@@ -289,7 +306,7 @@ impl<'m> Level<'m> {
             });
             found.push(format!("is({name}, {id})"));
         }
-        // What a fetch session forgets is not asked about.
+        // The forgotten topics of a fetch session are not being requested.
         for field in self.here().filter(|it| !it.name.starts_with("Forgotten")) {
             let inner = match (&field.kind, self.inside(field)) {
                 (Type::Array(_), Some(inside)) => inside.names("it", &field.name).join(" || "),
@@ -329,17 +346,19 @@ fn is_code(field: &Field) -> bool {
 
 fn is_same(one: &str, other: &str) -> bool {
     one == other
-        || SAME
+        || SYNONYMS
             .iter()
             .any(|names| names.contains(&one) && names.contains(&other))
 }
 
-/// Whether a field says what an element is about.
+/// Whether a field identifies its element.
 fn is_named(field: &Field) -> bool {
     match &field.kind {
         Type::String => !field.name.starts_with("Error"),
         Type::Int8 | Type::Uuid => true,
-        Type::Int32 | Type::Int64 => field.name.ends_with("Id") || SAME[1].contains(&&*field.name),
+        Type::Int32 | Type::Int64 => {
+            field.name.ends_with("Id") || SYNONYMS[1].contains(&&*field.name)
+        }
         _ => false,
     }
 }

@@ -1,16 +1,16 @@
-//! From the text of a spec to the model of its messages.
+//! Parses and validates a spec.
 //!
-//! Invariants
-//! - S1: every struct that a field names is defined once in its message, and structs do not contain themselves.
-//! - S2: a tagged field has versions in which the message is flexible.
-//! - S3: a struct may be null in all of its versions or in none.
-//! - S4: a view is an array that is never null, of what can be read again for nothing: numbers, or structs of numbers, bytes and records.
+//! - Every struct that a field names is defined once in its message, and none contains itself.
+//! - A tagged field exists only in flexible versions.
+//! - A struct is nullable in all of its versions or in none.
+//! - A view is a non-nullable array whose elements are cheap to decode again: numbers, or structs
+//!   of numbers, bytes and records.
 
 use super::{BadSpec, Field, Kind, Message, Struct, Type, Versions};
 use std::collections::BTreeMap;
 
 impl Message {
-    /// Reads a spec: its messages, one behind the other.
+    /// Parses all messages in a spec.
     pub fn parse(text: &str) -> Result<Vec<Message>, BadSpec> {
         let lines: Vec<(usize, &str)> = text
             .lines()
@@ -27,7 +27,7 @@ impl Message {
         lines: &mut impl Iterator<Item = (usize, &'a str)>,
     ) -> Result<Message, BadSpec> {
         let mut message = Message::parse_head(lines)?;
-        // The structs that are open, outermost first: the index of each, and how deep its fields are.
+        // The open structs, outermost first: each one's index and the indentation of its fields.
         let mut open: Vec<(Option<usize>, usize)> = vec![(None, 0)];
         for (line, text) in lines {
             let bad = |what: &str| BadSpec {
@@ -59,7 +59,7 @@ impl Message {
                 let name = owner
                     .and_then(|owner| owner.kind.structure())
                     .map(str::to_owned);
-                let name = name.ok_or_else(|| bad("fields of no struct"))?;
+                let name = name.ok_or_else(|| bad("indented fields must belong to a struct"))?;
                 message.structs.push(Struct {
                     name,
                     fields: Vec::new(),
@@ -80,7 +80,7 @@ impl Message {
         }
     }
 
-    /// The line with which a message begins: a kind and a name, nothing more.
+    /// Parses a message's first line, which has only a kind and a name.
     fn parse_kind(line: &str) -> Option<(Kind, &str)> {
         let (kind, name) = line.split_once(' ')?;
         let kind = match kind {
@@ -103,7 +103,7 @@ impl Message {
         };
         let (line, first) = lines.next().ok_or_else(|| bad(0, "empty"))?;
         let (kind, name) =
-            Message::parse_kind(first).ok_or_else(|| bad(line, "kind and name wanted"))?;
+            Message::parse_kind(first).ok_or_else(|| bad(line, "expected a kind and a name"))?;
         let mut message = Message {
             kind,
             name: name.to_owned(),
@@ -119,15 +119,16 @@ impl Message {
             let (word, value) = text
                 .split_once(' ')
                 .ok_or_else(|| bad(line, "a value is missing"))?;
-            let number = || value.parse().map_err(|_| bad(line, "not a number"));
-            let versions = || Versions::parse(value).ok_or_else(|| bad(line, "not versions"));
+            let number = || value.parse().map_err(|_| bad(line, "expected a number"));
+            let versions =
+                || Versions::parse(value).ok_or_else(|| bad(line, "expected a version range"));
             match word {
                 "key" => message.key = Some(number()?),
                 "listeners" => message.listeners = value.split(' ').map(str::to_owned).collect(),
                 "versions" => message.versions = versions()?,
                 "unstable" => message.unstable = Some(number()?),
                 "flexible" => message.flexible = versions()?,
-                _ => return Err(bad(line, "unknown word")),
+                _ => return Err(bad(line, "unknown keyword")),
             }
         }
         Ok(message)
@@ -138,7 +139,7 @@ impl Message {
         let mut known = BTreeMap::new();
         for (index, structure) in self.structs.iter().enumerate() {
             if known.insert(structure.name.as_str(), index).is_some() {
-                return bad(format!("S1: {} is defined twice", structure.name));
+                return bad(format!("{} is defined twice", structure.name));
             }
         }
         let all = self
@@ -153,20 +154,20 @@ impl Message {
                 .structure()
                 .is_some_and(|name| !known.contains_key(name))
             {
-                return bad(format!("S1: the struct of {} is missing", field.name));
+                return bad(format!("the struct of {} is missing", field.name));
             }
             if field.tag.is_some() && self.flexible.and(field.versions).is_empty() {
                 return bad(format!(
-                    "S2: {} is tagged where nothing is flexible",
+                    "{} is tagged in a version that is not flexible",
                     field.name
                 ));
             }
             let sometimes_null = !field.nullable.is_empty() && field.nullable != field.versions;
             if matches!(field.kind, Type::Struct(_)) && sometimes_null {
-                return bad(format!("S3: {} is null in some versions only", field.name));
+                return bad(format!("{} is null in some versions only", field.name));
             }
             if field.view && !self.can_be_viewed(field) {
-                return bad(format!("S4: {} cannot be a view", field.name));
+                return bad(format!("{} cannot be a view", field.name));
             }
         }
         match self
@@ -174,7 +175,7 @@ impl Message {
             .iter()
             .find(|s| self.reaches(&s.name, &s.name, self.structs.len()))
         {
-            Some(structure) => bad(format!("S1: {} contains itself", structure.name)),
+            Some(structure) => bad(format!("{} contains itself", structure.name)),
             None => Ok(()),
         }
     }
@@ -193,7 +194,7 @@ impl Message {
         elements && field.nullable.is_empty()
     }
 
-    /// Whether `from` contains `to`, looking so many steps far.
+    /// Whether `from` contains `to` within `steps` levels.
     fn reaches(&self, from: &str, to: &str, steps: usize) -> bool {
         let inside = self
             .structure(from)
@@ -216,7 +217,7 @@ fn parse_field(words: &str) -> Result<Field, String> {
     let mut next = |what: &str| words.next().ok_or(format!("{what} is missing"));
     let name = next("name")?.to_owned();
     let kind = Type::parse(next("type")?).ok_or("unknown type")?;
-    let versions = Versions::parse(next("versions")?).ok_or("not versions")?;
+    let versions = Versions::parse(next("versions")?).ok_or("expected a version range")?;
     let mut field = Field {
         name,
         kind,
@@ -230,12 +231,14 @@ fn parse_field(words: &str) -> Result<Field, String> {
     };
     while let Ok(word) = next("word") {
         match word {
-            "null" => field.nullable = Versions::parse(next("null")?).ok_or("not versions")?,
-            "tag" => field.tag = Some(next("tag")?.parse().map_err(|_| "not a tag")?),
+            "null" => {
+                field.nullable = Versions::parse(next("null")?).ok_or("expected a version range")?
+            }
+            "tag" => field.tag = Some(next("tag")?.parse().map_err(|_| "expected a tag number")?),
             "ignorable" => field.ignorable = true,
             "view" => field.view = true,
             "flexible" if next("flexible")? == "none" => field.rigid = true,
-            _ => return Err(format!("unknown word {word}")),
+            _ => return Err(format!("unknown keyword {word}")),
         }
     }
     Ok(field)
@@ -246,14 +249,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spec_is_read() {
+    fn spec_is_parsed() {
         let text = "request XRequest\nkey 7\nlisteners broker\nversions 1-3\nflexible 2+\n\nA []Y 0+\n  B string 2+ null 3+ tag 0 ignorable = null\nC Z 1\n\nstruct Z 0+\n  D int32 0+ = -1\n\nresponse XResponse\nkey 7\nversions 1-3\nflexible 2+\n\nE int8 1+\n";
         let messages = Message::parse(text).unwrap();
-        let [message, answer] = messages.as_slice() else {
+        let [message, response_import] = messages.as_slice() else {
             panic!("{messages:?}");
         };
-        assert_eq!((answer.kind, answer.file()), (Kind::Response, "X"));
-        assert_eq!(answer.fields.len(), 1);
+        assert_eq!(
+            (response_import.kind, response_import.file()),
+            (Kind::Response, "X")
+        );
+        assert_eq!(response_import.fields.len(), 1);
         assert_eq!(
             (message.key, message.versions),
             (Some(7), Versions { first: 1, last: 3 })
@@ -276,21 +282,24 @@ mod tests {
     }
 
     #[test]
-    fn bad_specs_are_told() {
+    fn invalid_specs_are_rejected() {
         let head = "data X\nversions 0\nflexible none\n\n";
         for (body, what) in [
-            ("A []Y 0+\n", "S1: the struct of A is missing"),
-            ("A []Y 0+\n  B []Y 0+\n", "S1: Y contains itself"),
+            ("A []Y 0+\n", "the struct of A is missing"),
+            ("A []Y 0+\n  B []Y 0+\n", "Y contains itself"),
             (
                 "A int32 0+ tag 0\n",
-                "S2: A is tagged where nothing is flexible",
+                "A is tagged in a version that is not flexible",
             ),
-            ("A int32 0+ view\n", "S4: A cannot be a view"),
-            ("A []string 0+ view\n", "S4: A cannot be a view"),
-            ("A []int32 0+ null 0+ view\n", "S4: A cannot be a view"),
-            ("A []Y 0+ view\n  B []int32 0+\n", "S4: A cannot be a view"),
+            ("A int32 0+ view\n", "A cannot be a view"),
+            ("A []string 0+ view\n", "A cannot be a view"),
+            ("A []int32 0+ null 0+ view\n", "A cannot be a view"),
+            ("A []Y 0+ view\n  B []int32 0+\n", "A cannot be a view"),
             ("A int31 0+\n", "unknown type"),
-            ("A int32 0+\n  B int32 0+\n", "fields of no struct"),
+            (
+                "A int32 0+\n  B int32 0+\n",
+                "indented fields must belong to a struct",
+            ),
         ] {
             assert_eq!(
                 Message::parse(&format!("{head}{body}")).unwrap_err().what,
