@@ -1,6 +1,11 @@
-// Answers every request and does nothing else: what `scripts/figures` measures beside the broker, the least that a server on epoll
-// needs. In: nothing, or the path of a file that gets every request as it came, and the ports of others on this machine that get it, too, and
-// have answered before this one does. Out: its port on standard output; on every connection an answer (Heartbeat v3) for each request.
+// A minimal epoll server that only responds to requests. `scripts/figures` measures it as the
+// baseline for the broker.
+//
+// Usage: answers [FILE [PORT...]]
+//
+// The server prints its port, and sends a Heartbeat v3 response for each request. With FILE, it
+// appends each request to that file. With PORTs, it also forwards each request to those local
+// servers, and waits for their responses before it sends its own.
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <stdint.h>
@@ -25,7 +30,7 @@ static struct sockaddr_in at(int port) {
     return (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
 }
 
-// Sends requests to all others, and waits for as many bytes of answers from each.
+// Forwards requests to the other servers, and waits for their responses.
 static int copy(const char *requests, size_t length, size_t answered) {
     static char answers[ROOM];
     for (int n = 0; n < copied; n++)
@@ -35,7 +40,7 @@ static int copy(const char *requests, size_t length, size_t answered) {
     return 1;
 }
 
-// Answers all whole requests that have come, and keeps the begun one.
+// Responds to every complete request, and keeps the incomplete one.
 static int serve(struct connection *from, int file) {
     static char answers[ROOM];
     ssize_t came = read(from->socket, from->bytes + from->held, ROOM - from->held);
@@ -43,7 +48,7 @@ static int serve(struct connection *from, int file) {
     from->held += came;
     size_t done = 0, said = 0;
     while (from->held - done >= 12) {
-        // A request is its length, key and version, then the correlation id that the answer begins with.
+        // A request starts with its length, API key, version and correlation id.
         uint32_t length;
         memcpy(&length, from->bytes + done, 4);
         length = ntohl(length);

@@ -1,5 +1,5 @@
-//! The messages that are most work: Produce and Fetch over 100 partitions (read, and gone through once), metadata of 10,000. Also printed:
-//! what they allocate.
+//! Benchmarks the most expensive messages, and prints their allocations: Produce and Fetch with 100
+//! partitions (decoded and iterated once), and Metadata with 10,000.
 
 use bytes::Bytes;
 use divan::{AllocProfiler, Bencher, black_box};
@@ -19,10 +19,10 @@ fn main() {
     divan::main();
 }
 
-/// How 100 partitions lie in topics.
+/// Two ways to spread 100 partitions over topics.
 const SHAPES: [Shape; 2] = [Shape(1, 100), Shape(10, 10)];
 
-/// Topics, and partitions of each.
+/// The number of topics, and of partitions per topic.
 #[derive(Clone, Copy, Debug)]
 struct Shape(usize, usize);
 
@@ -52,7 +52,9 @@ fn produce(topics: usize, partitions: usize) -> Bytes {
         ..Default::default()
     };
     let mut w = Writer::new();
-    request.encode(&mut w, PRODUCE).expect("a version of it");
+    request
+        .encode(&mut w, PRODUCE)
+        .expect("the version is supported");
     w.finish().0
 }
 
@@ -61,7 +63,7 @@ fn produce_request_decode(bencher: Bencher<'_, '_>, Shape(topics, partitions): S
     let bytes = produce(topics, partitions);
     bencher.bench(|| {
         let mut r = Reader::new(black_box(&bytes));
-        let request = ProduceRequest::decode(&mut r, PRODUCE).expect("it fits");
+        let request = ProduceRequest::decode(&mut r, PRODUCE).expect("the request is valid");
         let all = request.topic_data.iter().flat_map(|t| &t.partition_data);
         all.for_each(|partition| {
             black_box(partition);
@@ -88,11 +90,13 @@ fn fetch_request_decode(bencher: Bencher<'_, '_>, Shape(topics, partitions): Sha
         ..Default::default()
     };
     let mut w = Writer::new();
-    request.encode(&mut w, FETCH).expect("a version of it");
+    request
+        .encode(&mut w, FETCH)
+        .expect("the version is supported");
     let bytes = w.finish().0;
     bencher.bench(|| {
         let mut r = Reader::new(black_box(&bytes));
-        let request = FetchRequest::decode(&mut r, FETCH).expect("it fits");
+        let request = FetchRequest::decode(&mut r, FETCH).expect("the request is valid");
         let all = request.topics.iter().flat_map(|t| &t.partitions);
         all.for_each(|partition| {
             black_box(partition);
@@ -101,7 +105,7 @@ fn fetch_request_decode(bencher: Bencher<'_, '_>, Shape(topics, partitions): Sha
     });
 }
 
-/// Records are ranges of files: only their place is left.
+/// The records are file ranges, so the encoder only notes their positions.
 #[divan::bench(args = SHAPES)]
 fn fetch_response_encode(bencher: Bencher<'_, '_>, Shape(topics, partitions): Shape) {
     let partition = |index: usize| PartitionData {
@@ -124,7 +128,7 @@ fn fetch_response_encode(bencher: Bencher<'_, '_>, Shape(topics, partitions): Sh
         let mut w = Writer::new();
         black_box(&response)
             .encode(&mut w, FETCH)
-            .expect("a version of it");
+            .expect("the version is supported");
         w.finish()
     });
 }
@@ -153,7 +157,7 @@ fn metadata_response_encode(bencher: Bencher<'_, '_>, Shape(topics, partitions):
         let mut w = Writer::new();
         black_box(&response)
             .encode(&mut w, METADATA)
-            .expect("a version of it");
+            .expect("the version is supported");
         w.finish()
     });
 }

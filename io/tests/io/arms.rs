@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_conformance::{Answer, Disk, ROOT};
+use ottla_conformance::{Disk, DiskResult, ROOT};
 use ottla_driver::{CallDone, CallId, DriverCore, Errno, Fd, FileCall, Lane, Outcome, Syscall};
 use ottla_io::{
     Bell, Files, Finished, Memory, MemoryFiles, Range, RealFiles, Recording, RecordingFiles,
@@ -112,7 +112,7 @@ impl Arm {
 }
 
 impl Disk for Arm {
-    fn told(&mut self, ops: Vec<DiskOp>) -> Vec<(usize, Answer)> {
+    fn completions(&mut self, ops: Vec<DiskOp>) -> Vec<(usize, DiskResult)> {
         let owner = Owner {
             part: 1,
             slot: 0,
@@ -156,7 +156,7 @@ impl Disk for Arm {
         told
     }
 
-    fn left(&mut self, path: &str) -> Option<Vec<u8>> {
+    fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>> {
         match &self.kind.rest {
             Rest::Unknown => unreachable!("nobody cuts the power of real files"),
             Rest::Recorded(recording) => {

@@ -1,7 +1,10 @@
 //! What CONTRACT.md says, the same on every arm. Of disks: a driver core over real files, recorded files, a pure disk, and a pure disk whose calls
 //! are late, short, interrupted and out of order; and the whole driver over them. Of connections: the whole driver, over real sockets.
 
-use ottla_conformance::{CHECKS, DIALERS, FULL, POWER, SMALL, Under, WIRES, everywhere, over_all};
+use ottla_conformance::{
+    DISK_CHECKS, DriverDisk, FULL_DISK_CHECKS, NETWORK_CHECKS, OUTBOUND_CHECKS, POWER_LOSS_CHECKS,
+    SMALL_DISK_BYTES, run_disk_checks, run_network_checks,
+};
 
 use super::arms::{self, Arm, Kind};
 use super::wire::Wire;
@@ -41,7 +44,7 @@ fn wires() -> Vec<(String, Wire)> {
 
 #[test]
 fn every_arm_keeps_what_is_said_of_disks() {
-    everywhere(CHECKS, || {
+    run_disk_checks(DISK_CHECKS, || {
         cores(
             vec![arms::recording(), arms::real(), arms::memory(ROOM)],
             ROOM,
@@ -51,30 +54,34 @@ fn every_arm_keeps_what_is_said_of_disks() {
 
 #[test]
 fn every_disk_that_can_be_full_refuses_and_heals() {
-    everywhere(FULL, || cores(vec![arms::memory(SMALL)], SMALL));
+    run_disk_checks(FULL_DISK_CHECKS, || {
+        cores(vec![arms::memory(SMALL_DISK_BYTES)], SMALL_DISK_BYTES)
+    });
 }
 
 #[test]
 fn every_disk_whose_power_can_be_cut_keeps_what_was_synced() {
-    everywhere(POWER, || {
+    run_disk_checks(POWER_LOSS_CHECKS, || {
         cores(vec![arms::recording(), arms::memory(ROOM)], ROOM)
     });
 }
 
 #[test]
 fn the_whole_driver_keeps_what_is_said_of_disks() {
-    everywhere(CHECKS, || {
+    run_disk_checks(DISK_CHECKS, || {
         let wires = wires().into_iter();
-        wires.map(|(name, wire)| (name, Under::new(wire))).collect()
+        wires
+            .map(|(name, wire)| (name, DriverDisk::new(wire)))
+            .collect()
     });
 }
 
 #[test]
 fn the_whole_driver_keeps_what_is_said_of_connections() {
-    over_all(WIRES, wires);
+    run_network_checks(NETWORK_CHECKS, wires);
 }
 
 #[test]
 fn the_whole_driver_connects() {
-    over_all(DIALERS, wires);
+    run_network_checks(OUTBOUND_CHECKS, wires);
 }

@@ -22,7 +22,13 @@ fn what_was_there_is_durable_and_what_is_synced_is_what_real_files_hold() {
         sync(1),
     ];
     assert!(arm.each(ops).iter().all(Result::is_ok));
-    assert_eq!(arm.left("old").as_deref(), Some(&b"was there"[..]));
-    assert_eq!(arm.left("new").as_deref(), Some(&b"syncand longer"[..]));
-    assert_eq!(fs::read(path).ok(), arm.left("new"));
+    assert_eq!(
+        arm.after_power_loss("old").as_deref(),
+        Some(&b"was there"[..])
+    );
+    assert_eq!(
+        arm.after_power_loss("new").as_deref(),
+        Some(&b"syncand longer"[..])
+    );
+    assert_eq!(fs::read(path).ok(), arm.after_power_loss("new"));
 }

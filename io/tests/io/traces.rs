@@ -125,7 +125,7 @@ fn more_files_stay_open_than_a_process_may_have_descriptors() {
         bytes: vec![Bytes::from(n.to_string())],
     });
     for ops in [opens.collect(), writes.collect()] {
-        let told = arm.told(ops);
+        let told = arm.completions(ops);
         assert!(told.iter().all(|(_, answer)| answer.is_ok()), "{told:?}");
     }
     let reads = numbers().map(|n| DiskOp::Read {
@@ -133,7 +133,7 @@ fn more_files_stay_open_than_a_process_may_have_descriptors() {
         at: 0,
         len: 10,
     });
-    for (n, answer) in arm.told(reads.collect()) {
+    for (n, answer) in arm.completions(reads.collect()) {
         assert_eq!(answer, Ok(DiskOutput::Read(n.to_string().into())));
     }
 }

@@ -9,7 +9,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use ottla_conformance::{Act, Does, Network, News, Told};
+use ottla_conformance::{Network, Observation, PeerAction, TestEffect, TestEvent};
 use ottla_io::{FromMachine, Handle, Host, Setup, bind, tcp};
 use ottla_machine::{Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Time};
 use rustix::net::{AddressFamily, SocketType, connect, getsockname, socket, sockopt};
@@ -26,18 +26,18 @@ const EAR: usize = 32 << 10;
 /// Does what it is asked to; says what it was told when a turn is settled.
 #[derive(Default)]
 pub struct Puppet {
-    told: Vec<Told>,
+    told: Vec<TestEvent>,
 }
 
 impl Machine for Puppet {
-    type Command = Vec<Act>;
-    type Reply = Vec<Told>;
+    type Command = Vec<TestEffect>;
+    type Reply = Vec<TestEvent>;
     type Job = NoJob;
 
     fn step(&mut self, _: Now, event: Event<Puppet>, fx: &mut Effects<Puppet>) {
         match event {
             Event::Command(acts) => acts.into_iter().for_each(|act| fx.push(act.effect())),
-            event => self.told.push(Told::of(event)),
+            event => self.told.push(TestEvent::of(event)),
         }
     }
 
@@ -120,7 +120,7 @@ impl Caller {
     }
 
     /// Hears what there is.
-    fn hear(&mut self, number: usize) -> Option<News> {
+    fn hear(&mut self, number: usize) -> Option<Observation> {
         let stream = self.stream.as_mut()?;
         if self.ended || !self.listens || self.then == Then::Leaves {
             return None;
@@ -129,12 +129,12 @@ impl Caller {
         match stream.read(&mut room) {
             Ok(count) if count > 0 => {
                 let bytes = Bytes::copy_from_slice(&room[..count]);
-                Some(News::Heard(number, bytes))
+                Some(Observation::PeerReceived(number, bytes))
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => None,
             _ => {
                 self.ended = true;
-                Some(News::Ended(number))
+                Some(Observation::PeerEof(number))
             }
         }
     }
@@ -147,7 +147,7 @@ pub struct Wire {
     _host: Host,
     addresses: [SocketAddr; 2],
     callers: Vec<Caller>,
-    news: VecDeque<News>,
+    news: VecDeque<Observation>,
     /// Sockets that keep a port from others.
     taken: Vec<OwnedFd>,
     _dir: Option<TempDir>,
@@ -178,7 +178,7 @@ impl Wire {
     fn listen(&mut self, mut patience: Duration) {
         loop {
             match self.handle.replies().recv_timeout(patience) {
-                Ok(FromMachine::Reply(told)) => self.news.push_back(News::Turn(told)),
+                Ok(FromMachine::Reply(told)) => self.news.push_back(Observation::Turn(told)),
                 Ok(FromMachine::Gone(gone)) => panic!("the machine is gone: {gone:?}"),
                 Err(RecvTimeoutError::Timeout) => return,
                 Err(RecvTimeoutError::Disconnected) => panic!("the machine is gone"),
@@ -189,7 +189,7 @@ impl Wire {
 }
 
 impl Network for Wire {
-    fn act(&mut self, acts: Vec<Act>) {
+    fn act(&mut self, acts: Vec<TestEffect>) {
         assert!(self.handle.send(acts), "the machine is gone");
     }
 
@@ -199,15 +199,15 @@ impl Network for Wire {
         self.callers.len() - 1
     }
 
-    fn does(&mut self, peer: usize, what: Does) {
+    fn peer_action(&mut self, peer: usize, what: PeerAction) {
         let caller = &mut self.callers[peer];
         match what {
-            Does::Says(bytes) => caller.to_say.push_back(bytes),
-            Does::Finishes => caller.then = Then::Finishes,
-            Does::Leaves => caller.then = Then::Leaves,
-            Does::Stops => caller.listens = false,
-            Does::Listens => caller.listens = true,
-            Does::Resets => {
+            PeerAction::Send(bytes) => caller.to_say.push_back(bytes),
+            PeerAction::ShutdownWrite => caller.then = Then::Finishes,
+            PeerAction::Close => caller.then = Then::Leaves,
+            PeerAction::StopReading => caller.listens = false,
+            PeerAction::ResumeReading => caller.listens = true,
+            PeerAction::Reset => {
                 let stream = caller.stream.take().expect("it is there");
                 let at_once = Some(Duration::ZERO);
                 sockopt::set_socket_linger(&stream, at_once).expect("a reset");
@@ -216,7 +216,7 @@ impl Network for Wire {
         caller.speak();
     }
 
-    fn next(&mut self) -> News {
+    fn next(&mut self) -> Observation {
         let begins = Instant::now();
         loop {
             if let Some(news) = self.news.pop_front() {
@@ -237,20 +237,20 @@ impl Network for Wire {
         self.callers[peer].address.to_string().into()
     }
 
-    fn unsaid(&self, peer: usize) -> usize {
+    fn unsent(&self, peer: usize) -> usize {
         self.callers[peer].to_say.iter().map(Bytes::len).sum()
     }
 
-    fn beyond(&self) -> usize {
+    fn send_buffer_bound(&self) -> usize {
         // The kernel keeps twice what was asked for, and perhaps a packet more.
         largest("w") + 2 * EAR + (1 << 20)
     }
 
-    fn beyond_unasked(&self) -> usize {
+    fn receive_buffer_bound(&self) -> usize {
         largest("w") + largest("r") + (1 << 20)
     }
 
-    fn nobody(&mut self) -> Endpoint {
+    fn closed_endpoint(&mut self) -> Endpoint {
         // Bound, so that nobody else gets the port; but it does not listen.
         let taken = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         rustix::net::bind(&taken, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
@@ -259,7 +259,7 @@ impl Network for Wire {
         endpoint(SocketAddr::try_from(address).expect("an address of the internet"))
     }
 
-    fn itself(&mut self) -> Endpoint {
+    fn own_endpoint(&mut self) -> Endpoint {
         endpoint(self.addresses[0])
     }
 }

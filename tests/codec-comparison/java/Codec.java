@@ -1,10 +1,10 @@
-// Reads messages with Apache Kafka's own generated classes and writes them again.
+// Decodes messages with Apache Kafka's generated classes and encodes them again.
 //
-// In, over and over, on standard input: length and text of a message's name, its version (2 bytes), length and bytes of
-// a value. Out for each on standard output: a byte (0 written, 1 no such message or version, 2 failed), and length and
-// bytes of what was written, or of why not.
+// Each input on stdin is a length-prefixed message name, a 2-byte version and a length-prefixed
+// message. Each output on stdout is a status byte (0 encoded, 1 unknown message or version, 2
+// failed), followed by the length-prefixed bytes or error message.
 //
-// C1: a value must be used up by its class, or it counts as failed.
+// A message counts as failed unless its class consumes all bytes.
 
 import java.io.BufferedInputStream;
 import java.io.BufferedOutputStream;

@@ -1,7 +1,7 @@
-//! The samples with which the codec is compared with others: every message in every version, as our own code writes it.
+//! Generates the samples for comparing Ottla's codec with others: every version of every message.
 //!
-//! In: the specs, from which the bytes are made without any code of the codec. Out: samples that the codec has read
-//! and written again to the same bytes. The comparisons are this crate's tests.
+//! The bytes come from the specs, without any codec code, and Ottla's codec must round-trip them.
+//! The comparisons are this crate's tests.
 
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 pub mod recode;
@@ -9,12 +9,12 @@ pub mod recode;
 use ottla_generator::{Coverage, Message, Sampler, read_specs, workspace};
 use recode::{Recoded, recode};
 
-/// Enough that every field of every message is seen in every way that its spec allows.
+/// Enough samples to show every field in every form that its spec allows.
 pub const SAMPLES: u64 = 40;
 
-/// A message in a version.
+/// A message type and a version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct MessageVersion {
     /// Kafka's name of the message.
     pub name: String,
     /// The version.
@@ -25,11 +25,11 @@ pub struct Place {
 #[derive(Clone, Debug)]
 pub struct Sample {
     /// Which message and version.
-    pub place: Place,
-    /// Its bytes.
+    pub message_version: MessageVersion,
+    /// The encoded message.
     pub plain: Vec<u8>,
-    /// Its bytes, with a tagged field that nobody knows in every struct of a flexible version.
-    pub strange: Vec<u8>,
+    /// The same message with an unknown tagged field in every flexible struct.
+    pub with_unknown_tags: Vec<u8>,
 }
 
 /// The specs of every message.
@@ -37,36 +37,38 @@ pub fn specs() -> Vec<Message> {
     read_specs(&workspace()).expect("the specs are in the repository")
 }
 
-/// Samples of every message and version; what no sample shows is a failure.
+/// Generates samples of every message and version. Panics if they do not cover the specs.
 pub fn samples(specs: &[Message]) -> Vec<Sample> {
     let (mut samples, mut coverage) = (Vec::new(), Coverage::default());
     for message in specs {
         for version in message.coded().first..=message.coded().last {
             for number in 0..SAMPLES {
-                let place = Place {
+                let message_version = MessageVersion {
                     name: message.name.clone(),
                     version,
                 };
                 let mut sampler = Sampler::new(message, version, &mut coverage);
-                let strange = sampler.sample(number, true);
-                let plain = ours(&place, &sampler.sample(number, false));
+                let with_unknown_tags = sampler.sample(number, true);
+                let plain = ours(&message_version, &sampler.sample(number, false));
                 samples.push(Sample {
-                    place,
+                    message_version,
                     plain,
-                    strange,
+                    with_unknown_tags,
                 });
             }
         }
     }
     let missing = coverage.missing(specs);
-    assert!(missing.is_empty(), "never seen: {missing:#?}");
+    assert!(missing.is_empty(), "no sample covers {missing:#?}");
     samples
 }
 
-/// What our codec makes of the bytes of a sample: the same.
-fn ours(place: &Place, bytes: &[u8]) -> Vec<u8> {
-    match recode(&place.name, place.version, bytes) {
-        Recoded::Written(read, Ok(again)) if read == bytes.len() && again == bytes => again,
-        other => panic!("{place:?}: {other:?} of {bytes:02x?}"),
+/// Round-trips a sample through Ottla's codec, which must not change it.
+fn ours(message_version: &MessageVersion, bytes: &[u8]) -> Vec<u8> {
+    match recode(&message_version.name, message_version.version, bytes) {
+        Recoded::Written(read, Ok(round_trip)) if read == bytes.len() && round_trip == bytes => {
+            round_trip
+        }
+        other => panic!("{message_version:?}: {other:?} of {bytes:02x?}"),
     }
 }

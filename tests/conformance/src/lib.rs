@@ -1,94 +1,107 @@
-//! One conformance suite for drivers: who performs a machine's effects on disks ([`disk`](CHECKS)) and connections ([`network`](WIRES)).
-//! In: a [`Disk`] or a [`Network`], which performs and tells what came of it. Out: a panic where CONTRACT.md is not kept; else, of disks, the
-//! answers of a [`Check`], which must be the same on every arm.
+//! The conformance suite for drivers, which perform a machine's effects on disks ([`DISK_CHECKS`])
+//! and connections ([`NETWORK_CHECKS`]).
 //!
-//! Who passes it: `io` over real, recorded and pure files and over TCP; both hosts of the simulator, on many seeds.
-//! What only one arm does (how a crash tears, in which orders calls end) is tried beside that arm.
+//! A driver under test implements [`Disk`] or [`Network`]. A check panics if the driver violates
+//! CONTRACT.md. A disk [`Check`] also returns its results, which must be equal on all drivers.
 //!
-//! To add a check: a function and its line in `disk.rs` or `network.rs`, then `cargo test` here in `io` and in `sim`. Break an arm by hand
-//! once and see it fire.
+//! `io` runs the suite on real, recorded and in-memory files and on TCP. The simulator runs it on
+//! its hosts with many seeds. Behavior specific to one driver, such as how a crash tears writes, is
+//! tested beside that driver.
+//!
+//! To add a check, write a function and list it in `disk.rs` or `network.rs`, then run the tests of
+//! `io` and `sim`. Break a driver once to confirm that the check fails.
 #![forbid(unsafe_code)]
 
 mod disk;
+mod harness;
 mod network;
-mod scene;
-mod verbs;
-mod wire;
+mod network_driver;
+mod operations;
 
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault};
 
-pub use disk::{CHECKS, FULL, POWER, SMALL};
-pub use network::{DIALERS, Play, WIRES, over_all};
-pub use verbs::{
+pub use disk::{DISK_CHECKS, FULL_DISK_CHECKS, POWER_LOSS_CHECKS, SMALL_DISK_BYTES};
+pub use network::{NETWORK_CHECKS, NetworkCheck, OUTBOUND_CHECKS, run_network_checks};
+pub use network_driver::{DriverDisk, Network, Observation, PeerAction, TestEffect, TestEvent};
+pub use operations::{
     DONE, bytes, list, make_dir, name, open, opened, read, remove, rename, sync, write,
 };
-pub use wire::{Act, Does, Network, News, Told, Under};
 
-/// The root of all paths.
+/// The root directory.
 pub const ROOT: Dir = Dir(0);
 
-/// What came of an operation.
-pub type Answer = Result<DiskOutput, Fault>;
+/// The result of a disk operation.
+pub type DiskResult = Result<DiskOutput, Fault>;
 
-/// Somebody who performs operations on an empty directory.
+/// A driver that performs operations on an initially empty directory.
 pub trait Disk {
-    /// Issues all of these before any is answered, then waits for all. Which ended with what, in the order told: numbers count from 0.
-    fn told(&mut self, ops: Vec<DiskOp>) -> Vec<(usize, Answer)>;
+    /// Issues all operations before any completes, then waits for all of them. Returns the index
+    /// and the result of each, in completion order.
+    fn completions(&mut self, ops: Vec<DiskOp>) -> Vec<(usize, DiskResult)>;
 
-    /// What a power cut now would leave of the file of this path, if it took all it may. Asked by [`POWER`] only.
-    fn left(&mut self, path: &str) -> Option<Vec<u8>>;
+    /// The contents of a file after a power loss that drops everything unsynced. Only
+    /// [`POWER_LOSS_CHECKS`] call this.
+    fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>>;
 
-    /// Issues all at once; their answers in the order issued. Exactly one for each.
-    fn all(&mut self, ops: Vec<DiskOp>) -> Vec<Answer> {
+    /// Issues all operations concurrently, and returns one result for each in the order issued.
+    fn all(&mut self, ops: Vec<DiskOp>) -> Vec<DiskResult> {
         let count = ops.len();
-        let mut told = self.told(ops);
-        told.sort_by_key(|(number, _)| *number);
-        let numbers = told.iter().map(|(number, _)| *number);
-        assert!(numbers.eq(0..count), "one Done per Op");
-        told.into_iter().map(|(_, answer)| answer).collect()
+        let mut completions = self.completions(ops);
+        completions.sort_by_key(|(number, _)| *number);
+        let ids = completions.iter().map(|(number, _)| *number);
+        assert!(
+            ids.eq(0..count),
+            "each operation must complete exactly once"
+        );
+        completions.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// One operation.
-    fn run(&mut self, op: DiskOp) -> Answer {
+    /// Runs one operation.
+    fn run(&mut self, op: DiskOp) -> DiskResult {
         self.all(vec![op]).remove(0)
     }
 
-    /// One after the other.
-    fn each(&mut self, ops: Vec<DiskOp>) -> Vec<Answer> {
+    /// Runs operations sequentially.
+    fn each(&mut self, ops: Vec<DiskOp>) -> Vec<DiskResult> {
         ops.into_iter().map(|op| self.run(op)).collect()
     }
 }
 
-/// One check: its name, and what it does with an empty disk.
-pub type Check = (&'static str, fn(&mut dyn Disk) -> Vec<Answer>);
+/// A named check that runs on an empty disk.
+pub type Check = (&'static str, fn(&mut dyn Disk) -> Vec<DiskResult>);
 
-/// Makes every check on each of these disks, a new one each time: every arm must answer the same.
-pub fn everywhere<D: Disk>(checks: &[Check], arms: impl Fn() -> Vec<(String, D)>) {
+/// Runs every check on a fresh disk of each driver, and asserts that their results are equal.
+pub fn run_disk_checks<D: Disk>(checks: &[Check], drivers: impl Fn() -> Vec<(String, D)>) {
     for (check, act) in checks {
-        let mut first: Option<(String, Vec<Answer>)> = None;
-        for (arm, mut disk) in arms() {
-            let on = On { check, arm: &arm };
-            let answers = act(&mut disk);
+        let mut first: Option<(String, Vec<DiskResult>)> = None;
+        for (driver, mut disk) in drivers() {
+            let on = FailureContext {
+                check,
+                driver: &driver,
+            };
+            let results = act(&mut disk);
             drop(on);
             match &first {
-                Some((other, first)) => assert_eq!(first, &answers, "{check}: {other} and {arm}"),
-                None => first = Some((arm, answers)),
+                Some((other, first)) => {
+                    assert_eq!(first, &results, "{check}: {other} and {driver}")
+                }
+                None => first = Some((driver, results)),
             }
         }
-        assert!(first.is_some(), "{check} was made nowhere");
+        assert!(first.is_some(), "no driver ran {check}");
     }
 }
 
-/// Says where a check was made when it panics.
-struct On<'a> {
+/// Prints the names of the check and the driver if the check panics.
+struct FailureContext<'a> {
     check: &'a str,
-    arm: &'a str,
+    driver: &'a str,
 }
 
-impl Drop for On<'_> {
+impl Drop for FailureContext<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("in the check \"{}\" on {}", self.check, self.arm);
+            eprintln!("check \"{}\" failed on {}", self.check, self.driver);
         }
     }
 }

@@ -1,50 +1,50 @@
-//! What CONTRACT.md says of connections and ranges, as checks over a [`Network`]. What holds at every event is watched by
-//! [`crate::scene`]; a check is a situation, and what must have come of it.
+//! Checks of the guarantees in CONTRACT.md for connections and file ranges.
 //!
-//! To add one: a function here that plays the situation on a [`Scene`], and its line in [`WIRES`] (or [`DIALERS`]). Every driver that
-//! calls [`over_all`] makes it from then on.
+//! Each check sets up one situation and asserts its outcome. [`crate::harness`] asserts the rules
+//! that apply to every event. To add a check, write a function that takes a [`Harness`], and list it
+//! in [`NETWORK_CHECKS`] or [`OUTBOUND_CHECKS`].
 
 use bytes::Bytes;
 use ottla_machine::{CloseMode, CloseReason, Conn, DiskOp, Fault, File, Part, Parts, Rng};
 
 use crate::ROOT;
-use crate::scene::{Scene, range, want};
-use crate::verbs::{DONE, remove, write};
-use crate::wire::{Act, Does, Network};
+use crate::harness::{Harness, range, want};
+use crate::network_driver::{Network, PeerAction, TestEffect};
+use crate::operations::{DONE, remove, write};
 
-/// One check of connections: its name, and what it plays.
-pub struct Play {
+/// A named check of connections.
+pub struct NetworkCheck {
     name: &'static str,
-    play: fn(&mut Scene<'_>),
+    play: fn(&mut Harness<'_>),
 }
 
-impl Play {
-    /// Plays it on a new driver.
+impl NetworkCheck {
+    /// Runs the check on a fresh driver.
     pub fn on(&self, net: &mut dyn Network) {
-        (self.play)(&mut Scene::new(net));
+        (self.play)(&mut Harness::new(net));
     }
 }
 
-const fn check(name: &'static str, play: fn(&mut Scene<'_>)) -> Play {
-    Play { name, play }
+const fn check(name: &'static str, play: fn(&mut Harness<'_>)) -> NetworkCheck {
+    NetworkCheck { name, play }
 }
 
 /// Checks for every driver.
-pub const WIRES: &[Play] = &[
+pub const NETWORK_CHECKS: &[NetworkCheck] = &[
     check(
-        "numbers are even and new, listeners are the dialed ones",
-        numbers,
+        "accepted connections have new even ids and the right listener",
+        ids,
     ),
-    check("input is of the size that was asked for", portions),
-    check("without a Receive nothing is read", unasked),
-    check("a carry that is enough is given back at once", carried),
+    check("receives respect the requested size", receive_sizes),
+    check("without a Receive nothing is read", no_receive),
+    check("a sufficient carry is returned immediately", carried),
     check("a receive may be larger than every buffer", large_receive),
     check(
-        "sends arrive whole, in order, and are counted",
+        "sends arrive complete and in order, and are counted",
         sends_in_order,
     ),
     check(
-        "one send has more pieces than a call may carry",
+        "a send may have more parts than one system call takes",
         many_pieces,
     ),
     check(
@@ -52,62 +52,62 @@ pub const WIRES: &[Play] = &[
         removed_ranges,
     ),
     check(
-        "what was sent of a large file outlives its removal",
+        "a sent range outlives the removal of a large file",
         large_removal,
     ),
-    check("a peer that does not listen holds up nobody", deaf_peer),
-    check("drained means sent, and nothing after it", drained),
-    check("closed now means dropped", closed_now),
     check(
-        "a range that cannot be read closes, and nobody else",
-        lost_range,
+        "a peer that does not read blocks no other peer",
+        peer_that_does_not_read,
     ),
-    check("a peer that has finished is answered", half_closed),
-    check("a peer that leaves is told once", left),
-    check("a broken connection is told once", broken),
-    check("connections that break harm nobody", breaks),
-    check(
-        "many connections, each in its order, idle ones among them",
-        many,
-    ),
-    check("nobody is there: refused", refused),
+    check("a draining close sends only what was queued", drained),
+    check("an immediate close drops queued data", closed_now),
+    check("an unreadable range closes only its connection", lost_range),
+    check("a half-closed peer gets its response", half_closed),
+    check("the end of a stream is reported once", peer_closes),
+    check("a reset is reported once", broken),
+    check("failing connections do not affect others", breaks),
+    check("many busy and idle connections each keep their order", many),
+    check("connecting to a closed port is refused", refused),
 ];
 
-/// Checks for drivers that connect to others.
-pub const DIALERS: &[Play] = &[
-    check("a machine that connects to itself", to_itself),
+/// Checks for drivers that open outbound connections.
+pub const OUTBOUND_CHECKS: &[NetworkCheck] = &[
+    check("a machine can connect to itself", to_itself),
     check(
-        "what is queued before a connection is there is sent when it is",
+        "data queued while connecting is sent afterwards",
         early_sends,
     ),
 ];
 
-/// Makes every check on each of these drivers, a new one each time.
-pub fn over_all<N: Network>(checks: &[Play], arms: impl Fn() -> Vec<(String, N)>) {
+/// Runs every check on a fresh instance of each driver.
+pub fn run_network_checks<N: Network>(
+    checks: &[NetworkCheck],
+    drivers: impl Fn() -> Vec<(String, N)>,
+) {
     for play in checks {
-        for (arm, mut net) in arms() {
-            let _on = crate::On {
+        for (driver, mut net) in drivers() {
+            let _on = crate::FailureContext {
                 check: play.name,
-                arm: &arm,
+                driver: &driver,
             };
             play.on(&mut net);
         }
     }
 }
 
-/// The same on every arm.
+/// A generator that yields the same values for every driver.
 fn rng(of: u8) -> Rng {
     Rng::new([of; 32])
 }
 
-fn noise(rng: &mut Rng, len: usize) -> Vec<u8> {
+fn random_bytes(rng: &mut Rng, len: usize) -> Vec<u8> {
     let words = (0..len.div_ceil(8)).flat_map(|_| rng.next_u64().to_le_bytes());
     words.take(len).collect()
 }
 
-/// Noise again and again, by a prime: what is missing or twice is noticed.
+/// Random bytes that repeat with a prime period, so that a lost or duplicated block is noticed.
 fn long(rng: &mut Rng, len: usize) -> Vec<u8> {
-    let once = noise(rng, 65_521);
+    let once = random_bytes(rng, 65_521);
     once.iter().cycle().take(len).copied().collect()
 }
 
@@ -115,106 +115,119 @@ fn bytes(bytes: &[u8]) -> Part {
     Part::Bytes(Bytes::copy_from_slice(bytes))
 }
 
-/// From 1 to `most`.
+/// A random number from 1 to `most`.
 fn some(rng: &mut Rng, most: usize) -> usize {
     1 + rng.below(most as u64) as usize
 }
 
-fn numbers(scene: &mut Scene<'_>) {
-    let peers = [0, 1, 1, 0].map(|listener| scene.calls(listener));
-    scene.until(|scene| scene.others.iter().all(|other| other.conn.is_some()));
+fn ids(harness: &mut Harness<'_>) {
+    let peers = [0, 1, 1, 0].map(|listener| harness.start_dial(listener));
+    harness.until(|harness| harness.peers.iter().all(|other| other.conn.is_some()));
     for peer in peers {
-        let conn = scene.others[peer].conn.expect("it was just seen");
-        scene.close(conn, CloseMode::Now);
+        let conn = harness.peers[peer]
+            .conn
+            .expect("the connection was accepted");
+        harness.close(conn, CloseMode::Now);
     }
-    scene.until(|scene| {
-        let mut lines = scene.lines.values();
-        lines.all(|line| line.closed == Some(CloseReason::Requested))
+    harness.until(|harness| {
+        let mut connections = harness.connections.values();
+        connections.all(|connection| connection.closed == Some(CloseReason::Requested))
     });
-    // W1: the next one has a number that nobody had.
-    let (_, conn) = scene.dial();
+    // Connection ids are never reused.
+    let (_, conn) = harness.dial();
     assert_eq!(conn, Conn(10));
 }
 
-/// A stream in portions of any size, part of each carried over.
-fn portions(scene: &mut Scene<'_>) {
+/// Receives a stream in chunks of random sizes, and carries over part of each.
+fn receive_sizes(harness: &mut Harness<'_>) {
     let mut rng = rng(1);
     for _ in 0..4 {
-        let (peer, conn) = scene.dial();
-        let said = noise(&mut rng, 30_000);
-        for part in said.chunks(some(&mut rng, 5000)) {
-            scene.says(peer, part);
+        let (peer, conn) = harness.dial();
+        let sent = random_bytes(&mut rng, 30_000);
+        for part in sent.chunks(some(&mut rng, 5000)) {
+            harness.peer_sends(peer, part);
         }
-        scene.does(peer, Does::Leaves);
+        harness.peer_action(peer, PeerAction::Close);
         let (mut least, mut most, mut carry) = (0, 1, Bytes::new());
         loop {
-            let times = scene.line(conn).times;
-            scene.receive(conn, want(&carry, least, most));
-            scene.until(|scene| scene.line(conn).times > times || scene.is_closed(conn));
-            if scene.is_closed(conn) {
+            let receives = harness.connection(conn).receives;
+            harness.receive(conn, want(&carry, least, most));
+            harness.until(|harness| {
+                harness.connection(conn).receives > receives || harness.is_closed(conn)
+            });
+            if harness.is_closed(conn) {
                 break;
             }
-            let came = scene.line(conn).last.clone();
+            let came = harness.connection(conn).last.clone();
             carry = came.slice(rng.below(came.len() as u64 + 1) as usize..);
             least = rng.below(4000) as usize;
             most = least.max(carry.len()) + some(&mut rng, 4000);
         }
-        let line = scene.line(conn);
-        assert_eq!(line.closed, Some(CloseReason::Eof));
-        let rest = said.len() - line.got.len();
-        assert!(carry.len() + rest < least.max(1), "the rest was not enough");
+        let connection = harness.connection(conn);
+        assert_eq!(connection.closed, Some(CloseReason::Eof));
+        let rest = sent.len() - connection.got.len();
+        assert!(
+            carry.len() + rest < least.max(1),
+            "the driver withheld enough bytes for a Receive"
+        );
     }
 }
 
-fn unasked(scene: &mut Scene<'_>) {
+fn no_receive(harness: &mut Harness<'_>) {
     let mut rng = rng(2);
-    let said = long(&mut rng, scene.beyond_unasked());
-    let (peer, conn) = scene.dial();
-    scene.says(peer, &said);
-    scene.others_come_and_go();
-    assert!(scene.unsaid(peer) > 0, "somebody has read what was said");
-    scene.receive(conn, want(b"", 5, 10));
-    scene.until(|scene| scene.line(conn).times == 1);
-    scene.others_come_and_go();
-    assert!(scene.unsaid(peer) > 0, "one Receive is one Received");
-    let rest = said.len() - scene.line(conn).got.len();
-    scene.receive(conn, want(b"", rest, rest));
-    scene.until(|scene| scene.line(conn).times == 2);
-    assert!(scene.line(conn).got == said);
+    let sent = long(&mut rng, harness.receive_buffer_bound());
+    let (peer, conn) = harness.dial();
+    harness.peer_sends(peer, &sent);
+    harness.let_driver_run();
+    assert!(
+        harness.unsent(peer) > 0,
+        "the driver read without a Receive"
+    );
+    harness.receive(conn, want(b"", 5, 10));
+    harness.until(|harness| harness.connection(conn).receives == 1);
+    harness.let_driver_run();
+    assert!(
+        harness.unsent(peer) > 0,
+        "the driver kept reading after the Receive completed"
+    );
+    let rest = sent.len() - harness.connection(conn).got.len();
+    harness.receive(conn, want(b"", rest, rest));
+    harness.until(|harness| harness.connection(conn).receives == 2);
+    assert!(harness.connection(conn).got == sent);
 }
 
-fn carried(scene: &mut Scene<'_>) {
-    let (peer, conn) = scene.dial();
+fn carried(harness: &mut Harness<'_>) {
+    let (peer, conn) = harness.dial();
     for (least, most) in [(5, 10), (10, 10), (0, 10), (1, 4000)] {
-        let times = scene.line(conn).times;
-        scene.receive(conn, want(b"0123456789", least, most));
-        scene.until(|scene| scene.line(conn).times > times);
+        let receives = harness.connection(conn).receives;
+        harness.receive(conn, want(b"0123456789", least, most));
+        harness.until(|harness| harness.connection(conn).receives > receives);
     }
-    // What is there already may come along.
-    scene.says(peer, b"abc");
-    scene.receive(conn, want(b"012345", 9, 9));
-    scene.until(|scene| scene.line(conn).times == 5);
-    assert_eq!(scene.line(conn).last, b"012345abc"[..]);
+    // The driver may add bytes that have already arrived.
+    harness.peer_sends(peer, b"abc");
+    harness.receive(conn, want(b"012345", 9, 9));
+    harness.until(|harness| harness.connection(conn).receives == 5);
+    assert_eq!(harness.connection(conn).last, b"012345abc"[..]);
 }
 
-fn large_receive(scene: &mut Scene<'_>) {
-    let said = long(&mut rng(3), scene.beyond());
-    let (peer, conn) = scene.dial();
-    scene.says(peer, &said);
-    let (first, rest) = said.split_at(4);
-    scene.receive(conn, want(b"", 4, 4));
-    scene.until(|scene| scene.line(conn).times == 1);
-    scene.receive(conn, want(first, said.len(), said.len()));
-    scene.until(|scene| scene.line(conn).times == 2);
-    assert!(scene.line(conn).last.ends_with(rest));
+fn large_receive(harness: &mut Harness<'_>) {
+    let sent = long(&mut rng(3), harness.send_buffer_bound());
+    let (peer, conn) = harness.dial();
+    harness.peer_sends(peer, &sent);
+    let (first, rest) = sent.split_at(4);
+    harness.receive(conn, want(b"", 4, 4));
+    harness.until(|harness| harness.connection(conn).receives == 1);
+    harness.receive(conn, want(first, sent.len(), sent.len()));
+    harness.until(|harness| harness.connection(conn).receives == 2);
+    assert!(harness.connection(conn).last.ends_with(rest));
 }
 
-/// Bytes and ranges, several sends in one turn and in several.
-fn sends_in_order(scene: &mut Scene<'_>) {
+/// Sends bytes and file ranges, several per turn and over several turns.
+fn sends_in_order(harness: &mut Harness<'_>) {
     let mut rng = rng(4);
-    let held = noise(&mut rng, 100_000);
-    scene.file(1, "a", &held);
-    let (peer, conn) = scene.dial();
+    let contents = random_bytes(&mut rng, 100_000);
+    harness.file(1, "a", &contents);
+    let (peer, conn) = harness.dial();
     for _ in 0..6 {
         let mut sends = Vec::new();
         for _ in 0..some(&mut rng, 4) {
@@ -226,39 +239,40 @@ fn sends_in_order(scene: &mut Scene<'_>) {
                 match rng.below(3) {
                     0 => parts.push(range(1, at, long)),
                     1 => parts.push(range(1, at, len.min(100_000 - at))),
-                    _ => parts.push(bytes(&noise(&mut rng, len))),
+                    _ => parts.push(bytes(&random_bytes(&mut rng, len))),
                 }
             }
-            sends.push(Act::Send(conn, Parts(parts)));
+            sends.push(TestEffect::Send(conn, Parts(parts)));
         }
-        scene.act(sends);
-        let all = scene.queued(conn).len() as u64;
+        harness.act(sends);
+        let all = harness.queued(conn).len() as u64;
         let enough = rng.below(all + 1);
-        scene.until(|scene| scene.line(conn).counted >= enough);
+        harness.until(|harness| harness.connection(conn).sent_count >= enough);
     }
-    let all = scene.queued(conn).len() as u64;
-    scene.until(|scene| scene.line(conn).counted == all && scene.heard_all(peer));
-    scene.others_come_and_go();
-    assert!(!scene.is_closed(conn) && !scene.others[peer].ended);
+    let all = harness.queued(conn).len() as u64;
+    harness
+        .until(|harness| harness.connection(conn).sent_count == all && harness.delivered_all(peer));
+    harness.let_driver_run();
+    assert!(!harness.is_closed(conn) && !harness.peers[peer].ended);
 }
 
-fn many_pieces(scene: &mut Scene<'_>) {
+fn many_pieces(harness: &mut Harness<'_>) {
     let mut rng = rng(5);
-    let (peer, conn) = scene.dial();
-    let pieces = (0..1500).map(|n| bytes(&noise(&mut rng, n % 40)));
+    let (peer, conn) = harness.dial();
+    let pieces = (0..1500).map(|n| bytes(&random_bytes(&mut rng, n % 40)));
     let pieces = pieces.collect();
-    scene.send(conn, pieces);
-    scene.close(conn, CloseMode::Drained);
-    scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-    assert!(scene.heard_all(peer));
+    harness.send(conn, pieces);
+    harness.close(conn, CloseMode::Drained);
+    harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
+    assert!(harness.delivered_all(peer));
 }
 
-fn removed_ranges(scene: &mut Scene<'_>) {
-    let held = noise(&mut rng(6), 300_000);
-    scene.file(1, "a", &held);
-    let (peer, conn) = scene.dial();
-    scene.does(peer, Does::Stops);
-    let mut acts = vec![Act::Send(
+fn removed_ranges(harness: &mut Harness<'_>) {
+    let contents = random_bytes(&mut rng(6), 300_000);
+    harness.file(1, "a", &contents);
+    let (peer, conn) = harness.dial();
+    harness.peer_action(peer, PeerAction::StopReading);
+    let mut acts = vec![TestEffect::Send(
         conn,
         Parts(vec![
             bytes(b"head"),
@@ -271,404 +285,447 @@ fn removed_ranges(scene: &mut Scene<'_>) {
         DiskOp::Close(File(1)),
         DiskOp::SyncDir(ROOT),
     ];
-    let mut numbers = Vec::new();
+    let mut ids = Vec::new();
     for op in gone {
-        let (number, act) = scene.op(op);
-        numbers.push(number);
+        let (number, act) = harness.op(op);
+        ids.push(number);
         acts.push(act);
     }
-    scene.act(acts);
-    scene.until(|scene| numbers.iter().all(|number| scene.done.contains_key(number)));
-    assert!(numbers.iter().all(|number| scene.done[number] == DONE));
-    scene.does(peer, Does::Listens);
-    scene.until(|scene| scene.heard_all(peer) && scene.line(conn).counted == 299_008);
+    harness.act(acts);
+    harness.until(|harness| ids.iter().all(|number| harness.done.contains_key(number)));
+    assert!(ids.iter().all(|number| harness.done[number] == DONE));
+    harness.peer_action(peer, PeerAction::ResumeReading);
+    harness.until(|harness| {
+        harness.delivered_all(peer) && harness.connection(conn).sent_count == 299_008
+    });
 }
 
-/// A driver may take a large file away by parts, while a kernel still holds what it was given of it.
-fn large_removal(scene: &mut Scene<'_>) {
+/// A driver may delete a large file incrementally while the kernel still holds pages to send.
+fn large_removal(harness: &mut Harness<'_>) {
     const LEN: usize = (2 << 20) + 100;
-    // Around where a part of a MiB ends if they are cut off one by one from the end.
+    // The range spans a boundary at which the driver truncates the file, 1 MiB at a time.
     let (from, to) = ((1 << 20) - 2000, (1 << 20) + 4000);
-    let mut held = vec![0; LEN];
-    held[from..to].copy_from_slice(&noise(&mut rng(14), to - from));
-    let held = Bytes::from(held);
+    let mut contents = vec![0; LEN];
+    contents[from..to].copy_from_slice(&random_bytes(&mut rng(14), to - from));
+    let contents = Bytes::from(contents);
     for (file, closes_first) in [(1, false), (2, true)] {
-        scene.sparse_file(file, "a", &held, from..to);
-        let (peer, conn) = scene.dial();
-        scene.does(peer, Does::Stops);
-        // Little enough for every buffer.
-        scene.send(conn, vec![range(file, from, to - from)]);
-        scene.until(|scene| scene.line(conn).counted == (to - from) as u64);
+        harness.sparse_file(file, "a", &contents, from..to);
+        let (peer, conn) = harness.dial();
+        harness.peer_action(peer, PeerAction::StopReading);
+        // The range fits in any socket buffer.
+        harness.send(conn, vec![range(file, from, to - from)]);
+        harness.until(|harness| harness.connection(conn).sent_count == (to - from) as u64);
         let mut ops = vec![remove(ROOT, "a"), DiskOp::Close(File(file))];
         if closes_first {
             ops.reverse();
         }
         ops.push(DiskOp::SyncDir(ROOT));
         for op in ops {
-            assert_eq!(scene.run(op), DONE);
+            assert_eq!(harness.run(op), DONE);
         }
-        scene.others_come_and_go();
-        scene.does(peer, Does::Listens);
-        scene.until(|scene| scene.heard_all(peer));
+        harness.let_driver_run();
+        harness.peer_action(peer, PeerAction::ResumeReading);
+        harness.until(|harness| harness.delivered_all(peer));
     }
 }
 
-fn deaf_peer(scene: &mut Scene<'_>) {
-    let beyond = scene.beyond();
-    let held = noise(&mut rng(7), 1 << 16);
-    scene.file(1, "a", &held);
-    let (peer, conn) = scene.dial();
-    scene.does(peer, Does::Stops);
-    // It may speak meanwhile.
-    scene.says(peer, b"hello");
-    let times = beyond / held.len() + 1;
-    for n in 0..times {
+fn peer_that_does_not_read(harness: &mut Harness<'_>) {
+    let send_buffer_bound = harness.send_buffer_bound();
+    let contents = random_bytes(&mut rng(7), 1 << 16);
+    harness.file(1, "a", &contents);
+    let (peer, conn) = harness.dial();
+    harness.peer_action(peer, PeerAction::StopReading);
+    // The peer can still send.
+    harness.peer_sends(peer, b"hello");
+    let repeats = send_buffer_bound / contents.len() + 1;
+    for n in 0..repeats {
         let part = if n % 8 == 0 {
-            bytes(&held)
+            bytes(&contents)
         } else {
-            range(1, 0, held.len())
+            range(1, 0, contents.len())
         };
-        scene.send(conn, vec![part]);
+        harness.send(conn, vec![part]);
     }
-    scene.receive(conn, want(b"", 5, 5));
-    scene.until(|scene| scene.line(conn).times == 1);
-    scene.others_come_and_go();
-    let all = scene.queued(conn).len() as u64;
-    let line = scene.line(conn);
-    assert!(line.counted < all && line.closed.is_none(), "it listens");
-    scene.does(peer, Does::Listens);
-    scene.until(|scene| scene.heard_all(peer) && scene.line(conn).counted == all);
+    harness.receive(conn, want(b"", 5, 5));
+    harness.until(|harness| harness.connection(conn).receives == 1);
+    harness.let_driver_run();
+    let all = harness.queued(conn).len() as u64;
+    let connection = harness.connection(conn);
+    assert!(
+        connection.sent_count < all && connection.closed.is_none(),
+        "the send must stall while the peer does not read"
+    );
+    harness.peer_action(peer, PeerAction::ResumeReading);
+    harness
+        .until(|harness| harness.delivered_all(peer) && harness.connection(conn).sent_count == all);
 }
 
-fn drained(scene: &mut Scene<'_>) {
-    let held = noise(&mut rng(8), 1 << 16);
-    scene.file(1, "a", &held);
+fn drained(harness: &mut Harness<'_>) {
+    let contents = random_bytes(&mut rng(8), 1 << 16);
+    harness.file(1, "a", &contents);
     for stops in [false, true] {
-        let (peer, conn) = scene.dial();
+        let (peer, conn) = harness.dial();
         if stops {
-            scene.does(peer, Does::Stops);
+            harness.peer_action(peer, PeerAction::StopReading);
         }
-        let times = if stops { scene.beyond() >> 16 } else { 0 } + 1;
-        let mut acts = vec![Act::Receive(conn, want(b"", 1, 10))];
-        for _ in 0..times {
-            let parts = vec![range(1, 0, held.len()), bytes(b"and")];
-            acts.push(Act::Send(conn, Parts(parts)));
+        let repeats = if stops {
+            harness.send_buffer_bound() >> 16
+        } else {
+            0
+        } + 1;
+        let mut acts = vec![TestEffect::Receive(conn, want(b"", 1, 10))];
+        for _ in 0..repeats {
+            let parts = vec![range(1, 0, contents.len()), bytes(b"and")];
+            acts.push(TestEffect::Send(conn, Parts(parts)));
         }
-        acts.push(Act::Close(conn, CloseMode::Drained));
-        acts.push(Act::Send(conn, Parts(vec![bytes(b"never")])));
-        acts.push(Act::Close(conn, CloseMode::Drained));
-        scene.act(acts);
+        acts.push(TestEffect::Close(conn, CloseMode::Drained));
+        acts.push(TestEffect::Send(conn, Parts(vec![bytes(b"never")])));
+        acts.push(TestEffect::Close(conn, CloseMode::Drained));
+        harness.act(acts);
         if stops {
-            scene.others_come_and_go();
-            assert!(!scene.is_closed(conn), "it was not sent yet");
-            scene.does(peer, Does::Listens);
+            harness.let_driver_run();
+            assert!(!harness.is_closed(conn), "closed before the data was sent");
+            harness.peer_action(peer, PeerAction::ResumeReading);
         }
-        scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-        assert_eq!(scene.line(conn).closed, Some(CloseReason::Requested));
-        assert!(scene.heard_all(peer), "drained means sent");
+        harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
+        assert_eq!(
+            harness.connection(conn).closed,
+            Some(CloseReason::Requested)
+        );
+        assert!(
+            harness.delivered_all(peer),
+            "a draining close must send everything"
+        );
     }
-    // Nothing is queued: at once.
-    let (peer, conn) = scene.dial();
-    scene.close(conn, CloseMode::Drained);
-    scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
+    // With nothing queued, the close is immediate.
+    let (peer, conn) = harness.dial();
+    harness.close(conn, CloseMode::Drained);
+    harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
 }
 
-/// Draining or not: from the close on nothing more goes out, and what was queued may be written over.
-fn closed_now(scene: &mut Scene<'_>) {
+/// After an immediate close, even of a draining connection, nothing more is sent and the queued
+/// file ranges may be overwritten.
+fn closed_now(harness: &mut Harness<'_>) {
     for draining in [false, true] {
-        let held = noise(&mut rng(9), 1 << 16);
+        let contents = random_bytes(&mut rng(9), 1 << 16);
         let file = 1 + u64::from(draining);
-        scene.file(file, if draining { "b" } else { "a" }, &held);
-        let (peer, conn) = scene.dial();
-        scene.does(peer, Does::Stops);
-        for _ in 0..scene.beyond() / held.len() + 1 {
-            // The range is behind what no peer takes: it was never read.
-            scene.send(conn, vec![bytes(&held)]);
+        harness.file(file, if draining { "b" } else { "a" }, &contents);
+        let (peer, conn) = harness.dial();
+        harness.peer_action(peer, PeerAction::StopReading);
+        for _ in 0..harness.send_buffer_bound() / contents.len() + 1 {
+            // These bytes fill the buffers, so the driver never reads the range behind them.
+            harness.send(conn, vec![bytes(&contents)]);
         }
-        scene.send(conn, vec![range(file, 0, held.len())]);
+        harness.send(conn, vec![range(file, 0, contents.len())]);
         if draining {
-            scene.close(conn, CloseMode::Drained);
+            harness.close(conn, CloseMode::Drained);
         }
-        scene.others_come_and_go();
-        assert!(!scene.is_closed(conn));
-        let (over, act) = scene.op(write(file, 0, &vec![0; held.len()]));
-        scene.act(vec![
-            Act::Close(conn, CloseMode::Now),
+        harness.let_driver_run();
+        assert!(!harness.is_closed(conn));
+        let (over, act) = harness.op(write(file, 0, &vec![0; contents.len()]));
+        harness.act(vec![
+            TestEffect::Close(conn, CloseMode::Now),
             act,
-            Act::Send(conn, Parts(vec![bytes(b"never")])),
-            Act::Close(conn, CloseMode::Now),
+            TestEffect::Send(conn, Parts(vec![bytes(b"never")])),
+            TestEffect::Close(conn, CloseMode::Now),
         ]);
-        scene.until(|scene| scene.is_closed(conn) && scene.done.contains_key(&over));
-        assert_eq!(scene.done[&over], DONE);
-        assert_eq!(scene.line(conn).closed, Some(CloseReason::Requested));
-        scene.does(peer, Does::Listens);
-        scene.until(|scene| scene.others[peer].ended);
-        assert!(!scene.heard_all(peer), "dropped");
-        // Nobody is there any more.
-        scene.act(vec![
-            Act::Receive(conn, want(b"", 1, 1)),
-            Act::Send(conn, Parts(vec![bytes(b"never")])),
-            Act::Close(conn, CloseMode::Drained),
+        harness.until(|harness| harness.is_closed(conn) && harness.done.contains_key(&over));
+        assert_eq!(harness.done[&over], DONE);
+        assert_eq!(
+            harness.connection(conn).closed,
+            Some(CloseReason::Requested)
+        );
+        harness.peer_action(peer, PeerAction::ResumeReading);
+        harness.until(|harness| harness.peers[peer].ended);
+        assert!(
+            !harness.delivered_all(peer),
+            "an immediate close must drop queued data"
+        );
+        // Effects on a closed connection are ignored.
+        harness.act(vec![
+            TestEffect::Receive(conn, want(b"", 1, 1)),
+            TestEffect::Send(conn, Parts(vec![bytes(b"never")])),
+            TestEffect::Close(conn, CloseMode::Drained),
         ]);
-        scene.others_come_and_go();
+        harness.let_driver_run();
     }
 }
 
-fn lost_range(scene: &mut Scene<'_>) {
-    scene.file(1, "a", &[7; 100]);
-    let (other, well) = scene.dial();
+fn lost_range(harness: &mut Harness<'_>) {
+    harness.file(1, "a", &[7; 100]);
+    let (other, healthy) = harness.dial();
     for (part, fault) in [
         (range(9, 0, 10), Fault::Gone),
         (range(1, 95, 10), Fault::Broken),
         (range(1, 200, 10), Fault::Broken),
     ] {
         let Part::File { file, .. } = part else {
-            unreachable!("it is a range");
+            unreachable!("every part is a file range");
         };
-        let (peer, conn) = scene.dial();
-        scene.act(vec![
-            Act::Send(conn, Parts(vec![bytes(b"x"), part, bytes(b"never")])),
-            Act::Send(well, Parts(vec![range(1, 5, 90)])),
+        let (peer, conn) = harness.dial();
+        harness.act(vec![
+            TestEffect::Send(conn, Parts(vec![bytes(b"x"), part, bytes(b"never")])),
+            TestEffect::Send(healthy, Parts(vec![range(1, 5, 90)])),
         ]);
-        scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
+        harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
         assert_eq!(
-            scene.line(conn).closed,
+            harness.connection(conn).closed,
             Some(CloseReason::Disk(file, fault))
         );
-        assert!(!scene.heard_all(peer), "what is behind it is dropped");
-        scene.until(|scene| scene.heard_all(other));
-        assert!(!scene.is_closed(well));
+        assert!(
+            !harness.delivered_all(peer),
+            "data behind the range must be dropped"
+        );
+        harness.until(|harness| harness.delivered_all(other));
+        assert!(!harness.is_closed(healthy));
     }
 }
 
-fn half_closed(scene: &mut Scene<'_>) {
-    let (peer, conn) = scene.dial();
-    scene.says(peer, b"question");
-    scene.does(peer, Does::Finishes);
-    scene.receive(conn, want(b"", 8, 8));
-    scene.until(|scene| scene.line(conn).times == 1);
-    let answer = long(&mut rng(10), 300_000);
-    scene.send(conn, vec![bytes(&answer)]);
-    scene.until(|scene| scene.heard_all(peer));
-    // That it has finished is told to whoever asks for more.
-    assert!(!scene.is_closed(conn));
-    scene.receive(conn, want(b"", 1, 8));
-    scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-    assert_eq!(scene.line(conn).closed, Some(CloseReason::Eof));
+fn half_closed(harness: &mut Harness<'_>) {
+    let (peer, conn) = harness.dial();
+    harness.peer_sends(peer, b"question");
+    harness.peer_action(peer, PeerAction::ShutdownWrite);
+    harness.receive(conn, want(b"", 8, 8));
+    harness.until(|harness| harness.connection(conn).receives == 1);
+    let result = long(&mut rng(10), 300_000);
+    harness.send(conn, vec![bytes(&result)]);
+    harness.until(|harness| harness.delivered_all(peer));
+    // Only a `Receive` reports the end of the stream.
+    assert!(!harness.is_closed(conn));
+    harness.receive(conn, want(b"", 1, 8));
+    harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
+    assert_eq!(harness.connection(conn).closed, Some(CloseReason::Eof));
 
-    let (peer, conn) = scene.dial();
-    scene.does(peer, Does::Finishes);
-    scene.send(conn, vec![bytes(&answer)]);
-    scene.close(conn, CloseMode::Drained);
-    scene.until(|scene| scene.is_closed(conn) && scene.others[peer].ended);
-    assert_eq!(scene.line(conn).closed, Some(CloseReason::Requested));
-    assert!(scene.heard_all(peer));
+    let (peer, conn) = harness.dial();
+    harness.peer_action(peer, PeerAction::ShutdownWrite);
+    harness.send(conn, vec![bytes(&result)]);
+    harness.close(conn, CloseMode::Drained);
+    harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
+    assert_eq!(
+        harness.connection(conn).closed,
+        Some(CloseReason::Requested)
+    );
+    assert!(harness.delivered_all(peer));
 }
 
-fn left(scene: &mut Scene<'_>) {
-    for said in [0, 1, 9] {
-        let (peer, conn) = scene.dial();
-        scene.says(peer, &vec![1; said]);
-        scene.does(peer, Does::Leaves);
-        // Less than `least` is never told.
-        scene.receive(conn, want(b"01", 12, 20));
-        scene.until(|scene| scene.is_closed(conn));
-        let line = scene.line(conn);
-        assert_eq!((line.closed, line.times), (Some(CloseReason::Eof), 0));
-        scene.act(vec![
-            Act::Receive(conn, want(b"012", 1, 3)),
-            Act::Send(conn, Parts(vec![bytes(b"never")])),
-            Act::Close(conn, CloseMode::Now),
+fn peer_closes(harness: &mut Harness<'_>) {
+    for sent in [0, 1, 9] {
+        let (peer, conn) = harness.dial();
+        harness.peer_sends(peer, &vec![1; sent]);
+        harness.peer_action(peer, PeerAction::Close);
+        // The driver never delivers fewer than `least` bytes.
+        harness.receive(conn, want(b"01", 12, 20));
+        harness.until(|harness| harness.is_closed(conn));
+        let connection = harness.connection(conn);
+        assert_eq!(
+            (connection.closed, connection.receives),
+            (Some(CloseReason::Eof), 0)
+        );
+        harness.act(vec![
+            TestEffect::Receive(conn, want(b"012", 1, 3)),
+            TestEffect::Send(conn, Parts(vec![bytes(b"never")])),
+            TestEffect::Close(conn, CloseMode::Now),
         ]);
-        scene.others_come_and_go();
-        assert_eq!(scene.line(conn).times, 0);
+        harness.let_driver_run();
+        assert_eq!(harness.connection(conn).receives, 0);
     }
 }
 
-fn broken(scene: &mut Scene<'_>) {
+fn broken(harness: &mut Harness<'_>) {
     for (receives, sends) in [(true, false), (false, true), (true, true)] {
-        let (peer, conn) = scene.dial();
-        scene.does(peer, Does::Stops);
+        let (peer, conn) = harness.dial();
+        harness.peer_action(peer, PeerAction::StopReading);
         if receives {
-            scene.receive(conn, want(b"", 1, 10));
+            harness.receive(conn, want(b"", 1, 10));
         }
         if sends {
-            let much = vec![1; scene.beyond()];
-            scene.send(conn, vec![bytes(&much)]);
+            let much = vec![1; harness.send_buffer_bound()];
+            harness.send(conn, vec![bytes(&much)]);
         }
-        scene.others_come_and_go();
-        assert!(!scene.is_closed(conn));
-        scene.does(peer, Does::Resets);
-        scene.until(|scene| scene.is_closed(conn));
-        assert_eq!(scene.line(conn).closed, Some(CloseReason::Reset));
-        scene.act(vec![
-            Act::Close(conn, CloseMode::Drained),
-            Act::Receive(conn, want(b"", 1, 10)),
-            Act::Close(conn, CloseMode::Now),
+        harness.let_driver_run();
+        assert!(!harness.is_closed(conn));
+        harness.peer_action(peer, PeerAction::Reset);
+        harness.until(|harness| harness.is_closed(conn));
+        assert_eq!(harness.connection(conn).closed, Some(CloseReason::Reset));
+        harness.act(vec![
+            TestEffect::Close(conn, CloseMode::Drained),
+            TestEffect::Receive(conn, want(b"", 1, 10)),
+            TestEffect::Close(conn, CloseMode::Now),
         ]);
-        scene.others_come_and_go();
+        harness.let_driver_run();
     }
 }
 
-fn breaks(scene: &mut Scene<'_>) {
+fn breaks(harness: &mut Harness<'_>) {
     let mut rng = rng(11);
-    let held = noise(&mut rng, 100_000);
-    scene.file(1, "a", &held);
-    let (other, well) = scene.dial();
+    let contents = random_bytes(&mut rng, 100_000);
+    harness.file(1, "a", &contents);
+    let (other, healthy) = harness.dial();
     let mut conns = Vec::new();
     for n in 0..24 {
-        let (peer, conn) = scene.dial();
+        let (peer, conn) = harness.dial();
         conns.push(conn);
-        scene.says(peer, &held[..some(&mut rng, 50_000)]);
+        harness.peer_sends(peer, &contents[..some(&mut rng, 50_000)]);
         if n % 2 == 0 {
-            scene.does(peer, Does::Stops);
+            harness.peer_action(peer, PeerAction::StopReading);
         }
-        scene.receive(conn, want(b"", 60_000, 90_000));
-        scene.send(conn, vec![range(1, n, 99_000), bytes(&held)]);
+        harness.receive(conn, want(b"", 60_000, 90_000));
+        harness.send(conn, vec![range(1, n, 99_000), bytes(&contents)]);
         let how = match n % 3 {
-            0 => Does::Leaves,
-            1 => Does::Resets,
-            _ => Does::Finishes,
+            0 => PeerAction::Close,
+            1 => PeerAction::Reset,
+            _ => PeerAction::ShutdownWrite,
         };
-        scene.does(peer, how);
-        scene.send(well, vec![range(1, n, 10), bytes(b"fine")]);
+        harness.peer_action(peer, how);
+        harness.send(healthy, vec![range(1, n, 10), bytes(b"fine")]);
     }
-    scene.until(|scene| conns.iter().all(|conn| scene.is_closed(*conn)));
+    harness.until(|harness| conns.iter().all(|conn| harness.is_closed(*conn)));
     for conn in conns {
-        let why = scene.line(conn).closed;
+        let why = harness.connection(conn).closed;
         assert!(
             matches!(why, Some(CloseReason::Eof | CloseReason::Reset)),
             "{conn:?}: {why:?}"
         );
     }
-    scene.until(|scene| scene.heard_all(other));
-    assert!(!scene.is_closed(well));
+    harness.until(|harness| harness.delivered_all(other));
+    assert!(!harness.is_closed(healthy));
 }
 
-/// Says back what was received last, and asks for more.
-fn echo(scene: &mut Scene<'_>, conn: Conn) {
-    let part = Part::Bytes(scene.line(conn).last.clone());
-    scene.act(vec![
-        Act::Send(conn, Parts(vec![part])),
-        Act::Receive(conn, want(b"", 1, 3000)),
+/// Echoes the last received bytes, and receives again.
+fn echo(harness: &mut Harness<'_>, conn: Conn) {
+    let part = Part::Bytes(harness.connection(conn).last.clone());
+    harness.act(vec![
+        TestEffect::Send(conn, Parts(vec![part])),
+        TestEffect::Receive(conn, want(b"", 1, 3000)),
     ]);
 }
 
-/// Some peers say a stream in pieces, now one, now another, and hear it back; the others say nothing for long.
-fn many(scene: &mut Scene<'_>) {
+/// Some peers send interleaved streams and get them echoed, while the others stay idle.
+fn many(harness: &mut Harness<'_>) {
     const ALL: usize = 100;
     const BUSY: usize = 12;
     let mut rng = rng(12);
     for n in 0..ALL {
-        scene.calls(n as u16 % 2);
+        harness.start_dial(n as u16 % 2);
     }
-    scene.until(|scene| scene.others.iter().all(|other| other.conn.is_some()));
-    let conns = scene.others.iter().map(|other| other.conn);
-    let conns: Vec<Conn> = conns.map(|conn| conn.expect("it was just seen")).collect();
-    let (mut said, mut echoed) = ([0; BUSY], [0; BUSY]);
+    harness.until(|harness| harness.peers.iter().all(|other| other.conn.is_some()));
+    let conns = harness.peers.iter().map(|other| other.conn);
+    let conns: Vec<Conn> = conns
+        .map(|conn| conn.expect("the connection was accepted"))
+        .collect();
+    let (mut sent, mut echoed) = ([0; BUSY], [0; BUSY]);
     for conn in &conns[..BUSY] {
-        scene.receive(*conn, want(b"", 1, 3000));
+        harness.receive(*conn, want(b"", 1, 3000));
     }
     for round in 0..40 {
         for _ in 0..BUSY {
             let peer = rng.below(BUSY as u64) as usize;
-            let piece = noise(&mut rng, 1 + round * 17);
-            said[peer] += piece.len();
-            scene.says(peer, &piece);
+            let piece = random_bytes(&mut rng, 1 + round * 17);
+            sent[peer] += piece.len();
+            harness.peer_sends(peer, &piece);
         }
         for (conn, echoed) in conns.iter().zip(&mut echoed) {
-            if scene.line(*conn).times > *echoed {
+            if harness.connection(*conn).receives > *echoed {
                 *echoed += 1;
-                echo(scene, *conn);
+                echo(harness, *conn);
             }
         }
     }
     for (peer, echoed) in echoed.iter_mut().enumerate() {
         let conn = conns[peer];
-        while *echoed < scene.line(conn).times || scene.line(conn).got.len() < said[peer] {
-            scene.until(|scene| scene.line(conn).times > *echoed);
+        while *echoed < harness.connection(conn).receives
+            || harness.connection(conn).got.len() < sent[peer]
+        {
+            harness.until(|harness| harness.connection(conn).receives > *echoed);
             *echoed += 1;
-            echo(scene, conn);
+            echo(harness, conn);
         }
-        scene.close(conn, CloseMode::Drained);
-        scene.until(|scene| scene.others[peer].ended);
-        assert!(scene.others[peer].heard == scene.line(conn).got);
+        harness.close(conn, CloseMode::Drained);
+        harness.until(|harness| harness.peers[peer].ended);
+        assert!(harness.peers[peer].delivered == harness.connection(conn).got);
     }
-    // Those that said nothing are there and served, whatever the order in which they came.
+    // The idle connections still work, in any order.
     for (peer, conn) in conns.into_iter().enumerate().skip(BUSY).rev() {
-        scene.says(peer, &[peer as u8]);
-        scene.receive(conn, want(b"", 1, 1));
-        scene.until(|scene| scene.line(conn).times == 1);
-        scene.send(conn, vec![bytes(&[peer as u8])]);
-        scene.until(|scene| scene.heard_all(peer));
+        harness.peer_sends(peer, &[peer as u8]);
+        harness.receive(conn, want(b"", 1, 1));
+        harness.until(|harness| harness.connection(conn).receives == 1);
+        harness.send(conn, vec![bytes(&[peer as u8])]);
+        harness.until(|harness| harness.delivered_all(peer));
     }
 }
 
-fn refused(scene: &mut Scene<'_>) {
-    let to = scene.nobody();
+fn refused(harness: &mut Harness<'_>) {
+    let to = harness.closed_endpoint();
     let conn = Conn(1);
-    scene.act(vec![
-        Act::Connect(conn, to),
-        Act::Receive(conn, want(b"", 1, 1)),
-        Act::Send(conn, Parts(vec![bytes(b"never")])),
+    harness.act(vec![
+        TestEffect::Connect(conn, to),
+        TestEffect::Receive(conn, want(b"", 1, 1)),
+        TestEffect::Send(conn, Parts(vec![bytes(b"never")])),
     ]);
-    scene.until(|scene| scene.is_closed(conn));
-    let line = scene.line(conn);
-    assert_eq!(line.closed, Some(CloseReason::Refused));
-    assert_eq!(line.opened, None);
+    harness.until(|harness| harness.is_closed(conn));
+    let connection = harness.connection(conn);
+    assert_eq!(connection.closed, Some(CloseReason::Refused));
+    assert_eq!(connection.opened, None);
 }
 
-/// The other end of the connection that was opened last: accepted.
-fn accepted(scene: &Scene<'_>) -> Option<Conn> {
-    let mut conns = scene.lines.keys().rev();
+/// The connection that was accepted last.
+fn accepted(harness: &Harness<'_>) -> Option<Conn> {
+    let mut conns = harness.connections.keys().rev();
     conns.find(|conn| conn.0 % 2 == 0).copied()
 }
 
-fn to_itself(scene: &mut Scene<'_>) {
-    let to = scene.itself();
+fn to_itself(harness: &mut Harness<'_>) {
+    let to = harness.own_endpoint();
     let near = Conn(1);
-    scene.act(vec![Act::Connect(near, to.clone())]);
-    scene.until(|scene| scene.line(near).opened.is_some() && accepted(scene).is_some());
-    let far = accepted(scene).expect("it was just seen");
-    let said = long(&mut rng(13), 300_000);
+    harness.act(vec![TestEffect::Connect(near, to.clone())]);
+    harness
+        .until(|harness| harness.connection(near).opened.is_some() && accepted(harness).is_some());
+    let far = accepted(harness).expect("the connection was accepted");
+    let sent = long(&mut rng(13), 300_000);
     for (from, to) in [(near, far), (far, near)] {
-        scene.send(from, vec![bytes(&said)]);
-        scene.receive(to, want(b"", said.len(), said.len()));
-        scene.until(|scene| scene.line(to).times == 1);
-        assert!(scene.line(to).got == said);
+        harness.send(from, vec![bytes(&sent)]);
+        harness.receive(to, want(b"", sent.len(), sent.len()));
+        harness.until(|harness| harness.connection(to).receives == 1);
+        assert!(harness.connection(to).got == sent);
     }
-    scene.receive(near, want(b"", 1, 1));
-    scene.close(far, CloseMode::Now);
-    scene.until(|scene| scene.is_closed(near) && scene.is_closed(far));
-    assert_eq!(scene.line(near).closed, Some(CloseReason::Eof));
-    assert_eq!(scene.line(far).closed, Some(CloseReason::Requested));
-    // One that is closed before it is there is never opened.
+    harness.receive(near, want(b"", 1, 1));
+    harness.close(far, CloseMode::Now);
+    harness.until(|harness| harness.is_closed(near) && harness.is_closed(far));
+    assert_eq!(harness.connection(near).closed, Some(CloseReason::Eof));
+    assert_eq!(harness.connection(far).closed, Some(CloseReason::Requested));
+    // A connection that is closed while connecting never gets `Opened`.
     let early = Conn(3);
-    scene.act(vec![
-        Act::Connect(early, to),
-        Act::Close(early, CloseMode::Now),
-        Act::Receive(early, want(b"", 1, 1)),
+    harness.act(vec![
+        TestEffect::Connect(early, to),
+        TestEffect::Close(early, CloseMode::Now),
+        TestEffect::Receive(early, want(b"", 1, 1)),
     ]);
-    scene.until(|scene| scene.is_closed(early));
-    assert_eq!(scene.line(early).closed, Some(CloseReason::Requested));
-    scene.others_come_and_go();
-    assert_eq!(scene.line(early).opened, None);
+    harness.until(|harness| harness.is_closed(early));
+    assert_eq!(
+        harness.connection(early).closed,
+        Some(CloseReason::Requested)
+    );
+    harness.let_driver_run();
+    assert_eq!(harness.connection(early).opened, None);
 }
 
-fn early_sends(scene: &mut Scene<'_>) {
-    scene.file(1, "a", &[7; 5000]);
-    let to = scene.itself();
+fn early_sends(harness: &mut Harness<'_>) {
+    harness.file(1, "a", &[7; 5000]);
+    let to = harness.own_endpoint();
     let near = Conn(1);
-    scene.act(vec![
-        Act::Connect(near, to),
-        Act::Receive(near, want(b"", 1, 1)),
-        Act::Send(near, Parts(vec![bytes(b"hello"), range(1, 0, 5000)])),
-        Act::Close(near, CloseMode::Drained),
+    harness.act(vec![
+        TestEffect::Connect(near, to),
+        TestEffect::Receive(near, want(b"", 1, 1)),
+        TestEffect::Send(near, Parts(vec![bytes(b"hello"), range(1, 0, 5000)])),
+        TestEffect::Close(near, CloseMode::Drained),
     ]);
-    scene.until(|scene| accepted(scene).is_some());
-    let far = accepted(scene).expect("it was just seen");
-    scene.receive(far, want(b"", 5005, 6000));
-    scene.until(|scene| scene.is_closed(near) && scene.line(far).times == 1);
-    assert_eq!(scene.line(near).closed, Some(CloseReason::Requested));
-    assert!(scene.line(far).got == scene.queued(near));
+    harness.until(|harness| accepted(harness).is_some());
+    let far = accepted(harness).expect("the connection was accepted");
+    harness.receive(far, want(b"", 5005, 6000));
+    harness.until(|harness| harness.is_closed(near) && harness.connection(far).receives == 1);
+    assert_eq!(
+        harness.connection(near).closed,
+        Some(CloseReason::Requested)
+    );
+    assert!(harness.connection(far).got == harness.queued(near));
 }

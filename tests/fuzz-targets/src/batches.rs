@@ -1,4 +1,4 @@
-//! Record batches and what is packed in them.
+//! Fuzz targets for record batches and their compression codecs.
 
 use ottla_record::{
     Batch, Batches, Compression, clear_timestamp_type_bit, decompress, recompress,
@@ -7,22 +7,22 @@ use ottla_record::{
 
 use crate::Chooser;
 
-/// The most that anything here may unpack to.
+/// The limit on the decompressed size.
 const LIMIT: usize = 64 << 10;
 
-/// What unpacking and packing so much may take besides: the codec's own state.
+/// Additional memory for the codec's own state.
 pub const MEMORY: u64 = 1 << 20;
 
-/// Batches behind each other: everything that can be asked of them, and that what is changed in place stays whole.
+/// Parses consecutive batches, calls every accessor, and checks that rewritten batches are valid.
 pub fn batch(bytes: &[u8]) {
     let mut batches = Batches::new(bytes);
     while let Some(Ok(batch)) = batches.next() {
-        question(&batch);
+        check_batch(&batch);
     }
     assert!(batches.position() <= bytes.len());
 }
 
-fn question(batch: &Batch<'_>) {
+fn check_batch(batch: &Batch<'_>) {
     let header = batch.header();
     assert_eq!(
         header.to_bytes()[..],
@@ -55,24 +55,31 @@ fn question(batch: &Batch<'_>) {
         restamp_append_time(batch.bytes(), 1_700_000_000_000),
         clear_timestamp_type_bit(batch.bytes()),
     ] {
-        let changed = Batch::parse(&changed).expect("T3");
-        assert!(changed.crc_is_right(), "T3");
+        let changed = Batch::parse(&changed).expect("the rewritten batch parses");
+        assert!(changed.crc_is_right(), "wrong CRC after a rewrite");
     }
     for codec in Compression::ALL {
         if let Ok(again) = recompress(batch, codec, None, LIMIT, LIMIT) {
-            let again = Batch::parse(&again).expect("T3");
-            assert!(again.crc_is_right() && again.survey(LIMIT).is_ok(), "T3");
+            let again = Batch::parse(&again).expect("the rewritten batch parses");
+            assert!(
+                again.crc_is_right() && again.survey(LIMIT).is_ok(),
+                "invalid batch after recompression"
+            );
         }
     }
 }
 
-/// The first byte chooses a codec; the rest is what it packed.
-pub fn unpacked(bytes: &[u8]) {
+/// The first byte chooses a codec, and the rest is the compressed data.
+pub fn decompressed(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let codec = Compression::ALL[usize::from(chooser.byte()) % Compression::ALL.len()];
     if let Ok(plain) = decompress(codec, chooser.rest(), LIMIT) {
-        assert!(plain.len() <= LIMIT, "what would be more is refused");
-        let packed = ottla_record::compress(codec, None, &plain);
-        assert_eq!(decompress(codec, &packed, LIMIT), Ok(plain), "T3");
+        assert!(plain.len() <= LIMIT, "the output exceeds the limit");
+        let compressed = ottla_record::compress(codec, None, &plain);
+        assert_eq!(
+            decompress(codec, &compressed, LIMIT),
+            Ok(plain),
+            "round trip"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A partition's directory in which one file is not what it was: it opens or is refused, is read from end to end, goes on, and stops.
+//! Fuzz target for a partition directory with one corrupt file. If the log opens, the target reads
+//! all of it, appends to it and closes it.
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,11 +16,11 @@ use ottla_media::Media;
 use ottla_record::{Builder, BuilderSettings};
 use ottla_testdisk::{Disk, ROOT, Underway};
 
-use crate::{Chooser, mangled};
+use crate::{Chooser, corrupted};
 
 const DIR: &str = "t-0";
 
-/// Files that are there in a directory that was stopped, and what they are chosen by.
+/// The files that an input can corrupt.
 const FILES: [&str; 8] = [
     "00000000000000000000.log",
     "00000000000000000000.index",
@@ -50,12 +51,12 @@ const OURS: Owner = Owner {
     generation: 0,
 };
 
-struct World {
+struct TestLog {
     disk: Disk,
     log: Log,
     fx: Fx,
     events: Vec<LogEvent>,
-    underway: Underway,
+    in_flight: Underway,
     syncs: Vec<Offset>,
     blocks: Blocks,
 }
@@ -65,8 +66,8 @@ const NOW: Now = Now {
     wall: WallMs(1_000_000),
 };
 
-impl World {
-    fn open(disk: Disk, start: Start) -> World {
+impl TestLog {
+    fn open(disk: Disk, start: Start) -> TestLog {
         let mut fx = Fx::default();
         let place = Place {
             owner: Owner {
@@ -76,7 +77,7 @@ impl World {
             },
             names: Names::new(2).range(),
             parent: ROOT,
-            dir_name: Name::new(DIR).expect("a name"),
+            dir_name: Name::new(DIR).expect("the name is valid"),
             topic_id: [9; 16],
         };
         let config = Arc::new(LogConfig {
@@ -85,17 +86,17 @@ impl World {
             ..LogConfig::default()
         });
         let log = Log::open(place, config, start, NOW, &mut fx);
-        let mut world = World {
+        let mut test = TestLog {
             disk,
             log,
             fx,
             events: Vec::new(),
-            underway: Underway::default(),
+            in_flight: Underway::default(),
             syncs: Vec::new(),
             blocks: Blocks::new(1 << 20),
         };
-        world.run();
-        world
+        test.run();
+        test
     }
 
     fn run(&mut self) {
@@ -107,14 +108,14 @@ impl World {
             }
             self.log.check();
             for (op, what) in self.fx.0.drain(..) {
-                self.underway.issue(op, what);
+                self.in_flight.issue(op, what);
             }
-            while !self.underway.is_empty() {
-                let Some((op, result)) = self.underway.happen(&mut self.disk, None) else {
+            while !self.in_flight.is_empty() {
+                let Some((op, result)) = self.in_flight.happen(&mut self.disk, None) else {
                     continue;
                 };
                 if op.owner == OURS {
-                    result.expect("a disk without faults");
+                    result.expect("the disk has no faults");
                     self.log.on_durable(self.syncs[op.seq as usize]);
                 } else {
                     let (fx, events) = (&mut self.fx, &mut self.events);
@@ -125,10 +126,10 @@ impl World {
                 return;
             }
         }
-        panic!("the log never comes to rest");
+        panic!("the log never becomes idle");
     }
 
-    /// Reads from the start to the end; a damaged place ends it.
+    /// Reads from the log start to the log end, or to the first corruption.
     fn read_all(&mut self) {
         let end = self.log.written();
         let mut at = self.log.start_offset();
@@ -136,7 +137,7 @@ impl World {
             let Some(next) = self.read(at, end) else {
                 return;
             };
-            assert!(next > at, "a read goes on");
+            assert!(next > at, "a read must make progress");
             at = next;
         }
     }
@@ -186,7 +187,7 @@ impl World {
                 Err(_) => return None,
             }
         }
-        panic!("the question faults for ever");
+        panic!("the read keeps missing the cache");
     }
 }
 
@@ -204,30 +205,30 @@ fn batch(sequence: i32) -> Bytes {
     builder.finish()
 }
 
-/// A directory of two segments and an empty one, stopped in order.
+/// A cleanly closed log with two full segments and an empty one.
 static STOPPED: LazyLock<Media> = LazyLock::new(|| {
-    let mut world = World::open(Disk::over(Media::new(1 << 30)), Start::Absent);
+    let mut test = TestLog::open(Disk::over(Media::new(1 << 30)), Start::Absent);
     for at in 0..8 {
         let origin = Origin::Client {
             transactional: false,
         };
         let epoch = LeaderEpoch(at / 3);
-        let taken = world.log.append(NOW, batch(at * 3), epoch, origin);
-        taken.expect("appended");
-        world.run();
+        let taken = test.log.append(NOW, batch(at * 3), epoch, origin);
+        taken.expect("the append succeeds");
+        test.run();
     }
-    world.log.stop(NOW, &mut world.fx);
-    world.run();
-    assert_eq!(world.log.phase(), LogPhase::Closed, "{:?}", world.events);
-    world.disk.killed().media
+    test.log.stop(NOW, &mut test.fx);
+    test.run();
+    assert_eq!(test.log.phase(), LogPhase::Closed, "{:?}", test.events);
+    test.disk.killed().media
 });
 
-/// The first byte chooses the file, the second how the log is started; the rest is written over the file: in place of it, or from somewhere
-/// on.
+/// The first byte chooses the file, and the second how the log is opened. The rest replaces or
+/// overwrites the file.
 pub fn directory(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let name = FILES[usize::from(chooser.byte()) % FILES.len()];
-    // The same byte says how the file is mangled.
+    // The same byte also chooses how the file is corrupted.
     let how = chooser.0.first().copied().unwrap_or(0);
     let start = match how % 4 {
         0 => Start::Clean {
@@ -242,25 +243,25 @@ pub fn directory(bytes: &[u8]) {
     };
     let mut disk = Disk::over(STOPPED.clone());
     let path = format!("{DIR}/{name}");
-    let file = mangled(disk.bytes(&path).as_deref().unwrap_or_default(), chooser);
+    let file = corrupted(disk.bytes(&path).as_deref().unwrap_or_default(), chooser);
     disk.put(DIR, name, &file);
-    let mut world = World::open(disk, start);
-    if world.log.phase() != LogPhase::Open {
+    let mut test = TestLog::open(disk, start);
+    if test.log.phase() != LogPhase::Open {
         return;
     }
-    world.read_all();
-    if world.log.phase() != LogPhase::Open {
+    test.read_all();
+    if test.log.phase() != LogPhase::Open {
         return;
     }
     let origin = Origin::Client {
         transactional: false,
     };
-    let _ = world.log.append(NOW, batch(100), LeaderEpoch(9), origin);
-    world.run();
-    world.log.retain(NOW, &mut world.fx, &mut world.events);
-    world.run();
-    if world.log.phase() == LogPhase::Open {
-        world.log.stop(NOW, &mut world.fx);
-        world.run();
+    let _ = test.log.append(NOW, batch(100), LeaderEpoch(9), origin);
+    test.run();
+    test.log.retain(NOW, &mut test.fx, &mut test.events);
+    test.run();
+    if test.log.phase() == LogPhase::Open {
+        test.log.stop(NOW, &mut test.fx);
+        test.run();
     }
 }

@@ -1,4 +1,4 @@
-//! The small files of a data directory, and the quorum's.
+//! Fuzz target for checkpoint files, `partition.metadata`, `quorum-state` and snapshots.
 
 use bytes::Bytes;
 use ottla_log::checkpoint::{
@@ -9,7 +9,7 @@ use ottla_quorum::{QuorumState, Snapshot};
 
 use crate::Chooser;
 
-/// The first byte chooses a file.
+/// The first byte chooses the file format, and the rest is the file.
 pub fn files(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let which = chooser.byte() % 5;

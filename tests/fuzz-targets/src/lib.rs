@@ -1,10 +1,11 @@
-//! Everything that takes bytes from outside, as functions over bytes: what they are given is arbitrary, and they hold what must hold of
-//! whatever comes of it. A fuzzer calls them (the workspace `fuzz`); the inputs that it found worth keeping lie in `corpus`, and the tests
-//! here give them again.
+//! Fuzz targets for all code that parses external input. Each is a function of arbitrary bytes.
 //!
-//! T1: no target panics, whatever the bytes.
-//! T2: a target takes no more memory than its bytes justify ([`Target::memory`]).
-//! T3: what is read and can be written is read back as the same.
+//! The `fuzz` workspace runs them under libFuzzer. The interesting inputs are stored in `corpus`,
+//! and this crate's tests replay them. Every target checks three properties:
+//!
+//! - No input causes a panic.
+//! - Memory use is bounded by the size of the input ([`Target::memory`]).
+//! - A value that decodes and encodes again survives the round trip.
 #![forbid(unsafe_code)]
 
 mod batches;
@@ -20,20 +21,20 @@ mod session;
 use std::path::PathBuf;
 use std::sync::Once;
 
-/// One way in.
+/// One fuzz target.
 #[derive(Clone, Copy)]
 pub struct Target {
-    /// Its name, and its corpus file's.
+    /// The name of the target and of its corpus file.
     pub name: &'static str,
-    /// Gives it these bytes.
+    /// Runs one input.
     pub run: fn(&[u8]),
-    /// T2: the most memory for so many bytes.
+    /// The memory limit for an input of this length.
     pub memory: fn(usize) -> u64,
 }
 
 static ONCE: Once = Once::new();
 
-/// All ways in.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     Target {
         name: "message",
@@ -57,7 +58,7 @@ pub const TARGETS: &[Target] = &[
     },
     Target {
         name: "unpack",
-        run: batches::unpacked,
+        run: batches::decompressed,
         memory: |len| batches::MEMORY + 4 * len as u64,
     },
     Target {
@@ -88,44 +89,36 @@ pub const TARGETS: &[Target] = &[
 ];
 
 impl Target {
-    /// The target of this name.
+    /// Finds a target by name.
     pub fn named(name: &str) -> Option<Target> {
         TARGETS.iter().copied().find(|target| target.name == name)
     }
 
-    /// T1 and T2.
+    /// Runs one input, and panics if it fails a check or exceeds the memory limit.
     pub fn check(&self, bytes: &[u8]) {
-        // What is made once is nobody's.
+        // One-time initialization does not count against any input.
         ONCE.call_once(|| TARGETS.iter().for_each(|target| (target.run)(&[])));
         let memory = allocation_counter::measure(|| (self.run)(bytes));
         let most = (self.memory)(bytes.len());
         assert!(
             memory.bytes_max <= most,
-            "T2: {} took {} bytes of memory for {} bytes; {most} are justified",
+            "target {} used {} bytes of memory for {} bytes of input; the limit is {most}",
             self.name,
             memory.bytes_max,
             bytes.len(),
         );
     }
 
-    /// Where the inputs worth keeping are: one a line, in hexadecimal.
+    /// The corpus file, which has one hexadecimal input per line.
     pub fn corpus(&self) -> PathBuf {
         let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus");
         folder.join(self.name).with_extension("txt")
     }
 }
 
-/// The bytes of hexadecimal text.
-pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes().chunks(2);
-    digits
-        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-        .collect()
-}
-
-/// A file that is not what it was. The first byte chooses how: in place of it or over it from somewhere on (two bytes), and whether it ends
-/// there.
-fn mangled(file: &[u8], mut chooser: Chooser<'_>) -> Vec<u8> {
+/// Corrupts a file. The first input byte chooses whether to replace or overwrite it, and whether to
+/// truncate it after the new data. To overwrite, the next two bytes give the position.
+fn corrupted(file: &[u8], mut chooser: Chooser<'_>) -> Vec<u8> {
     let how = chooser.byte();
     let mut file = match how & 8 {
         0 => file.to_vec(),
@@ -145,11 +138,11 @@ fn mangled(file: &[u8], mut chooser: Chooser<'_>) -> Vec<u8> {
     file
 }
 
-/// Takes bytes from the front of an input, as numbers that choose.
+/// Consumes bytes from the front of an input to make choices.
 struct Chooser<'a>(&'a [u8]);
 
 impl<'a> Chooser<'a> {
-    /// The next byte; 0 when there is none.
+    /// The next byte, or 0 at the end of the input.
     fn byte(&mut self) -> u8 {
         match self.0.split_first() {
             Some((first, rest)) => {
@@ -160,12 +153,12 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// One of so many.
+    /// A number below `count`.
     fn below(&mut self, count: usize) -> usize {
         (usize::from(self.byte()) << 8 | usize::from(self.byte())) % count
     }
 
-    /// All that is left.
+    /// The remaining input.
     fn rest(self) -> &'a [u8] {
         self.0
     }

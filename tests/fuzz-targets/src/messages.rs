@@ -1,4 +1,4 @@
-//! The wire: a request as the server gets it, any message in any version, and the records of the metadata log.
+//! Fuzz targets for request frames, for any message in any version, and for metadata records.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use ottla_protocol::{ApiKey, Reader, RequestHeader, versions};
 use crate::Chooser;
 use crate::recode::{Recoded, recode};
 
-/// Every message in every version that there is code for.
+/// Every version of every message that the codec supports.
 static MESSAGES: LazyLock<Vec<(String, i16)>> = LazyLock::new(|| {
     let specs = read_specs(&workspace()).expect("the specs are in the repository");
     let each = specs.iter().flat_map(|message| {
@@ -21,8 +21,8 @@ static MESSAGES: LazyLock<Vec<(String, i16)>> = LazyLock::new(|| {
     each.collect()
 });
 
-/// T3 of one message.
-fn there_and_back(name: &str, version: i16, bytes: &[u8]) {
+/// Checks that a message that decodes and encodes survives the round trip.
+fn check_round_trip(name: &str, version: i16, bytes: &[u8]) {
     let (read, written) = match recode(name, version, bytes) {
         Recoded::Written(read, Ok(written)) => (read, written),
         Recoded::Written(_, Err(_)) => return,
@@ -34,18 +34,18 @@ fn there_and_back(name: &str, version: i16, bytes: &[u8]) {
             assert_eq!(all, written.len(), "{name} {version}: bytes left over");
             assert_eq!(again, written, "{name} {version}");
         }
-        other => panic!("{name} {version}: {other:?} of what was written, {written:02x?}"),
+        other => panic!("{name} {version}: {other:?} when decoding {written:02x?} again"),
     }
 }
 
-/// Two bytes choose a message and a version; the rest is one.
+/// Two bytes choose a message and a version, and the rest is the message.
 pub fn message(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let (name, version) = &MESSAGES[chooser.below(MESSAGES.len())];
-    there_and_back(name, *version, chooser.rest());
+    check_round_trip(name, *version, chooser.rest());
 }
 
-/// A frame behind its length, as a connection hands it on.
+/// The input is a request frame without its length prefix.
 pub fn request(bytes: &[u8]) {
     let mut reader = Reader::new(bytes);
     let Ok(header) = RequestHeader::read(&mut reader) else {
@@ -57,11 +57,11 @@ pub fn request(bytes: &[u8]) {
     };
     if versions(key).contains(&version) {
         let name = format!("{}Request", key.name());
-        there_and_back(&name, version, &bytes[reader.position()..]);
+        check_round_trip(&name, version, &bytes[reader.position()..]);
     }
 }
 
-/// Values of the metadata log, each behind its length in a byte, folded one after another.
+/// The input is a sequence of metadata records with one-byte length prefixes, applied in order.
 pub fn metadata(bytes: &[u8]) {
     let mut fold = ImageBuilder::new();
     let (mut rest, mut offset) = (bytes, 0);
@@ -71,8 +71,8 @@ pub fn metadata(bytes: &[u8]) {
         if let Ok(record) = MetadataRecord::decode(value) {
             let version = record.write_version();
             if let Ok(written) = record.encode(version) {
-                let again = MetadataRecord::decode(&written).expect("T3");
-                assert_eq!(again.encode(version).as_ref(), Ok(&written), "T3");
+                let again = MetadataRecord::decode(&written).expect("the encoded record decodes");
+                assert_eq!(again.encode(version).as_ref(), Ok(&written), "round trip");
             }
         }
         if fold.apply(Offset(offset), LeaderEpoch(1), value).is_err() {

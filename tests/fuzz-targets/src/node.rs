@@ -1,7 +1,8 @@
-//! A whole node: what one connection sends it, and files of its directory that are not what they were.
+//! Fuzz targets for a complete node: the bytes of one connection, and corrupt files at startup.
 //!
-//! T4: whatever one connection sends, what it is sent back is whole frames, and whoever comes next is answered.
-//! T5: whatever lies in its directory, a node serves, or ends with a sentence; and one that serves can be stopped.
+//! - Whatever a connection sends, it receives only complete frames, and the next client is served.
+//! - Whatever its directory contains, the node either serves and can be stopped, or exits with a
+//!   one-line error message.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
@@ -21,19 +22,19 @@ use ottla_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest};
 use ottla_protocol::{ApiKey, Reader, RequestHeader};
 use ottla_testdisk::{Disk, ROOT, Underway};
 
-use crate::{Chooser, mangled};
+use crate::{Chooser, corrupted};
 
-/// How long a client stays: long enough for what waits for a flush, and for most that waits for time.
+/// How long a client stays connected: enough for a flush, and for most timed waits.
 const STAY_MS: i64 = 1_000;
 
-/// The most partitions that an input may ask for in one frame.
+/// The maximum number of partitions that one frame of an input may create.
 const PARTITIONS: i64 = 64;
 
 /// The node's listeners, by index.
 pub(crate) const CLIENTS: u16 = 0;
 pub(crate) const CONTROLLER: u16 = 1;
 
-/// The other end of the connection.
+/// The client's side of the connection.
 struct Client {
     conn: Conn,
     input: VecDeque<u8>,
@@ -43,22 +44,22 @@ struct Client {
     closed: bool,
 }
 
-/// A node and its world: everything that is asked for happens, in order, and at once.
+/// A node with a driver that performs every effect immediately and in order.
 pub(crate) struct Node {
     broker: Broker,
     disk: Disk,
-    underway: Underway,
+    in_flight: Underway,
     jobs: VecDeque<(Op, LogJob)>,
     fx: Effects<Broker>,
     now: Now,
-    pub told: Option<BrokerReply>,
+    pub reply: Option<BrokerReply>,
     client: Option<Client>,
     events: VecDeque<Event<Broker>>,
     connections: u64,
 }
 
-/// How a node starts; its life draws what no other does.
-fn start(life: u8, overrides: &[(&str, i64)]) -> StartBroker {
+/// The start command of a node. Each incarnation gets a different seed.
+fn start(incarnation: u8, overrides: &[(&str, i64)]) -> StartBroker {
     let mut settings = StaticConfig::new();
     for (name, value) in [
         ("node.id", "1"),
@@ -69,13 +70,13 @@ fn start(life: u8, overrides: &[(&str, i64)]) -> StartBroker {
         ("group.initial.rebalance.delay.ms", "0"),
         ("log.retention.check.interval.ms", "30000"),
     ] {
-        settings.set(name, value).expect("a setting of Kafka's");
+        settings.set(name, value).expect("the setting is valid");
     }
     for (name, value) in overrides {
         let value = value.to_string();
         let in_range = lookup(Scope::Broker, name).is_some_and(|it| it.check(&value).is_ok());
         if in_range {
-            settings.set(name, &value).expect("a valid setting");
+            settings.set(name, &value).expect("the setting is valid");
         }
     }
     let at = |name: &str, port| ListenerAddress {
@@ -90,46 +91,46 @@ fn start(life: u8, overrides: &[(&str, i64)]) -> StartBroker {
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),
-        seed: [life; 32],
+        seed: [incarnation; 32],
     }
 }
 
 impl Node {
-    fn over(disk: Disk, life: u8) -> Node {
-        Node::started(disk, start(life, &[]))
+    fn over(disk: Disk, incarnation: u8) -> Node {
+        Node::started(disk, start(incarnation, &[]))
     }
 
     fn started(disk: Disk, start: StartBroker) -> Node {
         let mut node = Node {
             broker: Broker::new(),
             disk,
-            underway: Underway::default(),
+            in_flight: Underway::default(),
             jobs: VecDeque::new(),
             fx: Effects::new(),
             now: Now {
                 mono: Time(1_000_000_000),
                 wall: WallMs(1_700_000_000_000),
             },
-            told: None,
+            reply: None,
             client: None,
             events: VecDeque::from([Event::Command(BrokerCommand::Start(Box::new(start)))]),
             connections: 0,
         };
-        node.until_told();
+        node.await_reply();
         node
     }
 
-    /// The same once more. It must be at rest and without a client.
-    pub fn again(&self) -> Node {
+    /// Copies the node, which must be idle and have no client.
+    pub fn fork(&self) -> Node {
         assert!(self.client.is_none() && self.is_idle());
         Node {
             broker: self.broker.clone(),
             disk: self.disk.clone(),
-            underway: Underway::default(),
+            in_flight: Underway::default(),
             jobs: VecDeque::new(),
             fx: Effects::new(),
             now: self.now,
-            told: self.told.clone(),
+            reply: self.reply.clone(),
             client: None,
             events: VecDeque::new(),
             connections: self.connections,
@@ -145,10 +146,10 @@ impl Node {
     }
 
     fn is_idle(&self) -> bool {
-        self.events.is_empty() && self.jobs.is_empty() && self.underway.is_empty()
+        self.events.is_empty() && self.jobs.is_empty() && self.in_flight.is_empty()
     }
 
-    /// One thing of each kind happens, and the turn ends.
+    /// Runs one turn with at most one event, one job and one disk operation.
     fn turn(&mut self) {
         self.deliver();
         if let Some(event) = self.events.pop_front() {
@@ -158,7 +159,7 @@ impl Node {
             let done = Event::Done(op, Ok(Output::Product(job.run())));
             self.broker.step(self.now, done, &mut self.fx);
         }
-        if let Some((op, result)) = self.underway.happen(&mut self.disk, None) {
+        if let Some((op, result)) = self.in_flight.happen(&mut self.disk, None) {
             let done = Event::Done(op, result.map(Output::Disk));
             self.broker.step(self.now, done, &mut self.fx);
         }
@@ -170,13 +171,13 @@ impl Node {
 
     fn perform(&mut self, effect: Effect<Broker>) {
         match effect {
-            Effect::Disk(op, what) => self.underway.issue(op, what),
+            Effect::Disk(op, what) => self.in_flight.issue(op, what),
             Effect::Work(op, job) => self.jobs.push_back((op, job)),
-            Effect::Reply(tell) => self.told = Some(tell),
+            Effect::Reply(reply) => self.reply = Some(reply),
             Effect::Note(_) => {}
             Effect::Receive(conn, want) => {
                 let client = self.client(conn);
-                assert!(client.want.is_none(), "one Receive at a time");
+                assert!(client.want.is_none(), "a Receive is already pending");
                 client.want = Some(want);
             }
             Effect::Send(conn, parts) => {
@@ -210,12 +211,12 @@ impl Node {
 
     fn client(&mut self, conn: Conn) -> &mut Client {
         let client = self.client.as_mut().filter(|client| client.conn == conn);
-        let client = client.expect("a connection");
-        assert!(!client.closed, "nothing comes behind the end");
+        let client = client.expect("the connection exists");
+        assert!(!client.closed, "effect on a closed connection");
         client
     }
 
-    /// What was asked for, when it is there.
+    /// Completes the pending `Receive` if enough input is available.
     fn deliver(&mut self) {
         let Some(client) = self.client.as_mut().filter(|client| !client.closed) else {
             return;
@@ -233,8 +234,8 @@ impl Node {
         self.events.push_back(received);
     }
 
-    /// Until only time could bring something.
-    fn quiet(&mut self) {
+    /// Runs until the node only waits for timers.
+    fn run_until_idle(&mut self) {
         for _ in 0..100_000 {
             self.turn();
             let due = self.broker.deadline().is_some_and(|at| at <= self.now.mono);
@@ -242,39 +243,39 @@ impl Node {
                 return;
             }
         }
-        panic!("it never comes to rest");
+        panic!("the node never becomes idle");
     }
 
     pub fn pass_ms(&mut self, ms: i64) {
         let until = self.now.mono.after_ms(ms);
         loop {
-            self.quiet();
+            self.run_until_idle();
             let next = self.broker.deadline().filter(|due| *due < until);
             let passed = next.unwrap_or(until).since(self.now.mono);
             self.now.mono = self.now.mono.after(passed);
             self.now.wall.0 += passed.as_millis() as i64;
             if next.is_none() {
-                return self.quiet();
+                return self.run_until_idle();
             }
         }
     }
 
-    fn until_told(&mut self) {
+    fn await_reply(&mut self) {
         for _ in 0..1_000 {
             self.pass_ms(100);
-            if self.told.is_some() {
+            if self.reply.is_some() {
                 return;
             }
         }
-        panic!("T5: nothing is told");
+        panic!("the node reported neither readiness nor an exit");
     }
 
-    /// A client comes, sends this, stays a while and goes. What it was sent.
-    fn visit(&mut self, input: &[u8]) -> Vec<u8> {
-        self.visit_listener(CLIENTS, input)
+    /// Connects, sends `input`, waits and disconnects. Returns the bytes that the node sent.
+    fn exchange(&mut self, input: &[u8]) -> Vec<u8> {
+        self.exchange_on(CLIENTS, input)
     }
 
-    pub fn visit_listener(&mut self, listener: u16, input: &[u8]) -> Vec<u8> {
+    pub fn exchange_on(&mut self, listener: u16, input: &[u8]) -> Vec<u8> {
         self.connections += 1;
         let conn = Conn(2 * self.connections);
         self.client = Some(Client {
@@ -291,30 +292,31 @@ impl Node {
         };
         self.events.push_back(Event::Opened(conn, peer));
         self.pass_ms(STAY_MS);
-        let client = self.client.as_mut().expect("it is still there");
+        let client = self.client.as_mut().expect("the client exists");
         if !client.closed {
             client.closed = true;
             self.events.push_back(Event::Closed(conn, CloseReason::Eof));
-            self.quiet();
+            self.run_until_idle();
         }
-        self.client.take().expect("it was there").got
+        self.client.take().expect("the client exists").got
     }
 }
 
-/// The frames of what was sent back; all of it must be frames.
+/// Counts the response frames, and asserts that all are complete.
 fn frames(mut got: &[u8]) -> usize {
     let mut frames = 0;
     while !got.is_empty() {
         let length = got.first_chunk().map(|length| i32::from_be_bytes(*length));
-        let length = usize::try_from(length.expect("T4: a length")).expect("T4: a length");
-        got = got.get(4 + length..).expect("T4: a whole frame");
+        let length = usize::try_from(length.expect("a frame has a length"))
+            .expect("the length is not negative");
+        got = got.get(4 + length..).expect("the frame is complete");
         frames += 1;
     }
     frames
 }
 
-/// T4: somebody is answered.
-fn answers(node: &mut Node) {
+/// Asserts that the node responds to a new client.
+fn assert_responds(node: &mut Node) {
     let version = ApiVersionsRequest::MAX_VERSION;
     let ask = ottla_protocol::request(ApiKey::ApiVersions, version, 7, None, |w| {
         let request = ApiVersionsRequest {
@@ -324,17 +326,21 @@ fn answers(node: &mut Node) {
         };
         request.encode(w, version)
     });
-    let got = node.visit(&ask.expect("a request").bytes);
-    assert_eq!(frames(&got), 1, "T4");
+    let got = node.exchange(&ask.expect("the request encodes").bytes);
+    assert_eq!(frames(&got), 1, "the next client must get one response");
     let mut reader = Reader::new(&got);
-    assert_eq!((reader.i32().is_ok(), reader.i32()), (true, Ok(7)), "T4");
-    assert_eq!(reader.i16(), Ok(0), "T4");
+    assert_eq!(
+        (reader.i32().is_ok(), reader.i32()),
+        (true, Ok(7)),
+        "correlation id"
+    );
+    assert_eq!(reader.i16(), Ok(0), "error code");
 }
 
-/// A node that serves a topic `t` of one partition.
+/// A node that serves topic `t` with one partition.
 pub(crate) static SERVING: LazyLock<Node> = LazyLock::new(|| {
     let mut node = Node::over(Disk::over(Media::new(1 << 30)), 1);
-    assert_eq!(node.told, Some(BrokerReply::Ready));
+    assert_eq!(node.reply, Some(BrokerReply::Ready));
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: "t".into(),
@@ -347,31 +353,31 @@ pub(crate) static SERVING: LazyLock<Node> = LazyLock::new(|| {
     };
     let create =
         ottla_protocol::request(ApiKey::CreateTopics, 7, 7, None, |w| request.encode(w, 7));
-    let got = node.visit(&create.expect("a request").bytes);
+    let got = node.exchange(&create.expect("the request encodes").bytes);
     assert_eq!(frames(&got), 1);
     node
 });
 
-/// The directory of that node after a clean stop.
+/// That node's disk after a clean shutdown.
 static STOPPED: LazyLock<Disk> = LazyLock::new(|| {
-    let mut node = SERVING.again();
+    let mut node = SERVING.fork();
     stop(&mut node);
     let clean = BrokerReply::Stopped(StopReason::Requested { clean: true });
-    assert_eq!(node.told, Some(clean));
+    assert_eq!(node.reply, Some(clean));
     node.disk.killed()
 });
 
 fn stop(node: &mut Node) {
-    node.told = None;
+    node.reply = None;
     let by = Time::NEVER;
     node.events
         .push_back(Event::Command(BrokerCommand::Stop { by }));
-    node.until_told();
+    node.await_reply();
 }
 
-/// A topic takes the memory of its partitions, and a frame of forty bytes may ask for ten thousand: what an administrator asks for in so
-/// many words is not held against the bytes.
-fn asks_for_much(mut input: &[u8]) -> bool {
+/// Whether the input creates many partitions. A 40-byte frame can request ten thousand, and the
+/// memory limit does not apply to what an administrator explicitly requests.
+fn creates_many_partitions(mut input: &[u8]) -> bool {
     while let Some((length, rest)) = input.split_first_chunk() {
         let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(rest.len());
         let (frame, behind) = rest.split_at(length.min(rest.len()));
@@ -383,7 +389,7 @@ fn asks_for_much(mut input: &[u8]) -> bool {
     false
 }
 
-/// How many partitions a frame asks for, if it is a CreateTopics.
+/// The number of partitions that a frame requests, if it is a CreateTopics request.
 fn partitions(frame: &[u8]) -> Option<i64> {
     let mut reader = Reader::new(frame);
     let header = RequestHeader::read(&mut reader).ok()?;
@@ -399,8 +405,8 @@ fn partitions(frame: &[u8]) -> Option<i64> {
     )
 }
 
-/// What a connection sends. Where the first byte is odd, frames: each behind its length in two bytes, from which the four of the wire are
-/// made; otherwise everything as it is.
+/// Sends the input on one connection. If the first byte is odd, the rest is a sequence of frames
+/// with two-byte length prefixes, which are widened to four. Otherwise the rest is sent unchanged.
 pub fn connection(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let framed = chooser.byte() & 1 == 1;
@@ -414,16 +420,20 @@ pub fn connection(bytes: &[u8]) {
         rest = behind;
     }
     input.extend(rest);
-    if asks_for_much(&input) {
+    if creates_many_partitions(&input) {
         return;
     }
-    let mut node = SERVING.again();
-    frames(&node.visit(&input));
-    assert_eq!(node.told, Some(BrokerReply::Ready), "T4");
-    answers(&mut node);
+    let mut node = SERVING.fork();
+    frames(&node.exchange(&input));
+    assert_eq!(
+        node.reply,
+        Some(BrokerReply::Ready),
+        "the node must keep serving"
+    );
+    assert_responds(&mut node);
 }
 
-/// The files of the directory that are not of a partition.
+/// The files outside of topic partitions that an input can corrupt.
 const FILES: [&str; 12] = [
     "meta.properties",
     ".kafka_cleanshutdown",
@@ -439,26 +449,29 @@ const FILES: [&str; 12] = [
     "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint",
 ];
 
-/// The first byte chooses the file, the second how the rest becomes part of it: as [`mangled`] has it.
+/// The first byte chooses the file, and the rest corrupts it as [`mangled`] describes.
 pub fn boot(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let path = FILES[usize::from(chooser.byte()) % FILES.len()];
     let mut disk = STOPPED.clone();
-    let file = mangled(disk.bytes(path).as_deref().unwrap_or_default(), chooser);
+    let file = corrupted(disk.bytes(path).as_deref().unwrap_or_default(), chooser);
     let (dir, name) = path.rsplit_once('/').unwrap_or(("", path));
     disk.put(dir, name, &file);
     let mut node = Node::over(disk, 2);
-    if node.told == Some(BrokerReply::Ready) {
-        answers(&mut node);
+    if node.reply == Some(BrokerReply::Ready) {
+        assert_responds(&mut node);
     }
-    if node.told == Some(BrokerReply::Ready) {
+    if node.reply == Some(BrokerReply::Ready) {
         stop(&mut node);
     }
-    match node.told {
+    match node.reply {
         Some(BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why))) => {
-            assert!(!why.is_empty() && !why.contains('\n'), "T5: {why}");
+            assert!(
+                !why.is_empty() && !why.contains('\n'),
+                "expected a one-line error: {why}"
+            );
         }
         Some(BrokerReply::Stopped(StopReason::Requested { .. })) => {}
-        other => panic!("T5: {other:?}"),
+        other => panic!("the node did not stop: {other:?}"),
     }
 }

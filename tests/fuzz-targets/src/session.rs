@@ -54,7 +54,7 @@ struct Session {
 
 static PREPARED: LazyLock<Session> = LazyLock::new(|| {
     let mut session = Session {
-        node: SERVING.again(),
+        node: SERVING.fork(),
         known: Known::default(),
     };
     session.use_every_feature();
@@ -118,7 +118,7 @@ impl Session {
         };
         let request = ottla_protocol::request(key, version, 1, Some("c"), |w| generator.body(w));
         let request = request.expect("generated values fit their fields");
-        let response = self.node.visit_listener(listener, &request.bytes);
+        let response = self.node.exchange_on(listener, &request.bytes);
         if let Some(frame) = response.get(4..) {
             let learned = self.learn(key, version, &mut Reader::new(frame));
             learned.expect("the response is well-formed");
@@ -168,7 +168,7 @@ impl Session {
 pub fn session(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
     let mut session = Session {
-        node: PREPARED.node.again(),
+        node: PREPARED.node.fork(),
         known: PREPARED.known.clone(),
     };
     let settings = [(); 8].map(|()| setting_at_its_maximum(&mut chooser));
@@ -184,7 +184,7 @@ pub fn session(bytes: &[u8]) {
         let version = last - i16::from(chooser.byte()) % (last - first + 1);
         session.send(message, version, &mut chooser);
         assert_eq!(
-            session.node.told,
+            session.node.reply,
             Some(BrokerReply::Ready),
             "after {}",
             message.name
@@ -194,7 +194,7 @@ pub fn session(bytes: &[u8]) {
     session.node.pass_ms(70_000);
     session.node = session.node.killed_and_restarted(&settings);
     assert_eq!(
-        session.node.told,
+        session.node.reply,
         Some(BrokerReply::Ready),
         "after a restart with {settings:?}"
     );
@@ -208,7 +208,7 @@ fn setting_at_its_maximum(chooser: &mut Chooser<'_>) -> (&'static str, i64) {
     let settings: Vec<_> = settings.collect();
     let setting = settings[chooser.below(settings.len())];
     match setting.kind {
-        config::Kind::Long => (setting.name, i64::MAX),
+        config::ConfigType::Long => (setting.name, i64::MAX),
         _ => (setting.name, i32::MAX.into()),
     }
 }

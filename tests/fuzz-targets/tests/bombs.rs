@@ -1,6 +1,8 @@
-//! What a batch costs that unpacks to far more than it is, or to just as much as is allowed: less than 64 MiB for a batch of 1 MiB, whoever
-//! of a log unpacks it. In: this program's own peak, as the system saw it (zstd's memory is C's and passes no allocator of ours). One
-//! process for each measurement: a peak is never forgotten.
+//! Checks that a 1 MiB batch needs less than 64 MiB of memory on every path that decompresses it,
+//! both for decompression bombs and for batches just under the limit.
+//!
+//! The tests measure the peak resident size, because zstd allocates in C and bypasses Rust's
+//! allocator. The peak never decreases, so each measurement runs in its own process.
 
 use std::env;
 use std::fs::read_to_string;
@@ -14,32 +16,33 @@ use ottla_record::{
     Batch, Compression, HEADER_LEN, Header, Malformed, compress, crc32c, decompress,
 };
 
-/// What a batch of so many bytes may cost.
-const PACKED: usize = 1 << 20;
-const COST: usize = 64 << 20;
+/// The size of a batch, and the memory that it may use.
+const BATCH_BYTES: usize = 1 << 20;
+const MEMORY_LIMIT: usize = 64 << 20;
 
-/// What goes off, and what is just allowed.
+/// Decompressed sizes: a bomb, and one just under the limit.
 const BOMB: usize = 10 << 30;
 const ALLOWED: usize = 39 << 20;
-/// Snappy makes no bomb: 1 MiB of it is never more than 22.
+/// Snappy cannot make a bomb: 1 MiB expands to at most 22 MiB.
 const SNAPPY: usize = 20 << 20;
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 const BLOCK: usize = 64 << 10;
 
-/// Everything that unpacks.
-const WAYS: [&str; 5] = ["unpack", "read", "strict", "plain", "packed"];
+/// Every path that decompresses.
+const PATHS: [&str; 5] = ["decompress", "read", "strict", "plain", "recompress"];
 
-/// A batch of about `unpacked` bytes as one record (or the front of one), packed as densely as the codec can, but at most 1 MiB of it.
-fn batch(codec: Compression, unpacked: usize) -> Bytes {
-    let blocks = unpacked / BLOCK;
+/// Builds a batch with one record of about `unpacked` bytes, at the codec's best ratio. The record
+/// is truncated if the batch would exceed 1 MiB.
+fn batch(codec: Compression, decompressed: usize) -> Bytes {
+    let blocks = decompressed / BLOCK;
     let front = front((blocks * BLOCK).min(i32::MAX as usize - 64));
-    let packed = match codec {
-        Compression::None => panic!("nothing to unpack"),
-        // Members behind each other.
+    let compressed = match codec {
+        Compression::None => panic!("the batch must be compressed"),
+        // Concatenated gzip members.
         Compression::Gzip => repeated(&compress(codec, None, &front), &member(), blocks / 16, b""),
         Compression::Zstd => zstd(&front, blocks),
-        // A front whose last block is stored, blocks, an end.
+        // The record header in a stored block, repeated blocks of zeros, and the end mark.
         Compression::Lz4 | Compression::Snappy => {
             let end = if codec == Compression::Lz4 { 4 } else { 0 };
             let fronts = compress(codec, None, &front);
@@ -49,10 +52,14 @@ fn batch(codec: Compression, unpacked: usize) -> Bytes {
             repeated(head, &zeros[nothing..zeros.len() - end], blocks, tail)
         }
     };
-    assert!(packed.len() <= PACKED - HEADER_LEN, "{}", packed.len());
+    assert!(
+        compressed.len() <= BATCH_BYTES - HEADER_LEN,
+        "{}",
+        compressed.len()
+    );
     let header = Header {
         base_offset: 0,
-        batch_length: (packed.len() + HEADER_LEN - 12) as i32,
+        batch_length: (compressed.len() + HEADER_LEN - 12) as i32,
         partition_leader_epoch: 0,
         magic: 2,
         crc: 0,
@@ -65,13 +72,13 @@ fn batch(codec: Compression, unpacked: usize) -> Bytes {
         base_sequence: -1,
         records_count: 1,
     };
-    let mut batch = [&header.to_bytes()[..], &packed].concat();
+    let mut batch = [&header.to_bytes()[..], &compressed].concat();
     let crc = crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch.into()
 }
 
-/// The front of a record that ends with so many zeros: its value, and that it has no headers.
+/// The start of a record that ends with `zeros` zero bytes: its value and its header count.
 fn front(zeros: usize) -> Vec<u8> {
     let mut body = vec![0, 0, 0, 1];
     varint(&mut body, zeros - 1);
@@ -90,9 +97,9 @@ fn varint(out: &mut Vec<u8>, value: usize) {
     out.push(left as u8);
 }
 
-/// As many pieces between `head` and `tail` as there is room for.
+/// Repeats `piece` between `head` and `tail`, as often as fits in a batch.
 fn repeated(head: &[u8], piece: &[u8], times: usize, tail: &[u8]) -> Vec<u8> {
-    let room = (PACKED - HEADER_LEN - head.len() - tail.len()) / piece.len();
+    let room = (BATCH_BYTES - HEADER_LEN - head.len() - tail.len()) / piece.len();
     let mut out = head.to_vec();
     for _ in 0..times.min(room) {
         out.extend_from_slice(piece);
@@ -101,12 +108,12 @@ fn repeated(head: &[u8], piece: &[u8], times: usize, tail: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A member of gzip: 1 MiB of zeros.
+/// A gzip member with 1 MiB of zeros.
 fn member() -> Vec<u8> {
     compress(Compression::Gzip, Some(9), &vec![0; 16 * BLOCK])
 }
 
-/// A frame that asks for the largest window there is, of blocks that repeat one byte; then a frame that is skipped, up to 1 MiB.
+/// A frame of run-length blocks with the largest window, padded to 1 MiB with a skippable frame.
 fn zstd(front: &[u8], blocks: usize) -> Vec<u8> {
     let header = |kind: u32, len: usize, last: bool| {
         let word = (len as u32) << 3 | kind << 1 | u32::from(last);
@@ -119,22 +126,24 @@ fn zstd(front: &[u8], blocks: usize) -> Vec<u8> {
         out.extend(header(1, BLOCK, at + 1 == blocks));
         out.push(0);
     }
-    let skipped = PACKED - HEADER_LEN - out.len() - 8;
+    let skipped = BATCH_BYTES - HEADER_LEN - out.len() - 8;
     out.extend(0x184d_2a50u32.to_le_bytes());
     out.extend((skipped as u32).to_le_bytes());
     out.resize(out.len() + skipped, 0);
     out
 }
 
-/// What the system saw this process hold at most.
+/// The peak resident size of this process.
 fn peak() -> usize {
-    let status = read_to_string("/proc/self/status").expect("a process has a status");
+    let status = read_to_string("/proc/self/status").expect("/proc/self/status is readable");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-    kib.and_then(|kib| kib.parse::<usize>().ok()).expect("KiB") << 10
+    kib.and_then(|kib| kib.parse::<usize>().ok())
+        .expect("VmHWM is in kB")
+        << 10
 }
 
-fn judged(batch: Bytes, config: LogConfig) -> Result<(), RejectionKind> {
+fn validate(batch: Bytes, config: LogConfig) -> Result<(), RejectionKind> {
     let job = LogJob::Validate {
         config: Arc::new(config),
         now: WallMs(0),
@@ -146,30 +155,30 @@ fn judged(batch: Bytes, config: LogConfig) -> Result<(), RejectionKind> {
     };
     match job.run() {
         LogProduct::Validated(validated) => validated.map(drop).map_err(|refusal| refusal.kind),
-        other => panic!("it was to be judged: {other:?}"),
+        other => panic!("expected a validation result, got {other:?}"),
     }
 }
 
-/// One way to unpack one batch; whether that was allowed.
-fn measured(way: &str, batch: Bytes) -> bool {
+/// Decompresses a batch on one path, and returns whether it was accepted.
+fn measured(path: &str, batch: Bytes) -> bool {
     let wanted = |codec| LogConfig {
         compression: Some((codec, None)),
         ..LogConfig::default()
     };
-    let unpacked = match way {
-        "unpack" => {
-            let batch = Batch::parse(&batch).expect("a batch");
-            let codec = batch.header().compression().expect("a codec");
+    let decompressed = match path {
+        "decompress" => {
+            let batch = Batch::parse(&batch).expect("the batch is valid");
+            let codec = batch.header().compression().expect("the codec is valid");
             decompress(codec, batch.payload(), ALLOWED + BLOCK).map(drop)
         }
         "read" => match LogJob::Times(batch).run() {
             LogProduct::Times(times) => times.map(drop),
-            other => panic!("it was to be looked into: {other:?}"),
+            other => panic!("expected timestamps, got {other:?}"),
         },
-        judge => {
+        path => {
             let codec = Header::parse(&batch).and_then(|header| header.compression());
             let is_zstd = codec == Ok(Compression::Zstd);
-            let config = match judge {
+            let config = match path {
                 "strict" => LogConfig {
                     strict_validation: true,
                     ..LogConfig::default()
@@ -178,40 +187,40 @@ fn measured(way: &str, batch: Bytes) -> bool {
                 _ if is_zstd => wanted(Compression::Gzip),
                 _ => wanted(Compression::Zstd),
             };
-            judged(batch, config).map_err(|kind| {
+            validate(batch, config).map_err(|kind| {
                 assert_eq!(kind, RejectionKind::TooLarge);
                 Malformed::TooLarge
             })
         }
     };
-    if let Err(why) = unpacked {
-        assert_eq!(why, Malformed::TooLarge, "{way}");
+    if let Err(why) = decompressed {
+        assert_eq!(why, Malformed::TooLarge, "{path}");
     }
-    unpacked.is_ok()
+    decompressed.is_ok()
 }
 
-/// In a process of its own.
+/// Runs one measurement in the child process.
 fn child(what: &str) {
-    let [codec, size, way] = what.split(' ').collect::<Vec<_>>()[..] else {
+    let [codec, size, path] = what.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{what}");
     };
-    let codec = Compression::ALL[codec.parse::<usize>().expect("a codec")];
-    let unpacked = size.parse().expect("a size");
-    let batch = batch(codec, unpacked);
+    let codec = Compression::ALL[codec.parse::<usize>().expect("the codec is valid")];
+    let decompressed = size.parse().expect("the size is an integer");
+    let batch = batch(codec, decompressed);
     let before = peak();
-    let allowed = measured(way, batch);
-    let fits = unpacked != BOMB && way != "plain";
+    let allowed = measured(path, batch);
+    let fits = decompressed != BOMB && path != "plain";
     assert_eq!(allowed, fits, "{what}");
     println!(
-        "{} {size} {way}: {} KiB",
+        "{} {size} {path}: {} KiB",
         codec.name(),
         (peak() - before) >> 10
     );
-    assert!(peak() < COST, "{} of {COST} bytes", peak());
+    assert!(peak() < MEMORY_LIMIT, "{} of {MEMORY_LIMIT} bytes", peak());
 }
 
 #[test]
-fn a_batch_of_a_mebibyte_costs_less_than_64_whatever_it_unpacks_to() {
+fn batch_of_1_mib_needs_less_than_64_mib_to_decompress() {
     if let Ok(what) = env::var("OTTLA_BOMB") {
         return child(&what);
     }
@@ -221,35 +230,35 @@ fn a_batch_of_a_mebibyte_costs_less_than_64_whatever_it_unpacks_to() {
             _ => &[BOMB, ALLOWED],
         };
         for size in sizes {
-            for way in WAYS {
-                run(&format!("{} {size} {way}", codec.bits()), true);
+            for path in PATHS {
+                run(&format!("{} {size} {path}", codec.bits()), true);
             }
         }
     }
 }
 
-/// The measure sees C's memory and ours: who unpacks 10 GiB without a limit worth the name is seen.
+/// Checks the measurement itself: decompressing 80 MiB must exceed the limit.
 #[test]
-fn a_peak_is_seen() {
+fn measurement_detects_excessive_memory() {
     if env::var("OTTLA_BOMB").is_ok() {
         let batch = batch(Compression::Zstd, 80 << 20);
-        let batch = Batch::parse(&batch).expect("a batch");
-        decompress(Compression::Zstd, batch.payload(), 96 << 20).expect("it unpacks");
-        assert!(peak() < COST);
+        let batch = Batch::parse(&batch).expect("the batch is valid");
+        decompress(Compression::Zstd, batch.payload(), 96 << 20).expect("the batch decompresses");
+        assert!(peak() < MEMORY_LIMIT);
         return;
     }
     run("any", false);
 }
 
-/// This test once more, in a process of its own.
+/// Runs the current test again in a child process.
 fn run(what: &str, passes: bool) {
     let thread = std::thread::current();
     let test = thread.name().expect("tests have names");
-    let ended = Command::new(env::current_exe().expect("this program"))
+    let ended = Command::new(env::current_exe().expect("the test binary exists"))
         .args(["--exact", test, "--nocapture"])
         .env("OTTLA_BOMB", what)
         .output()
-        .expect("it starts");
+        .expect("the child process starts");
     let text = String::from_utf8_lossy(&ended.stdout);
     print!(
         "{}",

@@ -1,12 +1,12 @@
-//! Any message in any version by the names of its fields, as the specs say: [`Value`] to bytes and back.
+//! Converts between [`Value`]s and bytes for any message and version, driven by the specs.
 //!
-//! What a script says reaches the wire as it says it, whether or not it is allowed: null where null is not, any number that fits.
-//! What it leaves out has its default. A field that the version does not have is a mistake in the script.
+//! The encoder writes what the script specifies even if the protocol forbids it, such as null in a
+//! non-nullable field. An omitted field gets its default. A field that the version lacks is an
+//! error in the script.
 //!
-//! Invariants
-//! - D1: what is decoded uses up every byte, and is written again as the same bytes.
+//! Decoding consumes every byte, and encoding the result yields the same bytes.
 
-use crate::value::{Value, unhex};
+use crate::value::Value;
 use ottla_generator::{Field, Kind, Message, Type, read_specs, workspace};
 use ottla_protocol::{Reader, Uuid, Writer};
 
@@ -15,9 +15,9 @@ pub struct Codec {
     messages: Vec<Message>,
 }
 
-/// What holds for all of one message.
+/// The message and version that are being converted.
 #[derive(Clone, Copy)]
-struct Within<'m> {
+struct Context<'m> {
     message: &'m Message,
     version: i16,
     flexible: bool,
@@ -26,16 +26,17 @@ struct Within<'m> {
 impl Codec {
     /// Reads the specs.
     pub fn new() -> Result<Codec, String> {
-        let messages = read_specs(&workspace()).map_err(|why| format!("the specs: {why}"))?;
+        let messages =
+            read_specs(&workspace()).map_err(|why| format!("cannot read the specs: {why}"))?;
         Ok(Codec { messages })
     }
 
     fn message(&self, name: &str) -> Result<&Message, String> {
         let found = self.messages.iter().find(|message| message.name == name);
-        found.ok_or(format!("there is no message {name}"))
+        found.ok_or(format!("unknown message {name}"))
     }
 
-    /// Whether a message has a field of that name in some version, and whether in this one.
+    /// Whether a message has this field in any version, and whether it has it in `version`.
     pub fn has(&self, message: &str, version: i16, field: &str) -> Result<(bool, bool), String> {
         let fields = &self.message(message)?.fields;
         let found = fields.iter().find(|known| known.name == field);
@@ -45,72 +46,72 @@ impl Codec {
         ))
     }
 
-    /// A message's bytes.
+    /// Encodes a message.
     pub fn encode(&self, name: &str, version: i16, value: &Value) -> Result<Vec<u8>, String> {
         let message = self.message(name)?;
         let flexible = message.flexible.contains(version);
-        let within = Within {
+        let context = Context {
             message,
             version,
             flexible,
         };
         let mut w = Writer::new();
-        self.write_fields(within, &message.fields, value, &mut w)
+        self.write_fields(context, &message.fields, value, &mut w)
             .map_err(|why| format!("{name} v{version}: {why}"))?;
         Ok(w.finish().0.to_vec())
     }
 
-    /// The message behind all of these bytes (D1).
+    /// Decodes a message, which must consume all bytes.
     pub fn decode(&self, name: &str, version: i16, bytes: &[u8]) -> Result<Value, String> {
         let message = self.message(name)?;
         let flexible = message.flexible.contains(version);
-        let within = Within {
+        let context = Context {
             message,
             version,
             flexible,
         };
         let mut r = Reader::new(bytes);
-        let value = read_fields(within, &message.fields, &mut r)?;
+        let value = read_fields(context, &message.fields, &mut r)?;
         r.end().map_err(|why| format!("{why:?}"))?;
         Ok(value)
     }
 
     fn write_fields(
         &self,
-        within: Within<'_>,
+        context: Context<'_>,
         fields: &[Field],
         value: &Value,
         w: &mut Writer,
     ) -> Result<(), String> {
-        let Value::Fields(said) = value else {
-            return Err(format!("fields are wanted, not {}", value.line()));
+        let Value::Fields(given) = value else {
+            return Err(format!("expected fields, got {}", value.line()));
         };
-        let here = |field: &&Field| field.versions.contains(within.version);
-        if let Some((name, _)) = said
+        let here = |field: &&Field| field.versions.contains(context.version);
+        if let Some((name, _)) = given
             .iter()
             .find(|(name, _)| !fields.iter().filter(here).any(|field| field.name == *name))
         {
-            return Err(format!("there is no field {name}"));
+            return Err(format!("unknown field {name}"));
         }
         let mut tagged = Vec::new();
         for field in fields.iter().filter(here) {
-            let said = said.iter().find(|(name, _)| *name == field.name);
+            let given = given.iter().find(|(name, _)| *name == field.name);
             let wrong = |why| format!("{}: {why}", field.name);
-            match (field.tag, said) {
-                (None, said) => {
-                    let value = said.map_or_else(|| default(field), |(_, value)| value.clone());
-                    self.write_field(within, field, &value, w).map_err(wrong)?;
+            match (field.tag, given) {
+                (None, given) => {
+                    let value = given.map_or_else(|| default(field), |(_, value)| value.clone());
+                    self.write_field(context, field, &value, w).map_err(wrong)?;
                 }
                 (Some(tag), Some((_, value))) => {
                     let mut apart = Writer::new();
-                    self.write_field(within, field, value, &mut apart)
+                    self.write_field(context, field, value, &mut apart)
                         .map_err(wrong)?;
                     tagged.push((tag, apart.finish().0));
                 }
                 (Some(_), None) => {}
             }
         }
-        if within.flexible {
+        if context.flexible {
             tagged.sort();
             w.uvarint(tagged.len() as u32);
             for (tag, bytes) in tagged {
@@ -124,25 +125,25 @@ impl Codec {
 
     fn write_field(
         &self,
-        within: Within<'_>,
+        context: Context<'_>,
         field: &Field,
         value: &Value,
         w: &mut Writer,
     ) -> Result<(), String> {
-        let within = Within {
-            flexible: within.flexible && !field.rigid,
-            ..within
+        let context = Context {
+            flexible: context.flexible && !field.rigid,
+            ..context
         };
         let nullable_struct = matches!(field.kind, Type::Struct(_))
-            && (field.nullable.contains(within.version) || *value == Value::Null);
+            && (field.nullable.contains(context.version) || *value == Value::Null);
         match value {
             Value::Null if nullable_struct && field.tag.is_none() => w.i8(-1),
-            Value::Null => null(&field.kind, within.flexible, w)?,
+            Value::Null => null(&field.kind, context.flexible, w)?,
             _ => {
                 if nullable_struct {
                     w.i8(1);
                 }
-                self.write_value(within, &field.kind, value, w)?;
+                self.write_value(context, &field.kind, value, w)?;
             }
         }
         Ok(())
@@ -150,12 +151,12 @@ impl Codec {
 
     fn write_value(
         &self,
-        within: Within<'_>,
+        context: Context<'_>,
         kind: &Type,
         value: &Value,
         w: &mut Writer,
     ) -> Result<(), String> {
-        let misfit = || format!("{} is no {kind:?}", value.line());
+        let misfit = || format!("{} is not a valid {kind:?}", value.line());
         match (kind, value) {
             (Type::Bool, Value::Bool(value)) => w.bool(*value),
             (Type::Int8, Value::Number(n)) => w.i8((*n).try_into().map_err(|_| misfit())?),
@@ -167,28 +168,28 @@ impl Codec {
             (Type::Float64, Value::Bytes(bytes)) => w.raw(bytes),
             (Type::Uuid, Value::Text(text)) => w.uuid(text.parse().map_err(|_| misfit())?),
             (Type::String, Value::Null) | (Type::Bytes, Value::Null) => {
-                null(kind, within.flexible, w)?
+                null(kind, context.flexible, w)?
             }
             (Type::String, _) => {
                 let bytes = self.bytes(value)?;
                 let text = String::from_utf8(bytes).map_err(|_| misfit())?;
-                w.string(&text, within.flexible)
+                w.string(&text, context.flexible)
                     .map_err(|why| format!("{why:?}"))?
             }
             (Type::Bytes | Type::Records, _) => w
-                .bytes(&self.bytes(value)?, within.flexible)
+                .bytes(&self.bytes(value)?, context.flexible)
                 .map_err(|why| format!("{why:?}"))?,
             (Type::Struct(name), _) => {
-                let fields = &within.message.structure(name).ok_or_else(misfit)?.fields;
-                self.write_fields(within, fields, value, w)?;
+                let fields = &context.message.structure(name).ok_or_else(misfit)?.fields;
+                self.write_fields(context, fields, value, w)?;
             }
             (Type::Array(element), Value::List(list)) => {
-                match within.flexible {
+                match context.flexible {
                     true => w.uvarint(list.len() as u32 + 1),
                     false => w.i32(list.len() as i32),
                 }
                 for value in list {
-                    self.write_value(within, element, value, w)?;
+                    self.write_value(context, element, value, w)?;
                 }
             }
             _ => return Err(misfit()),
@@ -196,8 +197,9 @@ impl Codec {
         Ok(())
     }
 
-    /// The bytes of text, and of calls: `repeat("x", 9)`, `hex("00ff")`, and a message behind its version as clients put one into a field
-    /// of bytes: `versioned("ConsumerProtocolSubscription", 1, {Topics: ["t"]})`.
+    /// The bytes of a string or of a call. The calls are `repeat("x", 9)`, `hex("00ff")`, and
+    /// `versioned("ConsumerProtocolSubscription", 1, {Topics: ["t"]})` for an embedded message with
+    /// its version prefix.
     pub fn bytes(&self, value: &Value) -> Result<Vec<u8>, String> {
         match value {
             Value::Text(text) => Ok(text.as_bytes().to_vec()),
@@ -206,19 +208,21 @@ impl Codec {
                 ("repeat", [Value::Text(text), Value::Number(times)]) => {
                     Ok(text.repeat(*times as usize).into_bytes())
                 }
-                ("hex", [Value::Text(text)]) => unhex(text),
+                ("hex", [Value::Text(text)]) => {
+                    hex::decode(text).map_err(|why| format!("{text:?}: {why}"))
+                }
                 ("versioned", [Value::Text(name), Value::Number(version), fields]) => {
                     let version = *version as i16;
                     let message = self.encode(name, version, fields)?;
                     Ok([&version.to_be_bytes(), message.as_slice()].concat())
                 }
-                _ => Err(format!("there is no call {}", value.line())),
+                _ => Err(format!("unknown call {}", value.line())),
             },
             _ => Err(format!("{} is neither text nor bytes", value.line())),
         }
     }
 
-    /// The name of an API's message.
+    /// The name of an API's request or response.
     pub fn name_of(&self, kind: Kind, key: i16) -> Result<&str, String> {
         let found = self
             .messages
@@ -230,19 +234,19 @@ impl Codec {
     }
 }
 
-/// What a field is when nothing is said.
+/// The value of an omitted field.
 fn default(field: &Field) -> Value {
-    let said = field.default.as_deref();
+    let fields = field.default.as_deref();
     match &field.kind {
         _ if field.defaults_to_null() => Value::Null,
-        Type::Bool => Value::Bool(said == Some("true")),
-        Type::String => Value::Text(said.unwrap_or_default().into()),
+        Type::Bool => Value::Bool(fields == Some("true")),
+        Type::String => Value::Text(fields.unwrap_or_default().into()),
         Type::Bytes | Type::Records => Value::Bytes(Vec::new()),
         Type::Float64 => Value::Bytes(vec![0; 8]),
         Type::Uuid => Value::Text(Uuid::ZERO.to_string()),
         Type::Struct(_) => Value::Fields(Vec::new()),
         Type::Array(_) => Value::List(Vec::new()),
-        _ => Value::Number(said.and_then(|text| text.parse().ok()).unwrap_or(0)),
+        _ => Value::Number(fields.and_then(|text| text.parse().ok()).unwrap_or(0)),
     }
 }
 
@@ -252,19 +256,24 @@ fn null(kind: &Type, flexible: bool, w: &mut Writer) -> Result<(), String> {
         Type::String => w.i16(-1),
         Type::Bytes | Type::Records | Type::Array(_) => w.i32(-1),
         Type::Struct(_) => w.uvarint(0),
-        _ => return Err(format!("a {kind:?} has no null")),
+        _ => return Err(format!("{kind:?} cannot be null")),
     }
     Ok(())
 }
 
-fn read_fields(within: Within<'_>, fields: &[Field], r: &mut Reader<'_>) -> Result<Value, String> {
+fn read_fields(
+    context: Context<'_>,
+    fields: &[Field],
+    r: &mut Reader<'_>,
+) -> Result<Value, String> {
     let mut values: Vec<(&str, Value)> = Vec::new();
-    let here = |field: &&Field| field.versions.contains(within.version);
+    let here = |field: &&Field| field.versions.contains(context.version);
     for field in fields.iter().filter(here).filter(|f| f.tag.is_none()) {
-        let value = read_field(within, field, r).map_err(|why| format!("{}: {why}", field.name))?;
+        let value =
+            read_field(context, field, r).map_err(|why| format!("{}: {why}", field.name))?;
         values.push((&field.name, value));
     }
-    if within.flexible {
+    if context.flexible {
         for _ in 0..number(r.uvarint())? {
             let (tag, size) = (number(r.uvarint())?, number(r.uvarint())?);
             let mut inner = Reader::new(number(r.take(size as usize))?);
@@ -272,8 +281,8 @@ fn read_fields(within: Within<'_>, fields: &[Field], r: &mut Reader<'_>) -> Resu
                 .iter()
                 .filter(here)
                 .find(|field| field.tag == Some(tag))
-                .ok_or(format!("there is no tag {tag}"))?;
-            values.push((&field.name, read_field(within, field, &mut inner)?));
+                .ok_or(format!("unknown tag {tag}"))?;
+            values.push((&field.name, read_field(context, field, &mut inner)?));
             number(inner.end())?;
         }
     }
@@ -285,17 +294,17 @@ fn read_fields(within: Within<'_>, fields: &[Field], r: &mut Reader<'_>) -> Resu
     ))
 }
 
-/// What was read, or why it was not.
+/// Converts a decode error to a message.
 fn number<T>(read: Result<T, ottla_protocol::DecodeError>) -> Result<T, String> {
     read.map_err(|why| format!("{why:?}"))
 }
 
-fn read_field(within: Within<'_>, field: &Field, r: &mut Reader<'_>) -> Result<Value, String> {
-    let within = Within {
-        flexible: within.flexible && !field.rigid,
-        ..within
+fn read_field(context: Context<'_>, field: &Field, r: &mut Reader<'_>) -> Result<Value, String> {
+    let context = Context {
+        flexible: context.flexible && !field.rigid,
+        ..context
     };
-    let null = field.nullable.contains(within.version);
+    let null = field.nullable.contains(context.version);
     if matches!(field.kind, Type::Struct(_)) && null {
         let absent = match field.tag {
             None => number(r.i8())? < 0,
@@ -305,16 +314,16 @@ fn read_field(within: Within<'_>, field: &Field, r: &mut Reader<'_>) -> Result<V
             return Ok(Value::Null);
         }
     }
-    read_value(within, &field.kind, null, r)
+    read_value(context, &field.kind, null, r)
 }
 
 fn read_value(
-    within: Within<'_>,
+    context: Context<'_>,
     kind: &Type,
     null: bool,
     r: &mut Reader<'_>,
 ) -> Result<Value, String> {
-    let flexible = within.flexible;
+    let flexible = context.flexible;
     Ok(match kind {
         Type::Bool => Value::Bool(number(r.bool())?),
         Type::Int8 => Value::Number(number(r.i8())?.into()),
@@ -330,8 +339,8 @@ fn read_value(
         Type::Bytes | Type::Records => number(r.nullable_bytes(flexible, null))?
             .map_or(Value::Null, |bytes| Value::Bytes(bytes.into_owned())),
         Type::Struct(name) => {
-            let structure = within.message.structure(name);
-            read_fields(within, structure.map_or(&[], |s| &s.fields), r)?
+            let structure = context.message.structure(name);
+            read_fields(context, structure.map_or(&[], |s| &s.fields), r)?
         }
         Type::Array(element) => {
             let count = match flexible {
@@ -340,11 +349,11 @@ fn read_value(
             };
             match count {
                 0.. => (0..count)
-                    .map(|_| read_value(within, element, false, r))
+                    .map(|_| read_value(context, element, false, r))
                     .collect::<Result<_, _>>()
                     .map(Value::List)?,
                 _ if null => Value::Null,
-                _ => return Err(format!("an array of {count}")),
+                _ => return Err(format!("invalid array length {count}")),
             }
         }
     })
@@ -356,7 +365,7 @@ mod tests {
     use ottla_generator::{Coverage, Sampler};
 
     #[test]
-    fn what_is_read_is_written_again() {
+    fn decoded_message_encodes_to_the_same_bytes() {
         let codec = Codec::new().unwrap();
         let mut samples = 0;
         for message in &codec.messages {
@@ -377,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_may_say_what_is_wrong_but_not_what_is_not_there() {
+    fn invalid_values_encode_but_unknown_fields_do_not() {
         let codec = Codec::new().unwrap();
         let encode =
             |version, text| codec.encode("HeartbeatRequest", version, &Value::parse(text).unwrap());
@@ -389,7 +398,10 @@ mod tests {
         for wrong in ["{Group: 1}", "{GenerationId: 9999999999}", "{GroupId: 1}"] {
             assert!(encode(0, wrong).is_err(), "{wrong}");
         }
-        assert!(encode(0, "{GroupInstanceId: null}").is_err(), "came with 3");
+        assert!(
+            encode(0, "{GroupInstanceId: null}").is_err(),
+            "added in version 3"
+        );
     }
 
     #[test]

@@ -1,13 +1,13 @@
-//! Scripted conversations with a broker, compared as text.
+//! Sends scripted requests to a broker, and compares its responses with Apache Kafka's.
 //!
-//! In: the scripts beside this crate, and a broker's address. Out: what was answered, written beside the script (`record`) or
-//! compared with what is there (`replay`); exit code 1 if something differs that is not in `differences`.
+//! `record` stores the responses beside the script, and `replay` compares against them. The exit
+//! code is 1 if a response differs and `differences` does not list it.
 #![forbid(unsafe_code)]
 
+mod client;
 mod codec;
 mod mask;
 mod script;
-mod talk;
 mod transcript;
 mod value;
 
@@ -16,9 +16,9 @@ use codec::Codec;
 use script::Script;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use transcript::{compared, read, read_differences, written};
+use transcript::{compare, format_transcript, read, read_differences};
 
-/// Scripted conversations with a broker.
+/// Replays scripted requests against a broker
 #[derive(Parser)]
 #[command(name = "ottla-kafka-replay")]
 struct Arguments {
@@ -28,15 +28,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Names the settings that the broker of a script must be started with
+    /// Print the broker settings that a script requires
     Settings { script: String },
-    /// Speaks a script to a fresh broker and keeps its answers
+    /// Run a script against a new broker and record the responses
     Record { script: String, address: String },
-    /// Speaks a script to a fresh broker and tells where its answers differ from the kept ones
+    /// Run a script against a new broker and report responses that differ from the recording
     Replay {
         script: String,
         address: String,
-        /// Allow no difference, not even those that are meant
+        /// Also reject the deliberate differences
         #[arg(long)]
         exactly: bool,
     },
@@ -44,9 +44,9 @@ enum Command {
 
 fn main() -> ExitCode {
     match run(Arguments::parse().command) {
-        Ok(told) if told.is_empty() => ExitCode::SUCCESS,
-        Ok(told) => {
-            print!("{told}");
+        Ok(report) if report.is_empty() => ExitCode::SUCCESS,
+        Ok(report) => {
+            print!("{report}");
             ExitCode::FAILURE
         }
         Err(why) => {
@@ -56,7 +56,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Does it; what differs.
+/// Runs a command, and returns the report of differences.
 fn run(command: Command) -> Result<String, String> {
     match command {
         Command::Settings { script } => {
@@ -65,28 +65,33 @@ fn run(command: Command) -> Result<String, String> {
             }
         }
         Command::Record { script, address } => {
-            let heard = talk::spoken(&Codec::new()?, &opened(&script)?, &address)?;
-            let path = file(&script, "answers");
-            std::fs::write(&path, written(&heard))
+            let actual = client::run_script(&Codec::new()?, &opened(&script)?, &address)?;
+            let path = file(&script, "responses");
+            std::fs::write(&path, format_transcript(&actual))
                 .map_err(|why| format!("{}: {why}", path.display()))?;
-            println!("{script}: {} answers", heard.len());
+            println!("{script}: {} responses", actual.len());
         }
         Command::Replay {
             script,
             address,
             exactly,
         } => {
-            let heard = talk::spoken(&Codec::new()?, &opened(&script)?, &address)?;
-            let recorded = read(&text(&file(&script, "answers"))?);
-            let meant = match exactly {
+            let actual = client::run_script(&Codec::new()?, &opened(&script)?, &address)?;
+            let recorded = read(&text(&file(&script, "responses"))?);
+            let deliberate = match exactly {
                 true => Vec::new(),
                 false => read_differences(&text(&folder().join("differences"))?)?,
             };
-            let astray = meant.iter().find(|d| !file(&d.script, "script").exists());
-            if let Some(difference) = astray {
-                return Err(format!("there is no script {}", difference.script));
+            let orphan = deliberate
+                .iter()
+                .find(|d| !file(&d.script, "script").exists());
+            if let Some(difference) = orphan {
+                return Err(format!(
+                    "`differences` names the unknown script {}",
+                    difference.script
+                ));
             }
-            return Ok(compared(&script, &recorded, &heard, &meant));
+            return Ok(compare(&script, &recorded, &actual, &deliberate));
         }
     }
     Ok(String::new())

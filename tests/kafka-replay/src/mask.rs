@@ -1,37 +1,35 @@
-//! What differs from run to run becomes the same words: ids are numbered as they appear under a heading, where the broker listens is `<host>` and `<port>`.
+//! Masks the parts of a response that differ between runs.
 //!
-//! In: an answer. Out: the same, to be shown. An id that comes again has its number again, so what is equal stays visible.
-//! Where Kafka's order is that of a hash map of such ids, or of names, the elements are put in order; [`ANY_ORDER`] says where.
-//!
-//! Invariants
-//! - K1: a mask is only put over what is really there: another host than the one we speak to is shown.
+//! Ids are numbered in order of appearance within a section, so equal ids stay equal. The broker's
+//! address becomes `<host>` and `<port>`; any other address is left visible. The arrays in
+//! [`ANY_ORDER`] are sorted, because Kafka returns them in hash map order.
 
 use crate::value::Value;
 use ottla_protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 
-/// The arrays whose order means nothing; some only where the question named no order of its own, but asked for all there is.
-const ANY_ORDER: &[(ApiKey, &str, Of)] = &[
-    (ApiKey::JoinGroup, "Members", Of::Any),
-    (ApiKey::DescribeGroups, "Members", Of::Any),
-    (ApiKey::ListGroups, "Groups", Of::Any),
-    (ApiKey::DeleteGroups, "Results", Of::Any),
-    (ApiKey::OffsetDelete, "Topics", Of::Any),
-    (ApiKey::OffsetDelete, "Partitions", Of::Any),
-    (ApiKey::OffsetFetch, "Topics", Of::All),
-    (ApiKey::OffsetFetch, "Partitions", Of::All),
+/// The arrays whose order is unspecified. For some, that applies only to a request for all topics.
+const ANY_ORDER: &[(ApiKey, &str, Selection)] = &[
+    (ApiKey::JoinGroup, "Members", Selection::Any),
+    (ApiKey::DescribeGroups, "Members", Selection::Any),
+    (ApiKey::ListGroups, "Groups", Selection::Any),
+    (ApiKey::DeleteGroups, "Results", Selection::Any),
+    (ApiKey::OffsetDelete, "Topics", Selection::Any),
+    (ApiKey::OffsetDelete, "Partitions", Selection::Any),
+    (ApiKey::OffsetFetch, "Topics", Selection::All),
+    (ApiKey::OffsetFetch, "Partitions", Selection::All),
 ];
 
-/// What a question asked for.
+/// What a request selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Of {
-    /// What it names, or what there is by its nature.
+pub enum Selection {
+    /// Any selection.
     Any,
-    /// All topics, by a null.
+    /// All topics, selected by a null array.
     All,
 }
 
-/// The ids that have been seen, and where the broker is.
+/// The broker's address and the ids seen so far.
 #[derive(Debug)]
 pub struct Mask {
     host: String,
@@ -41,7 +39,7 @@ pub struct Mask {
 }
 
 impl Mask {
-    /// For a broker at `host:port`.
+    /// Creates a mask for the broker at `host:port`.
     pub fn new(host: &str, port: u16) -> Mask {
         Mask {
             host: host.to_owned(),
@@ -51,19 +49,19 @@ impl Mask {
         }
     }
 
-    /// From now on the id of a topic is shown as its name.
+    /// Replaces this topic id with the topic's name from now on.
     pub fn topic(&mut self, name: &str, id: &str) {
         self.topics.insert(id.to_owned(), name.to_owned());
     }
 
-    /// Numbers ids anew, so that one more in one place is not a difference in all that follow.
+    /// Restarts the numbering, so that one extra id does not change every later section.
     pub fn forget(&mut self) {
         self.ids.clear();
     }
 
-    /// The answer to a question as it is shown.
-    pub fn shown(&mut self, api: ApiKey, of: Of, answer: &Value) -> Value {
-        self.field("", &ordered(api, of, answer))
+    /// Masks a response.
+    pub fn shown(&mut self, api: ApiKey, selection: Selection, response: &Value) -> Value {
+        self.field("", &ordered(api, selection, response))
     }
 
     fn field(&mut self, name: &str, value: &Value) -> Value {
@@ -77,23 +75,23 @@ impl Mask {
             Value::List(list) => Value::List(list.iter().map(|v| self.field(name, v)).collect()),
             Value::Number(code) if name == "ErrorCode" => {
                 let known = i16::try_from(*code).ok().and_then(ErrorCode::from_code);
-                Value::Shown(format!("{code} {}", known.map_or("?", ErrorCode::name)))
+                Value::Placeholder(format!("{code} {}", known.map_or("?", ErrorCode::name)))
             }
             Value::Number(port) if name == "Port" && *port == self.port => {
-                Value::Shown("<port>".into())
+                Value::Placeholder("<port>".into())
             }
             Value::Text(host) if name == "Host" && *host == self.host => {
-                Value::Shown("<host>".into())
+                Value::Placeholder("<host>".into())
             }
             Value::Text(id) if name == "TopicId" && self.topics.contains_key(id) => {
-                Value::Shown(format!("<id of {}>", self.topics[id]))
+                Value::Placeholder(format!("<id of {}>", self.topics[id]))
             }
             Value::Text(text) => Value::Text(self.text(text)),
             other => other.clone(),
         }
     }
 
-    /// The id's number, a new one if it was never seen.
+    /// The placeholder for an id. A new id gets the next number.
     fn numbered(&mut self, id: &str) -> String {
         let at = self.ids.iter().position(|known| known == id);
         let at = at.unwrap_or_else(|| {
@@ -114,10 +112,10 @@ impl Mask {
     }
 }
 
-/// The letters of a UUID: 8-4-4-4-12.
+/// The length of a UUID in 8-4-4-4-12 form.
 const UUID: usize = 36;
 
-/// Where the first UUID begins in a text.
+/// The position of the first UUID in a string.
 fn uuid_in(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     bytes.windows(UUID).position(|window| {
@@ -128,7 +126,7 @@ fn uuid_in(text: &str) -> Option<usize> {
     })
 }
 
-/// The text without the ids in it: what elements are put in order by.
+/// The sort key of an element: its text without ids.
 fn without_ids(value: &Value) -> String {
     let (line, mut out) = (value.line(), String::new());
     let mut rest = line.as_str();
@@ -139,16 +137,16 @@ fn without_ids(value: &Value) -> String {
     out + rest
 }
 
-fn ordered(api: ApiKey, of: Of, value: &Value) -> Value {
+fn ordered(api: ApiKey, selection: Selection, value: &Value) -> Value {
     match value {
         Value::Fields(fields) => Value::Fields(
             fields
                 .iter()
                 .map(|(name, value)| {
-                    let mut value = ordered(api, of, value);
+                    let mut value = ordered(api, selection, value);
                     if let Value::List(list) = &mut value
-                        && (ANY_ORDER.contains(&(api, name, Of::Any))
-                            || ANY_ORDER.contains(&(api, name, of)))
+                        && (ANY_ORDER.contains(&(api, name, Selection::Any))
+                            || ANY_ORDER.contains(&(api, name, selection)))
                     {
                         list.sort_by_cached_key(without_ids);
                     }
@@ -156,7 +154,7 @@ fn ordered(api: ApiKey, of: Of, value: &Value) -> Value {
                 })
                 .collect(),
         ),
-        Value::List(list) => Value::List(list.iter().map(|v| ordered(api, of, v)).collect()),
+        Value::List(list) => Value::List(list.iter().map(|v| ordered(api, selection, v)).collect()),
         other => other.clone(),
     }
 }
@@ -169,12 +167,12 @@ mod tests {
     const TWO: &str = "11234567-89ab-cdef-0123-456789abcdef";
 
     fn shown(mask: &mut Mask, api: ApiKey, text: &str) -> String {
-        mask.shown(api, Of::Any, &Value::parse(text).unwrap())
+        mask.shown(api, Selection::Any, &Value::parse(text).unwrap())
             .line()
     }
 
     #[test]
-    fn what_is_equal_stays_equal() {
+    fn equal_ids_get_equal_placeholders() {
         let mut mask = Mask::new("h", 9);
         let text = format!(r#"{{MemberId: "A-{TWO}", Leader: "A-{ONE}-{TWO}"}}"#);
         assert_eq!(
@@ -188,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_there_is_masked() {
+    fn unknown_addresses_and_ids_stay_visible() {
         let mut mask = Mask::new("h", 9);
         let api = ApiKey::FindCoordinator;
         let text = r#"[{Host: "h", Port: 9, ErrorCode: 15}, {Host: "", Port: -1, ErrorCode: 999}]"#;
@@ -206,12 +204,12 @@ mod tests {
         assert_eq!(
             shown(&mut mask, api, &text),
             text,
-            "Kafka writes small letters"
+            "Kafka's UUIDs are lowercase"
         );
     }
 
     #[test]
-    fn order_is_that_of_what_is_shown() {
+    fn unordered_arrays_are_sorted() {
         let text = |first: &str, second: &str| {
             format!(r#"{{Members: [{{MemberId: "{first}"}}, {{MemberId: "{second}"}}]}}"#)
         };
@@ -227,8 +225,8 @@ mod tests {
             r#"{Topics: [{Name: "a"}, {Name: "b"}]}"#,
         );
         let value = Value::parse(two).unwrap();
-        for (of, wanted) in [(Of::Any, two), (Of::All, one)] {
-            let shown = Mask::new("h", 9).shown(ApiKey::OffsetFetch, of, &value);
+        for (selection, wanted) in [(Selection::Any, two), (Selection::All, one)] {
+            let shown = Mask::new("h", 9).shown(ApiKey::OffsetFetch, selection, &value);
             assert_eq!(shown.line(), wanted);
         }
         let kept = shown(&mut Mask::new("h", 9), ApiKey::LeaveGroup, &text(&b, &a));

@@ -1,48 +1,47 @@
-//! A script: what is said to a broker, by whom, in what order. README.md beside it is for those who write one.
+//! Parses a script into the broker's settings and a list of [`Step`]s.
 //!
-//! In: its text. Out: the broker's settings and the [`Step`]s.
-//!
-//! | line | meaning |
+//! | Line | Meaning |
 //! |---|---|
-//! | `broker KEY=VALUE` | the broker must be started with this setting |
-//! | `coordinator` | waits until there is a coordinator and it has loaded |
-//! | `topic NAME COUNT` | makes a topic of so many partitions; its id is `$NAME_id` |
-//! | `with API {..}` | what the API's requests behind it say of fields that they leave out; what a version lacks is left out |
-//! | `== WORDS` | a heading |
-//! | `A: API vN {..}` | on connection A (whose name is its client id; `null` has none): asks and waits for the answer |
-//! | `A> API vN {..}` | asks and does not wait |
-//! | `A<` | waits for the answer to A's oldest question |
-//! | `close A` | closes the connection |
-//! | `  keep NAME = PATH` | behind an answer: remembers what is at a path of it |
-//! | `  until PATH = VALUE` | behind `A:`: asks again until it is so; only the last answer counts |
-//! | `repeat NAME A-B` .. `end` | the lines between once for each number, with `$NAME` replaced |
+//! | `broker KEY=VALUE` | The broker must be started with this setting. |
+//! | `coordinator` | Waits until the group coordinator has loaded. |
+//! | `topic NAME COUNT` | Creates a topic with `COUNT` partitions. Its id is `$NAME_id`. |
+//! | `with API {..}` | Sets default fields for later requests, in the versions that have them. |
+//! | `== WORDS` | Starts a section. |
+//! | `A: API vN {..}` | Sends a request on connection A and waits for the response. |
+//! | `A> API vN {..}` | Sends a request without waiting. |
+//! | `A<` | Waits for the response to A's oldest pending request. |
+//! | `close A` | Closes the connection. |
+//! | `  keep NAME = PATH` | After a response: stores one of its fields in a variable. |
+//! | `  until PATH = VALUE` | After `A:`: polls for this value, and records the last response. |
+//! | `repeat NAME A-B` .. `end` | Repeats the lines between, with each number as `$NAME`. |
 //!
-//! A line goes on while a bracket is open. `#` begins a comment line. Instead of `{..}` a call gives the body's bytes.
+//! A connection's name is its client id, and `null` sends none. A line continues while a bracket is
+//! open. `#` starts a comment line. A call in place of `{..}` gives the raw body.
 
 use crate::value::Value;
 use ottla_protocol::ApiKey;
 
-/// A script.
+/// A parsed script.
 #[derive(Debug, Default)]
 pub struct Script {
     /// The settings that the broker must be started with.
     pub settings: Vec<(String, String)>,
-    /// What is done, in order.
+    /// The steps, in order.
     pub steps: Vec<Step>,
 }
 
-/// One thing that is done.
+/// One step of a script.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Waits for the coordinator.
     Coordinator,
-    /// Makes a topic.
+    /// Creates a topic.
     Topic(String, i64),
-    /// What comes is about this.
+    /// Starts a section.
     Heading(String),
-    /// A request.
-    Ask(Request),
-    /// Waits for the answer to the oldest request of a connection.
+    /// Sends a request.
+    Send(Request),
+    /// Waits for the response to the oldest pending request of a connection.
     Receive(String, Vec<Keep>),
     /// Closes a connection.
     Close(String),
@@ -53,44 +52,44 @@ pub enum Step {
 pub struct Request {
     /// The connection.
     pub connection: String,
-    /// What is asked.
+    /// The API.
     pub api: ApiKey,
-    /// In which version.
+    /// The API version.
     pub version: i16,
-    /// Its fields; or a call that gives its bytes.
+    /// The fields, or a call that returns the raw body.
     pub body: Value,
-    /// What `with` says of its fields.
-    pub usual: Vec<(String, Value)>,
-    /// As the script has it, on one line.
+    /// The default fields from `with`.
+    pub defaults: Vec<(String, Value)>,
+    /// The source text, on one line.
     pub text: String,
-    /// Whether to wait for the answer.
+    /// Whether to wait for the response.
     pub waits: bool,
-    /// Asked again until this is so.
+    /// The path and the value to poll for.
     pub until: Option<(String, Value)>,
-    /// What to remember of the answer.
+    /// The response fields to store in variables.
     pub keeps: Vec<Keep>,
 }
 
-/// A variable and the path of what it will stand for.
+/// A variable name, and the path of its value in a response.
 pub type Keep = (String, String);
 
 /// Numbered lines.
 type Lines = Vec<(usize, String)>;
 
 impl Script {
-    /// Reads a script; a message names the line.
+    /// Parses a script. An error names the line.
     pub fn parse(text: &str) -> Result<Script, String> {
-        let mut reading = Reading::default();
+        let mut parser = ScriptParser::default();
         for (number, line) in repeated(joined(text)?)? {
-            reading
+            parser
                 .line(&line)
                 .map_err(|why| format!("line {number}: {why}"))?;
         }
-        Ok(reading.script)
+        Ok(parser.script)
     }
 }
 
-/// The lines that say something, each with what follows it inside brackets.
+/// Drops comments and blank lines, and joins lines that continue inside brackets.
 fn joined(text: &str) -> Result<Lines, String> {
     let mut lines: Lines = Vec::new();
     let mut depth = 0;
@@ -129,7 +128,7 @@ fn depth_of(line: &str) -> i32 {
     depth
 }
 
-/// The lines with every `repeat` written out.
+/// Expands every `repeat`.
 fn repeated(lines: Lines) -> Result<Lines, String> {
     let mut out = Lines::new();
     let mut lines = lines.into_iter();
@@ -142,7 +141,8 @@ fn repeated(lines: Lines) -> Result<Lines, String> {
             let (first, last) = range.split_once('-')?;
             Some((name, first.parse::<i32>().ok()?, last.parse::<i32>().ok()?))
         });
-        let (name, first, last) = range.ok_or(format!("line {number}: repeat NAME A-B"))?;
+        let (name, first, last) =
+            range.ok_or(format!("line {number}: expected repeat NAME A-B"))?;
         let body: Lines = lines.by_ref().take_while(|(_, l)| l != "end").collect();
         for value in first..=last {
             out.extend(body.iter().map(|(number, line)| {
@@ -157,13 +157,13 @@ fn repeated(lines: Lines) -> Result<Lines, String> {
 }
 
 #[derive(Default)]
-struct Reading {
+struct ScriptParser {
     script: Script,
-    /// What `with` said, by API.
+    /// The default fields of each API.
     with: Vec<(ApiKey, Vec<(String, Value)>)>,
 }
 
-impl Reading {
+impl ScriptParser {
     fn line(&mut self, line: &str) -> Result<(), String> {
         if let Some(heading) = line.strip_prefix("== ") {
             self.script.steps.push(Step::Heading(heading.to_owned()));
@@ -172,16 +172,19 @@ impl Reading {
         let (word, rest) = line.trim().split_once(' ').unwrap_or((line.trim(), ""));
         let step = match word {
             "broker" => {
-                let (key, value) = rest.split_once('=').ok_or("broker KEY=VALUE")?;
+                let (key, value) = rest.split_once('=').ok_or("expected broker KEY=VALUE")?;
                 self.script.settings.push((key.into(), value.into()));
                 return Ok(());
             }
             "with" => return self.with(rest),
-            "keep" | "until" => return self.behind(word, rest),
+            "keep" | "until" => return self.modifier(word, rest),
             "coordinator" => Step::Coordinator,
             "topic" => {
-                let (name, count) = rest.split_once(' ').ok_or("topic NAME COUNT")?;
-                Step::Topic(name.to_owned(), count.parse().map_err(|_| "a count")?)
+                let (name, count) = rest.split_once(' ').ok_or("expected topic NAME COUNT")?;
+                Step::Topic(
+                    name.to_owned(),
+                    count.parse().map_err(|_| "COUNT must be an integer")?,
+                )
             }
             "close" => Step::Close(rest.to_owned()),
             _ => match (
@@ -190,9 +193,9 @@ impl Reading {
                 word.strip_suffix('>'),
             ) {
                 (Some(connection), ..) => Step::Receive(connection.to_owned(), Vec::new()),
-                (_, Some(connection), _) => Step::Ask(self.request(connection, rest, true, line)?),
-                (.., Some(connection)) => Step::Ask(self.request(connection, rest, false, line)?),
-                _ => return Err(format!("{word:?} begins no line")),
+                (_, Some(connection), _) => Step::Send(self.request(connection, rest, true, line)?),
+                (.., Some(connection)) => Step::Send(self.request(connection, rest, false, line)?),
+                _ => return Err(format!("unknown command {word:?}")),
             },
         };
         self.script.steps.push(step);
@@ -200,9 +203,9 @@ impl Reading {
     }
 
     fn with(&mut self, rest: &str) -> Result<(), String> {
-        let (name, value) = rest.split_once(' ').ok_or("with API {..}")?;
+        let (name, value) = rest.split_once(' ').ok_or("expected with API {..}")?;
         let Value::Fields(fields) = Value::parse(value)? else {
-            return Err("with API {..}".into());
+            return Err("expected with API {..}".into());
         };
         let api = api(name)?;
         self.with.retain(|(known, _)| *known != api);
@@ -222,15 +225,15 @@ impl Reading {
         let version = words.next().and_then(|word| word.strip_prefix('v'));
         let version = version
             .and_then(|number| number.parse().ok())
-            .ok_or("API vN {..}")?;
+            .ok_or("expected API vN {..}")?;
         let body = Value::parse(words.next().unwrap_or("{}"))?;
-        let usual = self.with.iter().find(|(known, _)| *known == api);
+        let defaults = self.with.iter().find(|(known, _)| *known == api);
         Ok(Request {
             connection: connection.to_owned(),
             api,
             version,
             body,
-            usual: usual.map_or(Vec::new(), |(_, fields)| fields.clone()),
+            defaults: defaults.map_or(Vec::new(), |(_, fields)| fields.clone()),
             text: line.to_owned(),
             waits,
             until: None,
@@ -238,20 +241,24 @@ impl Reading {
         })
     }
 
-    /// What stands behind an answer.
-    fn behind(&mut self, word: &str, rest: &str) -> Result<(), String> {
+    /// Parses a `keep` or `until` line.
+    fn modifier(&mut self, word: &str, rest: &str) -> Result<(), String> {
         let (left, right) = rest.split_once(" = ").ok_or("an equals sign is missing")?;
         match (self.script.steps.last_mut(), word) {
-            (Some(Step::Ask(request)), "until") if request.waits => {
+            (Some(Step::Send(request)), "until") if request.waits => {
                 request.until = Some((left.to_owned(), Value::parse(right)?));
             }
-            (Some(Step::Ask(request)), "keep") if request.waits => {
+            (Some(Step::Send(request)), "keep") if request.waits => {
                 request.keeps.push((left.to_owned(), right.to_owned()));
             }
             (Some(Step::Receive(_, keeps)), "keep") => {
                 keeps.push((left.to_owned(), right.to_owned()));
             }
-            _ => return Err(format!("there is no answer to {word} anything of")),
+            _ => {
+                return Err(format!(
+                    "`{word}` must follow a step that waits for a response"
+                ));
+            }
         }
         Ok(())
     }
@@ -259,7 +266,7 @@ impl Reading {
 
 fn api(name: &str) -> Result<ApiKey, String> {
     let found = ApiKey::ALL.iter().find(|api| api.name() == name);
-    found.copied().ok_or(format!("there is no API {name}"))
+    found.copied().ok_or(format!("unknown API {name}"))
 }
 
 #[cfg(test)]
@@ -269,14 +276,14 @@ mod tests {
     fn requests(text: &str) -> Vec<Request> {
         let steps = Script::parse(text).unwrap().steps.into_iter();
         let request = |step| match step {
-            Step::Ask(request) => Some(request),
+            Step::Send(request) => Some(request),
             _ => None,
         };
         steps.filter_map(request).collect()
     }
 
     #[test]
-    fn lines_go_on_while_a_bracket_is_open() {
+    fn line_continues_while_a_bracket_is_open() {
         let text = "# why\nbroker a.b=c=d\nA: Heartbeat v4 {GroupId: \"}\",\n    MemberId: \"m\"}\n  until ErrorCode = 27\n  keep e = ErrorCode\n";
         let script = Script::parse(text).unwrap();
         assert_eq!(script.settings, [("a.b".to_owned(), "c=d".to_owned())]);
@@ -294,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_repeated_is_written_out() {
+    fn repeat_is_expanded() {
         let text = "repeat v 0-2\nA> Heartbeat v$v {GroupId: \"g-$v\"}\nA<\nend\n";
         let texts: Vec<String> = requests(text).into_iter().map(|r| r.text).collect();
         let line = |v| format!("A> Heartbeat v{v} {{GroupId: \"g-{v}\"}}");
@@ -302,17 +309,17 @@ mod tests {
     }
 
     #[test]
-    fn the_last_with_is_the_usual() {
+    fn last_with_sets_the_defaults() {
         let text = "with Heartbeat {GroupId: \"a\"}\nwith LeaveGroup {GroupId: \"c\"}\nwith Heartbeat {GroupId: \"b\"}\nA: Heartbeat v0 {}\n";
         let [request] = requests(text).try_into().unwrap();
         assert_eq!(
-            request.usual,
+            request.defaults,
             [("GroupId".to_owned(), Value::Text("b".into()))]
         );
     }
 
     #[test]
-    fn what_is_no_line_is_told_with_its_number() {
+    fn parse_error_names_the_line() {
         for wrong in [
             "A: Nothing v1 {}",
             "A: Heartbeat {}",

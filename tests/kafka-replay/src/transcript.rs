@@ -1,47 +1,46 @@
-//! What was asked and answered, as text: one file for each script, and one of the differences that are meant.
+//! The text format of recorded exchanges and of the deliberate differences.
 //!
-//! | line | meaning |
+//! | Line | Meaning |
 //! |---|---|
-//! | `== WORDS` | a heading |
-//! | any other | a question, as the script has it |
-//! | indented by four | its answer |
+//! | `== WORDS` | A section heading. |
+//! | not indented | A request, as written in the script. |
+//! | indented by four | Its response. |
 //!
-//! In the file of differences each begins with `script NAME` and `why SENTENCE`, and holds the answer that Ottla gives.
-//!
-//! Invariants
-//! - T1: a difference that is not listed is told, and so is a listed one that is none any more.
+//! Each entry in `differences` starts with `script NAME` and `why REASON`, followed by the exchange
+//! with Ottla's response. The comparison reports unlisted differences, and listed ones that no
+//! longer occur.
 
 use std::fmt::Write;
 
-/// A question with its answer.
+/// A request and its response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exchange {
-    /// What it is about.
+    /// The section heading.
     pub heading: String,
-    /// The question.
-    pub question: String,
-    /// The answer, as it is shown; several lines.
-    pub answer: String,
+    /// The request, as written in the script.
+    pub request_text: String,
+    /// The masked response, on several lines.
+    pub response: String,
 }
 
-/// A difference that is meant.
+/// A deliberate difference from Kafka.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// In which script.
+    /// The name of the script.
     pub script: String,
     /// The reason.
     pub why: String,
-    /// What Ottla answers.
+    /// The exchange with Ottla's response.
     pub ours: Exchange,
 }
 
-/// The text of a transcript.
-pub fn written(exchanges: &[Exchange]) -> String {
+/// Formats a transcript.
+pub fn format_transcript(exchanges: &[Exchange]) -> String {
     let (mut text, mut heading) = (String::new(), "");
     for exchange in exchanges {
         if exchange.heading != heading {
             heading = &exchange.heading;
-            // writing into a string cannot fail
+            // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
                 "{}== {heading}\n",
@@ -54,9 +53,9 @@ pub fn written(exchanges: &[Exchange]) -> String {
 }
 
 fn shown(exchange: &Exchange) -> String {
-    let lines = exchange.answer.lines();
-    let answer: String = lines.map(|line| format!("    {line}\n")).collect();
-    format!("{}\n{answer}", exchange.question)
+    let lines = exchange.response.lines();
+    let response: String = lines.map(|line| format!("    {line}\n")).collect();
+    format!("{}\n{response}", exchange.request_text)
 }
 
 /// Reads a transcript.
@@ -68,14 +67,14 @@ pub fn read(text: &str) -> Vec<Exchange> {
             heading = words.to_owned();
         } else if let Some(more) = line.strip_prefix("    ") {
             if let Some(last) = found.last_mut() {
-                last.answer.push_str(more);
-                last.answer.push('\n');
+                last.response.push_str(more);
+                last.response.push('\n');
             }
         } else {
             found.push(Exchange {
                 heading: heading.clone(),
-                question: line.to_owned(),
-                answer: String::new(),
+                request_text: line.to_owned(),
+                response: String::new(),
             });
         }
     }
@@ -101,43 +100,48 @@ pub fn read_differences(text: &str) -> Result<Vec<Difference>, String> {
         })
     };
     entries
-        .map(|text| entry(text).ok_or(format!("differences: this is no entry: {text}")))
+        .map(|text| entry(text).ok_or(format!("differences: invalid entry: {text}")))
         .collect()
 }
 
-/// Where what was heard differs from what was recorded, as text; empty when it does not (T1).
-pub fn compared(
+/// Reports where the actual exchanges differ from the recorded ones. Returns "" if they match.
+pub fn compare(
     script: &str,
     recorded: &[Exchange],
-    heard: &[Exchange],
-    meant: &[Difference],
+    actual: &[Exchange],
+    deliberate: &[Difference],
 ) -> String {
-    let asked = |exchanges: &[Exchange]| {
+    let pending = |exchanges: &[Exchange]| {
         let questions = exchanges
             .iter()
-            .map(|e| (e.heading.clone(), e.question.clone()));
+            .map(|e| (e.heading.clone(), e.request_text.clone()));
         questions.collect::<Vec<_>>()
     };
-    if asked(recorded) != asked(heard) {
-        return format!("{script}: the recorded questions are others: record them again\n");
+    if pending(recorded) != pending(actual) {
+        return format!(
+            "{script}: the requests differ from the recorded ones; record them again\n"
+        );
     }
-    let mut told = String::new();
-    let mut unused: Vec<&Difference> = meant.iter().filter(|d| d.script == script).collect();
-    for (theirs, ours) in recorded.iter().zip(heard) {
-        if theirs.answer == ours.answer {
+    let mut report = String::new();
+    let mut unused: Vec<&Difference> = deliberate.iter().filter(|d| d.script == script).collect();
+    for (theirs, ours) in recorded.iter().zip(actual) {
+        if theirs.response == ours.response {
             continue;
         }
-        match meant.iter().any(|d| d.script == script && d.ours == *ours) {
+        match deliberate
+            .iter()
+            .any(|d| d.script == script && d.ours == *ours)
+        {
             true => unused.retain(|difference| difference.ours != *ours),
             false => {
-                // writing into a string cannot fail
+                // Writing to a string cannot fail.
                 let _ = write!(
-                    told,
+                    report,
                     "script {script}\nwhy ?\n== {}\n{}recorded:\n{}\n",
                     ours.heading,
                     shown(ours),
                     theirs
-                        .answer
+                        .response
                         .lines()
                         .map(|l| format!("    {l}\n"))
                         .collect::<String>(),
@@ -147,56 +151,59 @@ pub fn compared(
     }
     for difference in unused {
         let _ = writeln!(
-            told,
-            "script {script}: listed, but no difference any more:\n{}",
+            report,
+            "script {script}: listed difference no longer occurs:\n{}",
             shown(&difference.ours)
         );
     }
-    told
+    report
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn exchange(question: &str, answer: &str) -> Exchange {
+    fn exchange(request_text: &str, response: &str) -> Exchange {
         Exchange {
             heading: "about".into(),
-            question: question.into(),
-            answer: answer.into(),
+            request_text: request_text.into(),
+            response: response.into(),
         }
     }
 
     #[test]
-    fn text_and_back() {
+    fn transcript_round_trips() {
         let exchanges = [exchange("A: x", "1\n  2\n"), exchange("A: y", "3\n")];
-        assert_eq!(read(&written(&exchanges)), exchanges);
+        assert_eq!(read(&format_transcript(&exchanges)), exchanges);
     }
 
     #[test]
-    fn differences_are_listed_or_told() {
+    fn unlisted_and_stale_differences_are_reported() {
         let theirs = [exchange("A: x", "1\n"), exchange("A: y", "2\n")];
         let ours = [exchange("A: x", "1\n"), exchange("A: y", "3\n")];
-        assert_eq!(compared("s", &theirs, &theirs, &[]), "");
-        let told = compared("s", &theirs, &ours, &[]);
-        assert!(told.contains("A: y\n    3\nrecorded:\n    2\n"), "{told}");
+        assert_eq!(compare("s", &theirs, &theirs, &[]), "");
+        let report = compare("s", &theirs, &ours, &[]);
+        assert!(
+            report.contains("A: y\n    3\nrecorded:\n    2\n"),
+            "{report}"
+        );
         let listed = "# a comment\nscript s\nwhy it is better\n== about\nA: y\n    3\n";
         let both = format!("{listed}\n{}", listed.replace("script s", "script t"));
-        let meant = read_differences(&both).unwrap();
-        assert_eq!(meant.len(), 2);
-        assert_eq!(compared("s", &theirs, &ours, &meant), "");
-        let told = compared("s", &theirs, &theirs, &meant);
-        assert!(told.contains("no difference any more"), "{told}");
+        let deliberate = read_differences(&both).unwrap();
+        assert_eq!(deliberate.len(), 2);
+        assert_eq!(compare("s", &theirs, &ours, &deliberate), "");
+        let report = compare("s", &theirs, &theirs, &deliberate);
+        assert!(report.contains("no longer occurs"), "{report}");
         let third = [exchange("A: x", "1\n"), exchange("A: y", "4\n")];
-        let told = compared("s", &theirs, &third, &meant);
+        let report = compare("s", &theirs, &third, &deliberate);
         assert!(
-            told.contains("    4\n") && told.contains("no difference any more"),
-            "{told}"
+            report.contains("    4\n") && report.contains("no longer occurs"),
+            "{report}"
         );
     }
 
     #[test]
-    fn an_entry_without_a_reason_is_none() {
+    fn incomplete_difference_is_rejected() {
         for wrong in [
             "script s\n== about\nA: y\n    3\n",
             "script s\nwhy x\n",
@@ -208,8 +215,8 @@ mod tests {
     }
 
     #[test]
-    fn other_questions_are_no_comparison() {
+    fn changed_requests_require_a_new_recording() {
         let (one, two) = ([exchange("A: x", "")], [exchange("A: y", "")]);
-        assert!(compared("s", &one, &two, &[]).contains("record them again"));
+        assert!(compare("s", &one, &two, &[]).contains("record them again"));
     }
 }

@@ -1,14 +1,12 @@
-//! A message, or a part of one, as text that people write and read.
+//! The text syntax of messages and their fields.
 //!
-//! In: `{GroupId: "g", GenerationId: -1, Protocols: [{Name: "range", Metadata: "any bytes"}]}`, with `$name` for what an earlier
-//! answer held, and calls for what would be long to write (`repeat("x", 5000)`). Out: a [`Value`], and its text again.
-//!
-//! A name after `$` may stand for any value; inside quotes it stands for its text.
+//! An example is `{GroupId: "g", Protocols: [{Name: "range", Metadata: "any bytes"}]}`. A call such
+//! as `repeat("x", 5000)` abbreviates a long value. `$name` is a value kept from an earlier
+//! response; inside quotes, it expands to that value's text.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
-/// What a field can hold.
+/// The value of a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// `null`
@@ -17,15 +15,15 @@ pub enum Value {
     Bool(bool),
     /// A number of any width.
     Number(i64),
-    /// A string; in a field of bytes, its UTF-8.
+    /// A string. In a bytes field, its UTF-8 encoding.
     Text(String),
-    /// Bytes that are no text: `hex("00ff")`
+    /// Bytes that are not text: `hex("00ff")`
     Bytes(Vec<u8>),
-    /// What a reader is shown in place of something: never read from a script.
-    Shown(String),
+    /// A placeholder in the output. Scripts cannot contain one.
+    Placeholder(String),
     /// `[..]`
     List(Vec<Value>),
-    /// `{Name: .., ..}` in the order of the wire
+    /// `{Name: .., ..}` in wire order
     Fields(Vec<(String, Value)>),
     /// `$name`
     Variable(String),
@@ -33,25 +31,25 @@ pub enum Value {
     Call(String, Vec<Value>),
 }
 
-/// What variables stand for.
+/// The values of variables.
 pub type Variables = BTreeMap<String, Value>;
 
-/// Lines are broken where they would be longer.
+/// The maximum line length of the output.
 const WIDTH: usize = 130;
 
 impl Value {
-    /// Reads a whole text.
+    /// Parses a complete value.
     pub fn parse(text: &str) -> Result<Value, String> {
         let mut parser = Parser { text, at: 0 };
         let value = parser.value()?;
         parser.space();
         match parser.rest() {
             "" => Ok(value),
-            rest => Err(format!("{rest:?} is left over")),
+            rest => Err(format!("unexpected trailing text {rest:?}")),
         }
     }
 
-    /// What is at a path of names and indexes, `Members.0.MemberId`; `Members.#` is how many there are.
+    /// The value at a path such as `Members.0.MemberId`. `Members.#` is the array's length.
     pub fn at(&self, path: &str) -> Option<Value> {
         let mut here = self.clone();
         for part in path.split('.') {
@@ -65,7 +63,7 @@ impl Value {
         Some(here)
     }
 
-    /// The same with every variable replaced.
+    /// Substitutes all variables.
     pub fn filled(&self, variables: &Variables) -> Result<Value, String> {
         let each = |list: &[Value]| {
             list.iter()
@@ -87,7 +85,7 @@ impl Value {
         })
     }
 
-    /// On one line.
+    /// Formats the value on one line.
     pub fn line(&self) -> String {
         let joined = |values: &[Value]| {
             values
@@ -103,9 +101,9 @@ impl Value {
             Value::Text(text) => quoted(text),
             Value::Bytes(bytes) => match std::str::from_utf8(bytes) {
                 Ok(text) if !text.contains(|c: char| c.is_control()) => quoted(text),
-                _ => format!("hex({})", quoted(&hex(bytes))),
+                _ => format!("hex({})", quoted(&hex::encode(bytes))),
             },
-            Value::Shown(text) => text.clone(),
+            Value::Placeholder(text) => text.clone(),
             Value::List(list) => format!("[{}]", joined(list)),
             Value::Fields(fields) => {
                 let fields: Vec<String> = fields
@@ -119,12 +117,12 @@ impl Value {
         }
     }
 
-    /// On one line if it fits, else on several.
+    /// Formats the value on one line if it fits, and otherwise on several.
     pub fn lines(&self) -> String {
         self.broken(0, 0)
     }
 
-    /// The first line stands behind `column` letters, the others behind `indent`.
+    /// The first line starts at `column`, and the others at `indent`.
     fn broken(&self, indent: usize, column: usize) -> String {
         let line = self.line();
         if column + line.chars().count() <= WIDTH {
@@ -152,15 +150,17 @@ impl Value {
 }
 
 fn known<'v>(variables: &'v Variables, name: &str) -> Result<&'v Value, String> {
-    variables.get(name).ok_or(format!("${name} is not known"))
+    variables
+        .get(name)
+        .ok_or(format!("unknown variable ${name}"))
 }
 
-/// Whether a letter can stand in a name.
+/// Whether a character is allowed in a name.
 fn in_name(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }
 
-/// The text with `$name` replaced by the text that it stands for.
+/// Substitutes every `$name` in a string.
 fn interpolated(text: &str, variables: &Variables) -> Result<String, String> {
     let mut parts = text.split('$');
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -179,27 +179,6 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Two digits a byte.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // writing into a string cannot fail
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-/// The bytes behind two digits each.
-pub fn unhex(text: &str) -> Result<Vec<u8>, String> {
-    let bad = || format!("{text:?} is not hexadecimal");
-    if !text.is_ascii() || !text.len().is_multiple_of(2) {
-        return Err(bad());
-    }
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).map_err(|_| bad()))
-        .collect()
-}
-
 struct Parser<'t> {
     text: &'t str,
     at: usize,
@@ -214,8 +193,8 @@ impl<'t> Parser<'t> {
         self.at = self.text.len() - self.rest().trim_start().len();
     }
 
-    /// Whether that letter comes next; if so, it is passed.
-    fn passes(&mut self, letter: char) -> bool {
+    /// Consumes the next character if it is `letter`.
+    fn consume(&mut self, letter: char) -> bool {
         self.space();
         let found = self.rest().starts_with(letter);
         self.at += if found { letter.len_utf8() } else { 0 };
@@ -231,59 +210,65 @@ impl<'t> Parser<'t> {
     }
 
     fn value(&mut self) -> Result<Value, String> {
-        if self.passes('{') {
+        if self.consume('{') {
             return self
                 .until('}', |parser| {
                     let name = parser.word().to_owned();
-                    if name.is_empty() || !parser.passes(':') {
-                        return Err(format!("a field and a colon, not {:?}", parser.rest()));
+                    if name.is_empty() || !parser.consume(':') {
+                        return Err(format!(
+                            "expected a field name and a colon, got {:?}",
+                            parser.rest()
+                        ));
                     }
                     Ok((name, parser.value()?))
                 })
                 .map(Value::Fields);
         }
-        if self.passes('[') {
+        if self.consume('[') {
             return self.until(']', Parser::value).map(Value::List);
         }
-        if self.passes('"') {
+        if self.consume('"') {
             return self.quoted();
         }
-        if self.passes('$') {
+        if self.consume('$') {
             return Ok(Value::Variable(self.word().to_owned()));
         }
         match self.word() {
-            "" => Err(format!("a value, not {:?}", self.rest())),
+            "" => Err(format!("expected a value, got {:?}", self.rest())),
             "null" => Ok(Value::Null),
             "true" => Ok(Value::Bool(true)),
             "false" => Ok(Value::Bool(false)),
             word => match word.parse() {
                 Ok(number) => Ok(Value::Number(number)),
-                Err(_) if self.passes('(') => {
+                Err(_) if self.consume('(') => {
                     let arguments = self.until(')', Parser::value)?;
                     Ok(Value::Call(word.to_owned(), arguments))
                 }
-                Err(_) => Err(format!("{word:?} is no value")),
+                Err(_) => Err(format!("invalid value {word:?}")),
             },
         }
     }
 
-    /// What stands between commas before a closing letter.
+    /// Parses comma-separated items up to the closing character.
     fn until<T>(
         &mut self,
         close: char,
         mut one: impl FnMut(&mut Self) -> Result<T, String>,
     ) -> Result<Vec<T>, String> {
         let mut found = Vec::new();
-        while !self.passes(close) {
+        while !self.consume(close) {
             found.push(one(self)?);
-            if !self.passes(',') && !self.rest().trim_start().starts_with(close) {
-                return Err(format!("a comma or {close}, not {:?}", self.rest()));
+            if !self.consume(',') && !self.rest().trim_start().starts_with(close) {
+                return Err(format!(
+                    "expected a comma or {close}, got {:?}",
+                    self.rest()
+                ));
             }
         }
         Ok(found)
     }
 
-    /// Behind the opening quote.
+    /// Parses a string after its opening quote.
     fn quoted(&mut self) -> Result<Value, String> {
         let mut text = String::new();
         let mut letters = self.rest().char_indices();
@@ -297,7 +282,7 @@ impl<'t> Parser<'t> {
                 _ => text.push(letter),
             }
         }
-        Err("a string that does not end".into())
+        Err("unterminated string".into())
     }
 }
 
@@ -306,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_to_value_and_back() {
+    fn value_round_trips() {
         let line = r#"{A: "x\"\\y", B: [1, -2, null], C: {}, D: hex("00ff"), E: $e, F: true}"#;
         assert_eq!(Value::parse(line).unwrap().line(), line);
         for wrong in [
@@ -324,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_stand_for_values_and_texts() {
+    fn variables_are_substituted() {
         let variables = Variables::from([
             ("id".to_owned(), Value::Text("m-1".into())),
             ("n".to_owned(), Value::Number(7)),
@@ -335,7 +320,7 @@ mod tests {
         assert_eq!(filled.unwrap().line(), r#"["m-1", 7, "<m-1/7>"]"#);
         assert!(
             Value::parse("$x").unwrap().filled(&variables).is_err(),
-            "a variable that nobody set"
+            "an unset variable is an error"
         );
     }
 
@@ -349,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_broken() {
+    fn long_values_wrap() {
         let long = Value::List(vec![Value::Text("x".repeat(100)); 2]);
         let broken = Value::Fields(vec![("A".into(), long)]).lines();
         let ends: Vec<&str> = broken
@@ -357,7 +342,5 @@ mod tests {
             .map(|line| &line[..line.len().min(5)])
             .collect();
         assert_eq!(ends, ["{", "  A: ", "    \"", "    \"", "  ]", "}"]);
-        assert_eq!(unhex("00Ff").unwrap(), [0, 255]);
-        assert!(unhex("0").is_err() && unhex("zz").is_err());
     }
 }

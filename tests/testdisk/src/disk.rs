@@ -1,4 +1,4 @@
-//! Operations performed on `ottla-media`: the table from identities to paths and nodes, and faults to order.
+//! Performs disk operations on `ottla-media`, with injectable faults.
 
 use std::collections::BTreeMap;
 
@@ -11,33 +11,36 @@ use crate::fates::{fates, torn};
 /// The log directory.
 pub const ROOT: Dir = Dir(1);
 
-/// The disk, and the names by which one process knows what is on it.
+/// A disk, and one process's handles to its files and directories.
 #[derive(Clone)]
 pub struct Disk {
-    /// What is on it.
+    /// The disk's contents.
     pub media: Media,
     dirs: BTreeMap<Dir, String>,
     files: BTreeMap<File, Node>,
     paths: BTreeMap<File, String>,
-    /// A disk that says synced and has not.
+    /// Makes syncs report success without making anything durable.
     pub lies: bool,
-    /// Full but for a driver's reserve: no room can be set aside, while names and small files are still written.
+    /// Makes the disk full except for the driver's reserve: allocations fail, but names and small
+    /// files can still be written.
     pub full: bool,
-    /// How many more operations that change the disk succeed before one fails, and how. A write that fails leaves any of its sectors.
+    /// The number of mutating operations that succeed before one fails, and the fault that it fails
+    /// with. A failed write leaves an arbitrary subset of its sectors.
     pub fails: Option<(u64, Fault)>,
-    /// The same, but only writes are counted and fail.
+    /// Like `fails`, but counts and fails only writes.
     pub write_fails: Option<(u64, Fault)>,
-    /// The same of syncs of files. One that fails may leave the cache as it is or as the media has it; later ones succeed.
+    /// Like `fails`, but for file syncs. A failed sync either keeps the page cache or reverts it to
+    /// the durable contents. Later syncs succeed.
     pub sync_fails: Option<(u64, Fault)>,
-    /// Whatever changes something below this path fails for good.
+    /// Every change below this path fails permanently.
     pub broken: Option<String>,
-    /// The name in its directory under which each file was opened last.
+    /// The name under which each file was last opened.
     pub opened: BTreeMap<File, String>,
-    /// Syncs performed.
+    /// The number of syncs performed.
     pub syncs: u64,
-    /// Writes performed to segments.
+    /// The number of writes performed.
     pub writes: u64,
-    /// Draws what faults leave.
+    /// Chooses what a fault leaves behind.
     rng: Rng,
 }
 
@@ -45,7 +48,7 @@ fn fault(error: MediaError) -> Fault {
     match error {
         MediaError::NotFound => Fault::Gone,
         MediaError::NoSpace => Fault::Full,
-        other => panic!("the machine asked for something impossible: {other:?}"),
+        other => panic!("the machine issued an invalid operation: {other:?}"),
     }
 }
 
@@ -58,7 +61,7 @@ fn join(dir: &str, name: &Name) -> String {
 }
 
 impl Disk {
-    /// A process that knows nothing yet, over a disk.
+    /// Creates a process with no open files on this disk.
     pub fn over(media: Media) -> Disk {
         Disk {
             media,
@@ -78,30 +81,33 @@ impl Disk {
         }
     }
 
-    /// Calls a directory at the top so, as a driver does with each log directory; makes it when it is not there.
+    /// Binds `dir` to a top-level directory, as a driver does for each log directory. Creates the
+    /// directory if it is missing.
     pub fn mount(&mut self, dir: Dir, path: &str) {
         if self.media.status(path).is_err() {
-            self.media.make_dir(path).expect("a directory is made");
-            self.media.sync_dir("").expect("the root");
+            self.media
+                .make_dir(path)
+                .expect("the directory can be created");
+            self.media.sync_dir("").expect("the root directory exists");
         }
         self.dirs.insert(dir, path.to_owned());
     }
 
-    /// The process is gone; the kernel is not.
+    /// Kills the process. The page cache survives.
     pub fn killed(self) -> Disk {
         let mut media = self.media;
         media.kill();
         Disk::over(media)
     }
 
-    /// The power is gone: of everything not synced any subset is there.
+    /// Cuts the power. An arbitrary subset of the unsynced changes survives.
     pub fn cut(self, rng: &mut Rng) -> Disk {
         let mut media = self.media;
         media.power_cut(fates(rng.below(6), rng));
         Disk::over(media)
     }
 
-    /// How many files are open.
+    /// The number of open files.
     pub fn open_files(&self) -> usize {
         self.files.len()
     }
@@ -123,13 +129,16 @@ impl Disk {
             .unwrap_or_else(|| panic!("{file:?} is not open"))
     }
 
-    /// A sync begins; everything performed before is covered.
+    /// Starts a sync, which covers every operation performed so far.
     pub fn sync_begins(&mut self, file: File) -> (Node, Covered) {
         let node = self.node(file);
-        (node, self.media.sync_begins(node).expect("an open file"))
+        (
+            node,
+            self.media.sync_begins(node).expect("the file is open"),
+        )
     }
 
-    /// A sync ends: what it covered is durable, unless faults say otherwise.
+    /// Completes a sync. The data that it covers is durable unless a fault is injected.
     pub fn sync_ends(&mut self, node: Node, covered: Covered) -> Result<DiskOutput, Fault> {
         self.syncs += 1;
         if let Some(fault) = due(&mut self.fails).or_else(|| due(&mut self.sync_fails)) {
@@ -143,7 +152,7 @@ impl Disk {
         Ok(DiskOutput::Done)
     }
 
-    /// Performs anything but a sync.
+    /// Performs any operation except a sync.
     pub fn perform(&mut self, op: DiskOp) -> Result<DiskOutput, Fault> {
         if changes(&op) && self.is_broken(&op) {
             return Err(Fault::Broken);
@@ -165,7 +174,7 @@ impl Disk {
                 let bytes = bytes.concat();
                 let result = self.media.write(self.node(file), at, &bytes);
                 if result == Err(MediaError::NoSpace) {
-                    // As a kernel does: some of it may have fitted.
+                    // A kernel may write part of the data before it runs out of space.
                     self.tear(file, at, &bytes[..bytes.len() / 2]);
                 }
                 done(result)
@@ -181,7 +190,9 @@ impl Disk {
                 self.media.close(node);
                 Ok(DiskOutput::Done)
             }
-            DiskOp::Sync(_) | DiskOp::SyncAside(_) => unreachable!("a sync begins and ends"),
+            DiskOp::Sync(_) | DiskOp::SyncAside(_) => {
+                unreachable!("syncs go through sync_begins and sync_ends")
+            }
             names => self.perform_names(names),
         }
     }
@@ -201,7 +212,7 @@ impl Disk {
         place.is_some_and(|path| path.starts_with(broken))
     }
 
-    /// Performs what concerns names.
+    /// Performs an operation on a directory or a name.
     fn perform_names(&mut self, op: DiskOp) -> Result<DiskOutput, Fault> {
         match op {
             DiskOp::Open {
@@ -223,7 +234,7 @@ impl Disk {
                 let status = self.media.open(&path, how).map_err(fault)?;
                 assert!(
                     self.files.insert(file, status.node).is_none(),
-                    "I1: {file:?}"
+                    "{file:?} is already open"
                 );
                 Ok(DiskOutput::Opened { len: status.len })
             }
@@ -239,7 +250,10 @@ impl Disk {
             DiskOp::MakeDir { dir, name, made } => {
                 let path = self.path(dir, &name);
                 self.media.make_dir(&path).map_err(fault)?;
-                assert!(self.dirs.insert(made, path).is_none(), "I1: {made:?}");
+                assert!(
+                    self.dirs.insert(made, path).is_none(),
+                    "{made:?} is already in use"
+                );
                 Ok(DiskOutput::Done)
             }
             DiskOp::SyncDir(dir) => {
@@ -260,11 +274,11 @@ impl Disk {
                 let free = if self.full { 0 } else { free };
                 Ok(DiskOutput::Space { free, total })
             }
-            of_a_file => unreachable!("{of_a_file:?} concerns a file"),
+            of_a_file => unreachable!("{of_a_file:?} is a file operation"),
         }
     }
 
-    /// A write that failed leaves any of its sectors, old, new, or torn.
+    /// Leaves each sector of a failed write old, new or torn.
     fn tear(&mut self, file: File, at: u64, bytes: &[u8]) {
         let node = self.node(file);
         let rng = &mut self.rng;
@@ -284,18 +298,21 @@ impl Disk {
         }
     }
 
-    /// At most `most` entries of a directory.
+    /// Lists at most `most` entries of a directory.
     pub fn list(&self, path: &str, after: Option<&str>, most: usize) -> Vec<DirEntry> {
-        let listed = self.media.list(path, after, most).expect("a directory");
+        let listed = self
+            .media
+            .list(path, after, most)
+            .expect("the directory exists");
         let entry = |(name, status): (String, ottla_media::Status)| DirEntry {
-            name: Name::new(&name).expect("a name"),
+            name: Name::new(&name).expect("the name is valid"),
             kind: if status.is_dir { Kind::Dir } else { Kind::File },
             len: status.len,
         };
         listed.into_iter().map(entry).collect()
     }
 
-    /// The names in a directory; none when it is not there.
+    /// The names in a directory, or none if it does not exist.
     pub fn names(&self, path: &str) -> Vec<String> {
         if self.media.status(path).is_err() {
             return Vec::new();
@@ -307,17 +324,17 @@ impl Disk {
             .collect()
     }
 
-    /// A file's bytes.
+    /// The contents of a file.
     pub fn bytes(&self, path: &str) -> Option<Bytes> {
         let status = self.media.status(path).ok()?;
         self.media.read(status.node, 0, status.len as usize).ok()
     }
 
-    /// Puts a file in place, durably.
+    /// Creates or replaces a file, durably.
     pub fn put(&mut self, dir: &str, name: &str, bytes: &[u8]) {
         if !dir.is_empty() {
             let _ = self.media.make_dir(dir);
-            self.media.sync_dir("").expect("the root");
+            self.media.sync_dir("").expect("the root directory exists");
         }
         let path = if dir.is_empty() {
             name.to_owned()
@@ -328,32 +345,42 @@ impl Disk {
             create: true,
             truncate: true,
         };
-        let node = self.media.open(&path, how).expect("room").node;
-        self.media.write(node, 0, bytes).expect("room");
-        self.media.sync(node).expect("room");
+        let node = self
+            .media
+            .open(&path, how)
+            .expect("the disk has space")
+            .node;
+        self.media
+            .write(node, 0, bytes)
+            .expect("the disk has space");
+        self.media.sync(node).expect("the disk has space");
         self.media.close(node);
-        self.media.sync_dir(dir).expect("a directory");
+        self.media.sync_dir(dir).expect("the directory exists");
     }
 
-    /// Removes what is in a directory, and perhaps the directory itself, durably.
+    /// Durably removes the files in a directory and, if `whole` is set, the directory itself.
     pub fn empty(&mut self, dir: &str, whole: bool) {
         for name in self.names(dir) {
-            self.media.unlink(&format!("{dir}/{name}")).expect("a file");
+            self.media
+                .unlink(&format!("{dir}/{name}"))
+                .expect("the entry is a file");
         }
-        self.media.sync_dir(dir).expect("a directory");
+        self.media.sync_dir(dir).expect("the directory exists");
         if whole {
-            self.media.remove_dir(dir).expect("it is empty");
-            self.media.sync_dir("").expect("the root");
+            self.media.remove_dir(dir).expect("the directory is empty");
+            self.media.sync_dir("").expect("the root directory exists");
         }
     }
 
-    /// A range of an open file, as an answer sends it.
+    /// Reads a range of an open file, as a zero-copy response does.
     pub fn range(&self, file: File, at: u64, len: usize) -> Bytes {
-        self.media.read(self.node(file), at, len).expect("a range")
+        self.media
+            .read(self.node(file), at, len)
+            .expect("the range is readable")
     }
 }
 
-/// The fault whose turn it is.
+/// Counts one operation, and returns the fault if this operation should fail.
 fn due(fails: &mut Option<(u64, Fault)>) -> Option<Fault> {
     let (more, fault) = fails.as_mut()?;
     if *more > 0 {
@@ -377,7 +404,7 @@ fn changes(op: &DiskOp) -> bool {
     }
 }
 
-/// The file that an operation is ordered by.
+/// The file whose operation order applies to `op`, if any.
 pub fn file_of(op: &DiskOp) -> Option<File> {
     match op {
         DiskOp::Allocate { file, .. }

@@ -1,10 +1,11 @@
-//! What becomes, in a power cut, of what no sync covered.
+//! Chooses what happens to unsynced changes in a power loss.
 
 use ottla_machine::Rng;
 use ottla_media::{Fate, SECTOR, Unsynced};
 
-/// Fates for `Media::power_cut`. Subset 0: nothing survives; 1: everything; above: as many of 6 survive whole, and of the rest each is
-/// lost, or torn, or whatever else is possible.
+/// Returns fates for `Media::power_cut`. With `subset` 0 nothing survives, and with 1 everything
+/// does. Otherwise each change survives intact with probability `subset` / 6, and the rest are
+/// lost, torn or corrupted.
 pub fn fates(subset: u64, rng: &mut Rng) -> impl FnMut(Unsynced) -> Fate {
     move |what| match subset {
         0 => Fate::Old,
@@ -15,7 +16,7 @@ pub fn fates(subset: u64, rng: &mut Rng) -> impl FnMut(Unsynced) -> Fate {
     }
 }
 
-/// What a write that fails leaves of a sector.
+/// Chooses what a failed write leaves of one sector.
 pub(crate) fn torn(rng: &mut Rng) -> Fate {
     match rng.below(6) {
         0 | 1 => Fate::Old,

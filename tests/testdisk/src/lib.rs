@@ -1,8 +1,13 @@
-//! For tests of machines and their parts: [`Disk`] performs operations on `ottla-media`, [`Underway`] draws the order in which they are
-//! performed and end, within what the contract allows, [`fates`] draws what a power cut
-//! leaves, [`recorded`] unpacks the directories that Apache Kafka left, and [`sample`] says how many of many cases a run tries.
+//! An in-memory disk for tests of machines and their parts.
 //!
-//! A test owns the disk and what is under way; it issues what its machine emits and hands back what ends. Nothing here judges.
+//! - [`Disk`] performs disk operations on `ottla-media`.
+//! - [`Underway`] executes and completes them in any order that the driver contract allows.
+//! - [`fates`] chooses what survives a power loss.
+//! - [`recorded`] unpacks the data directories that Apache Kafka wrote.
+//! - [`sample`] chooses which of many cases a test runs.
+//!
+//! The test owns the disk and the operations in flight. It issues the machine's operations and
+//! passes their results back. This crate checks nothing itself.
 #![forbid(unsafe_code)]
 
 mod disk;

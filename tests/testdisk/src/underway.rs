@@ -1,6 +1,9 @@
-//! Operations under way: issued, performed, ended. With randomness in any order that the contract allows: operations of one file are
-//! performed and end in the order issued, a sync ends any time after it began, everything else is free. Syncs of one file are told in
-//! the order in which they ended: after one that failed, those that had overlapped it say nothing true.
+//! Disk operations in flight. Each one is issued, performed and then reported.
+//!
+//! With a random number generator, they proceed in any order that the driver contract allows.
+//! Operations on one file are performed and reported in the order issued, a sync completes at any
+//! time after it started, and everything else is unordered. Syncs of one file are reported in
+//! completion order, because a failed sync invalidates the results of those that overlapped it.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,73 +12,74 @@ use ottla_media::{Covered, Node};
 
 use crate::disk::{Disk, file_of};
 
-enum Stage {
+enum OpStage {
     Issued(DiskOp),
     Syncing(Node, Covered),
-    Ended(Line, Result<DiskOutput, Fault>),
+    Ended(Queue, Result<DiskOutput, Fault>),
 }
 
-/// Who is told after whom.
+/// The queue that orders an operation's result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Line {
-    Of(File),
+enum Queue {
+    File(File),
     Syncs(Node),
-    Free,
+    Unordered,
 }
 
-/// What was issued and has not been told as ended.
+/// The operations that were issued and whose results have not been returned yet.
 #[derive(Default)]
 pub struct Underway {
-    pending: VecDeque<(Op, Stage)>,
+    pending: VecDeque<(Op, OpStage)>,
 }
 
 impl Underway {
-    /// A machine has issued this.
+    /// Adds an operation that the machine issued.
     pub fn issue(&mut self, op: Op, what: DiskOp) {
-        self.pending.push_back((op, Stage::Issued(what)));
+        self.pending.push_back((op, OpStage::Issued(what)));
     }
 
-    /// Whether nothing is under way.
+    /// Whether no operation is in flight.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// One thing happens: the oldest possible, or any possible when there is randomness. What has ended is to be told.
+    /// Advances one operation by one stage: the oldest that can proceed, or a random one if `rng`
+    /// is given. Returns the result once the operation is ready to be reported.
     pub fn happen(
         &mut self,
         disk: &mut Disk,
         rng: Option<&mut Rng>,
     ) -> Option<(Op, Result<DiskOutput, Fault>)> {
         let possible = self.possible();
-        let drawn = rng.map_or(0, |rng| rng.below(possible.len().max(1) as u64));
-        let (op, stage) = self.pending.remove(*possible.get(drawn as usize)?)?;
+        let chosen = rng.map_or(0, |rng| rng.below(possible.len().max(1) as u64));
+        let (op, stage) = self.pending.remove(*possible.get(chosen as usize)?)?;
         let next = match stage {
-            Stage::Issued(DiskOp::Sync(file) | DiskOp::SyncAside(file)) => {
+            OpStage::Issued(DiskOp::Sync(file) | DiskOp::SyncAside(file)) => {
                 let (node, covered) = disk.sync_begins(file);
-                Stage::Syncing(node, covered)
+                OpStage::Syncing(node, covered)
             }
-            Stage::Issued(what) => {
-                let line = file_of(&what).map_or(Line::Free, Line::Of);
-                Stage::Ended(line, disk.perform(what))
+            OpStage::Issued(what) => {
+                let queue = file_of(&what).map_or(Queue::Unordered, Queue::File);
+                OpStage::Ended(queue, disk.perform(what))
             }
-            Stage::Syncing(node, covered) => {
-                Stage::Ended(Line::Syncs(node), disk.sync_ends(node, covered))
+            OpStage::Syncing(node, covered) => {
+                OpStage::Ended(Queue::Syncs(node), disk.sync_ends(node, covered))
             }
-            Stage::Ended(_, result) => return Some((op, result)),
+            OpStage::Ended(_, result) => return Some((op, result)),
         };
         self.pending.push_back((op, next));
         None
     }
 
-    /// What may happen next, by its place.
+    /// The indexes of the operations that can proceed.
     fn possible(&self) -> Vec<usize> {
         let (mut issued, mut ended) = (BTreeSet::new(), BTreeSet::new());
         let mut possible = Vec::new();
         for (at, (_, stage)) in self.pending.iter().enumerate() {
             let may = match stage {
-                Stage::Issued(what) => file_of(what).is_none_or(|file| issued.insert(file)),
-                Stage::Ended(line, _) => *line == Line::Free || ended.insert(*line),
-                Stage::Syncing(..) => true,
+                OpStage::Issued(what) => file_of(what).is_none_or(|file| issued.insert(file)),
+                OpStage::Ended(queue, _) => *queue == Queue::Unordered || ended.insert(*queue),
+                OpStage::Syncing(..) => true,
             };
             if may {
                 possible.push(at);

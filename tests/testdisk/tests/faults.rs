@@ -1,4 +1,4 @@
-//! What faults leave, is everything that may be left.
+//! Checks that injected faults produce every outcome that a real disk can.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use ottla_testdisk::{Disk, ROOT, fates};
 
 const FILE: File = File(7);
 
-/// A disk with one durable file of two old sectors, open.
+/// A disk with one open, durable file of two sectors.
 fn disk() -> Disk {
     let mut disk = Disk::over(Media::new(1 << 20));
     disk.put("", "f", &[1; 1024]);
     let open = DiskOp::Open {
         dir: ROOT,
-        name: Name::new("f").expect("a name"),
+        name: Name::new("f").expect("the name is valid"),
         file: FILE,
         mode: Mode::Write,
     };
@@ -43,7 +43,7 @@ fn kinds(bytes: &[u8]) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_write_that_fails_leaves_any_subset_and_only_once() {
+fn failed_write_leaves_any_subset_of_sectors_and_the_next_succeeds() {
     for fault in [Fault::Broken, Fault::Full] {
         let mut disk = disk();
         let mut left = BTreeSet::new();
@@ -51,9 +51,9 @@ fn a_write_that_fails_leaves_any_subset_and_only_once() {
             disk.put("", "f", &[1; 1024]);
             disk.write_fails = Some((0, fault));
             let size = DiskOp::Space(ROOT);
-            assert!(disk.perform(size).is_ok(), "it is no write");
+            assert!(disk.perform(size).is_ok(), "only writes fail");
             assert_eq!(write(&mut disk), Err(fault));
-            left.insert(kinds(&disk.bytes("f").expect("there")));
+            left.insert(kinds(&disk.bytes("f").expect("the file exists")));
             assert_eq!(write(&mut disk), Ok(DiskOutput::Done));
         }
         assert_eq!(left.len(), 9, "{left:?}");
@@ -61,7 +61,7 @@ fn a_write_that_fails_leaves_any_subset_and_only_once() {
 }
 
 #[test]
-fn a_sync_that_fails_leaves_the_cache_one_way_or_the_other_and_the_media_old() {
+fn failed_sync_keeps_or_reverts_the_cache_and_makes_nothing_durable() {
     let mut shown = BTreeSet::new();
     for syncs in 0..20 {
         let mut disk = disk();
@@ -70,19 +70,22 @@ fn a_sync_that_fails_leaves_the_cache_one_way_or_the_other_and_the_media_old() {
             let (node, covered) = disk.sync_begins(FILE);
             assert_eq!(disk.sync_ends(node, covered), Ok(DiskOutput::Done));
         }
-        // What a failed sync leaves is drawn after what the failed writes before it left.
+        // The failed writes advance the generator, so that each round's sync fails differently.
         for _ in 0..syncs {
             disk.write_fails = Some((0, Fault::Broken));
             assert_eq!(write(&mut disk), Err(Fault::Broken));
         }
-        write(&mut disk).expect("room");
+        write(&mut disk).expect("the disk has space");
         let (node, covered) = disk.sync_begins(FILE);
         assert_eq!(disk.sync_ends(node, covered), Err(Fault::Broken));
-        shown.insert(kinds(&disk.bytes("f").expect("there")));
+        shown.insert(kinds(&disk.bytes("f").expect("the file exists")));
         let (node, covered) = disk.sync_begins(FILE);
         assert_eq!(disk.sync_ends(node, covered), Ok(DiskOutput::Done));
         let left = Disk::over(disk.media.durable_image());
-        assert_eq!(kinds(&left.bytes("f").expect("there")), ["old", "old"]);
+        assert_eq!(
+            kinds(&left.bytes("f").expect("the file exists")),
+            ["old", "old"]
+        );
     }
     assert_eq!(
         shown,
@@ -91,7 +94,7 @@ fn a_sync_that_fails_leaves_the_cache_one_way_or_the_other_and_the_media_old() {
 }
 
 #[test]
-fn every_fate_is_drawn() {
+fn every_fate_is_generated() {
     let mut rng = Rng::new([1; 32]);
     let node = disk().sync_begins(FILE).0;
     let length = Unsynced::Length {
@@ -112,7 +115,7 @@ fn every_fate_is_drawn() {
                 Fate::TornFrom(_) => 4,
                 Fate::Zero => 5,
                 Fate::Garbage(_) => 6,
-                Fate::Length(_) => panic!("a sector has none"),
+                Fate::Length(_) => panic!("a sector has no length"),
             });
             if let Fate::Length(len) = fate(length) {
                 lengths.insert(len);

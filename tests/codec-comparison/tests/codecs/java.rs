@@ -1,10 +1,9 @@
-//! Apache Kafka's own generated classes, of the jars that it is shipped in: requests, responses, headers, and what
-//! is stored.
+//! Compares with Apache Kafka's generated classes for requests, responses, headers and records.
 //!
-//! In: samples. Out to one JVM (`java/Codec.java`): each sample behind its length; back: what Kafka's class wrote.
+//! One JVM (`java/Codec.java`) receives every sample and returns what Kafka's class encoded.
 
-use crate::{Ledger, Other};
-use ottla_codec_comparison::{Place, Sample, samples, specs};
+use crate::{Comparison, RoundTrip};
+use ottla_codec_comparison::{MessageVersion, Sample, samples, specs};
 use ottla_generator::workspace;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::process::{ChildStdin, Command, Stdio};
@@ -17,35 +16,35 @@ fn block(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
     out.write_all(bytes)
 }
 
-/// Sends all samples: name, version and bytes of the plain one, then of the strange one.
-fn ask(samples: &[Sample], to: ChildStdin) -> io::Result<()> {
+/// Sends the name, version and bytes of each sample, without and then with unknown tags.
+fn send_samples(samples: &[Sample], to: ChildStdin) -> io::Result<()> {
     let mut to = BufWriter::new(to);
     for sample in samples {
-        for bytes in [&sample.plain, &sample.strange] {
-            block(&mut to, sample.place.name.as_bytes())?;
-            to.write_all(&sample.place.version.to_be_bytes())?;
+        for bytes in [&sample.plain, &sample.with_unknown_tags] {
+            block(&mut to, sample.message_version.name.as_bytes())?;
+            to.write_all(&sample.message_version.version.to_be_bytes())?;
             block(&mut to, bytes)?;
         }
     }
     to.flush()
 }
 
-/// One answer: a byte that says what came of it, and a block.
-fn answer(from: &mut impl Read) -> io::Result<Other> {
+/// Reads one result: a status byte and a length-prefixed block.
+fn read_result(from: &mut impl Read) -> io::Result<RoundTrip> {
     let (mut head, mut bytes) = ([0; 5], Vec::new());
     from.read_exact(&mut head)?;
     let [what, length @ ..] = head;
     let length = u64::from(u32::from_be_bytes(length));
     from.by_ref().take(length).read_to_end(&mut bytes)?;
     Ok(match what {
-        0 => Other::Again(bytes),
-        1 => Other::Unknown,
-        _ => Other::Failed(String::from_utf8_lossy(&bytes).into_owned()),
+        0 => RoundTrip::Encoded(bytes),
+        1 => RoundTrip::Unknown,
+        _ => RoundTrip::Failed(String::from_utf8_lossy(&bytes).into_owned()),
     })
 }
 
 #[test]
-fn kafkas_own_classes_write_the_same_bytes() {
+fn kafka_classes_write_the_same_bytes() {
     let jars = workspace().join(JARS);
     assert!(
         jars.is_dir(),
@@ -62,19 +61,27 @@ fn kafkas_own_classes_write_the_same_bytes() {
         .spawn()
         .expect("java is installed");
     let (to, from) = (child.stdin.take(), child.stdout.take());
-    let (to, mut from) = (to.expect("a pipe"), BufReader::new(from.expect("a pipe")));
-    let ledger = std::thread::scope(|scope| {
-        let asking = scope.spawn(|| ask(&samples, to));
-        let ledger = Ledger::all(&samples, |_, _| answer(&mut from).expect("an answer"));
-        asking.join().expect("a thread").expect("a JVM that reads");
-        ledger
+    let (to, mut from) = (
+        to.expect("the stream is piped"),
+        BufReader::new(from.expect("the stream is piped")),
+    );
+    let comparison = std::thread::scope(|scope| {
+        let sender = scope.spawn(|| send_samples(&samples, to));
+        let comparison = Comparison::all(&samples, |_, _| {
+            read_result(&mut from).expect("the JVM responds")
+        });
+        sender
+            .join()
+            .expect("the sender does not panic")
+            .expect("the JVM reads every sample");
+        comparison
     });
-    assert!(child.wait().expect("an end").success());
-    let unknown = ledger.settle("Apache Kafka 4.4.0", &specs);
-    let served = |place: &&Place| {
-        let spec = specs.iter().find(|spec| spec.name == place.name);
-        spec.is_some_and(|spec| spec.versions.contains(place.version))
+    assert!(child.wait().expect("the JVM exits").success());
+    let unknown = comparison.finish("Apache Kafka 4.4.0", &specs);
+    let served = |message_version: &&MessageVersion| {
+        let spec = specs.iter().find(|spec| spec.name == message_version.name);
+        spec.is_some_and(|spec| spec.versions.contains(message_version.version))
     };
-    let lacking: Vec<&Place> = unknown.iter().filter(served).collect();
+    let lacking: Vec<&MessageVersion> = unknown.iter().filter(served).collect();
     assert!(lacking.is_empty(), "Kafka must know {lacking:?}");
 }

@@ -1,24 +1,24 @@
-//! The crate `kafka-protocol`, which is generated from the schemas of Kafka 4.1.
+//! Compares with the `kafka-protocol` crate, which is generated from the schemas of Kafka 4.1.
 
-use crate::{Ledger, Other};
+use crate::{Comparison, RoundTrip};
 use ::kafka_protocol::protocol::{Decodable, Encodable, Message};
 use bytes::{Bytes, BytesMut};
-use ottla_codec_comparison::{Place, messages, samples, specs};
+use ottla_codec_comparison::{MessageVersion, messages, samples, specs};
 
-/// What the crate has or has not.
+/// Round-trips a message type, if the crate has it.
 trait Known {
-    fn again(version: i16, bytes: &[u8]) -> Other;
+    fn round_trip(version: i16, bytes: &[u8]) -> RoundTrip;
 }
 
-/// Of each message one that nobody knows: what the crate has comes before it.
+/// Defines a fallback for every message. The crate's own type takes precedence if it exists.
 macro_rules! unknown {
     (; $($message:ident)*) => {$(
-        #[allow(dead_code)] // where the crate has it
+        #[allow(dead_code)] // unused if the crate has the message
         struct $message;
 
         impl Known for $message {
-            fn again(_: i16, _: &[u8]) -> Other {
-                Other::Unknown
+            fn round_trip(_: i16, _: &[u8]) -> RoundTrip {
+                RoundTrip::Unknown
             }
         }
     )*};
@@ -27,36 +27,38 @@ macro_rules! unknown {
 messages!(unknown!());
 
 macro_rules! recode {
-    ($place:expr, $bytes:expr; $($message:ident)*) => {
-        match $place.name.as_str() {
-            $(stringify!($message) => <$message as Known>::again($place.version, $bytes),)*
-            name => panic!("no message is called {name}"),
+    ($message_version:expr, $bytes:expr; $($message:ident)*) => {
+        match $message_version.name.as_str() {
+            $(stringify!($message) => <$message as Known>::round_trip($message_version.version, $bytes),)*
+            name => panic!("unknown message {name}"),
         }
     };
 }
 
 impl<M: Message + Decodable + Encodable> Known for M {
-    fn again(version: i16, bytes: &[u8]) -> Other {
+    fn round_trip(version: i16, bytes: &[u8]) -> RoundTrip {
         if version < M::VERSIONS.min || version > M::VERSIONS.max {
-            return Other::Unknown;
+            return RoundTrip::Unknown;
         }
         let (mut from, mut to) = (Bytes::copy_from_slice(bytes), BytesMut::new());
         let read = M::decode(&mut from, version);
         match read.and_then(|value| value.encode(&mut to, version)) {
-            Err(error) => Other::Failed(format!("{error:#}")),
-            Ok(()) if !from.is_empty() => Other::Failed(format!("{} bytes left over", from.len())),
-            Ok(()) => Other::Again(to.to_vec()),
+            Err(error) => RoundTrip::Failed(format!("{error:#}")),
+            Ok(()) if !from.is_empty() => {
+                RoundTrip::Failed(format!("{} bytes left over", from.len()))
+            }
+            Ok(()) => RoundTrip::Encoded(to.to_vec()),
         }
     }
 }
 
-fn recode(place: &Place, bytes: &[u8]) -> Other {
+fn recode(message_version: &MessageVersion, bytes: &[u8]) -> RoundTrip {
     use ::kafka_protocol::messages::*;
-    messages!(recode!(place, bytes))
+    messages!(recode!(message_version, bytes))
 }
 
 #[test]
 fn kafka_protocol_writes_the_same_bytes() {
     let specs = specs();
-    Ledger::all(&samples(&specs), recode).settle("kafka-protocol 0.18", &specs);
+    Comparison::all(&samples(&specs), recode).finish("kafka-protocol 0.18", &specs);
 }

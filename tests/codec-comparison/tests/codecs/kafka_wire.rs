@@ -1,25 +1,25 @@
-//! The crate `kafka-wire`, which is generated from the schemas of Kafka 4.4.
+//! Compares with the `kafka-wire` crate, which is generated from the schemas of Kafka 4.4.
 
-use crate::{Ledger, Other};
+use crate::{Comparison, RoundTrip};
 use ::kafka_wire::KafkaMessage;
 use bytes::{Bytes, BytesMut};
 use kafka_wire_core::{ApiVersion, DecodeLimits};
-use ottla_codec_comparison::{Place, messages, samples, specs};
+use ottla_codec_comparison::{MessageVersion, messages, samples, specs};
 
-/// What the crate has or has not.
+/// Round-trips a message type, if the crate has it.
 trait Known {
-    fn again(version: i16, bytes: &[u8]) -> Other;
+    fn round_trip(version: i16, bytes: &[u8]) -> RoundTrip;
 }
 
-/// Of each message one that nobody knows: what the crate has comes before it.
+/// Defines a fallback for every message. The crate's own type takes precedence if it exists.
 macro_rules! unknown {
     (; $($message:ident)*) => {$(
-        #[allow(dead_code)] // where the crate has it
+        #[allow(dead_code)] // unused if the crate has the message
         struct $message;
 
         impl Known for $message {
-            fn again(_: i16, _: &[u8]) -> Other {
-                Other::Unknown
+            fn round_trip(_: i16, _: &[u8]) -> RoundTrip {
+                RoundTrip::Unknown
             }
         }
     )*};
@@ -28,40 +28,40 @@ macro_rules! unknown {
 messages!(unknown!());
 
 macro_rules! recode {
-    ($place:expr, $bytes:expr; $($message:ident)*) => {
-        match $place.name.as_str() {
-            $(stringify!($message) => <$message as Known>::again($place.version, $bytes),)*
-            name => panic!("no message is called {name}"),
+    ($message_version:expr, $bytes:expr; $($message:ident)*) => {
+        match $message_version.name.as_str() {
+            $(stringify!($message) => <$message as Known>::round_trip($message_version.version, $bytes),)*
+            name => panic!("unknown message {name}"),
         }
     };
 }
 
 impl<M: KafkaMessage> Known for M {
-    fn again(version: i16, bytes: &[u8]) -> Other {
+    fn round_trip(version: i16, bytes: &[u8]) -> RoundTrip {
         let version = ApiVersion::new(version);
         if !M::supports(version) {
-            return Other::Unknown;
+            return RoundTrip::Unknown;
         }
         let from = Bytes::copy_from_slice(bytes);
         let mut to = BytesMut::new();
         let value = match M::decode_from_bytes(from, version, DecodeLimits::default()) {
-            Err(error) => return Other::Failed(format!("not read: {error}")),
+            Err(error) => return RoundTrip::Failed(format!("cannot decode: {error}")),
             Ok(value) => value,
         };
         match value.encode_into(&mut to, version) {
-            Err(error) => Other::Failed(format!("not written: {error}")),
-            Ok(_) => Other::Again(to.to_vec()),
+            Err(error) => RoundTrip::Failed(format!("cannot encode: {error}")),
+            Ok(_) => RoundTrip::Encoded(to.to_vec()),
         }
     }
 }
 
-fn recode(place: &Place, bytes: &[u8]) -> Other {
+fn recode(message_version: &MessageVersion, bytes: &[u8]) -> RoundTrip {
     use ::kafka_wire::*;
-    messages!(recode!(place, bytes))
+    messages!(recode!(message_version, bytes))
 }
 
 #[test]
 fn kafka_wire_writes_the_same_bytes() {
     let specs = specs();
-    Ledger::all(&samples(&specs), recode).settle("kafka-wire 0.1", &specs);
+    Comparison::all(&samples(&specs), recode).finish("kafka-wire 0.1", &specs);
 }

@@ -1,77 +1,87 @@
-//! Byte equality with codecs that we did not write: what ours writes, each of the others reads and writes again
-//! to the same bytes, tagged fields that nobody knows included.
+//! Checks that third-party codecs decode Ottla's bytes and encode them again unchanged, including
+//! unknown tagged fields.
 //!
-//! Each test prints what it compared and what the other codec does not know.
+//! Each test prints what it compared, and which messages the other codec lacks.
 
 mod java;
 mod kafka_protocol;
 mod kafka_wire;
 
-use ottla_codec_comparison::{Place, Sample};
+use ottla_codec_comparison::{MessageVersion, Sample};
 use ottla_generator::{Message, workspace};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where another codec is known to be wrong: its name, message and version, and how we know, a line each.
+/// The known bugs of other codecs: one line each with the codec, message, version and evidence.
 const DIFFERENCES: &str = "tests/codec-comparison/differences.txt";
 
-/// What came of bytes in another codec.
+/// The result of a round trip through another codec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Other {
-    /// It does not know the message, or not this version.
+pub enum RoundTrip {
+    /// The codec lacks the message or the version.
     Unknown,
-    /// It read them, and wrote these.
-    Again(Vec<u8>),
-    /// It could not read or write.
+    /// The codec encoded these bytes.
+    Encoded(Vec<u8>),
+    /// The codec failed to decode or encode.
     Failed(String),
 }
 
-/// What was compared with one codec.
+/// The results for one codec.
 #[derive(Default)]
-pub struct Ledger {
-    compared: BTreeSet<Place>,
-    unknown: BTreeSet<Place>,
+pub struct Comparison {
+    compared: BTreeSet<MessageVersion>,
+    unknown: BTreeSet<MessageVersion>,
     values: usize,
-    wrong: BTreeMap<Place, String>,
+    wrong: BTreeMap<MessageVersion, String>,
 }
 
-impl Ledger {
-    /// Notes what another codec made of bytes of ours.
-    pub fn note(&mut self, place: &Place, bytes: &[u8], other: &Other) {
+impl Comparison {
+    /// Records the result for one sample.
+    pub fn note(&mut self, message_version: &MessageVersion, bytes: &[u8], other: &RoundTrip) {
         match other {
-            Other::Unknown => {
-                self.unknown.insert(place.clone());
+            RoundTrip::Unknown => {
+                self.unknown.insert(message_version.clone());
                 return;
             }
-            Other::Again(again) if again == bytes => {}
+            RoundTrip::Encoded(round_trip) if round_trip == bytes => {}
             wrong => {
                 let example = format!("{wrong:02x?} of {bytes:02x?}");
-                self.wrong.entry(place.clone()).or_insert(example);
+                self.wrong.entry(message_version.clone()).or_insert(example);
             }
         }
         self.values += 1;
-        self.compared.insert(place.clone());
+        self.compared.insert(message_version.clone());
     }
 
-    /// Goes through all samples.
-    pub fn all(samples: &[Sample], mut other: impl FnMut(&Place, &[u8]) -> Other) -> Ledger {
-        let mut ledger = Ledger::default();
+    /// Round-trips all samples through a codec.
+    pub fn all(
+        samples: &[Sample],
+        mut other: impl FnMut(&MessageVersion, &[u8]) -> RoundTrip,
+    ) -> Comparison {
+        let mut comparison = Comparison::default();
         for Sample {
-            place,
+            message_version,
             plain,
-            strange,
+            with_unknown_tags,
         } in samples
         {
-            ledger.note(place, plain, &other(place, plain));
-            ledger.note(place, strange, &other(place, strange));
+            comparison.note(message_version, plain, &other(message_version, plain));
+            comparison.note(
+                message_version,
+                with_unknown_tags,
+                &other(message_version, with_unknown_tags),
+            );
         }
-        ledger
+        comparison
     }
 
-    /// Prints what was compared, and fails if anything differed where it is not known to. What the other codec does
-    /// not know is given back.
-    pub fn settle(self, codec: &str, specs: &[Message]) -> BTreeSet<Place> {
-        let names = |places: &BTreeSet<Place>| {
-            let names: BTreeSet<&str> = places.iter().map(|place| place.name.as_str()).collect();
+    /// Prints a summary, and panics on any difference that is not listed. Returns the messages that
+    /// the codec lacks.
+    pub fn finish(self, codec: &str, specs: &[Message]) -> BTreeSet<MessageVersion> {
+        let names = |places: &BTreeSet<MessageVersion>| {
+            let names: BTreeSet<&str> = places
+                .iter()
+                .map(|message_version| message_version.name.as_str())
+                .collect();
             names.len()
         };
         println!(
@@ -83,9 +93,11 @@ impl Ledger {
             self.values,
             self.wrong.len()
         );
-        let words = |places: &mut dyn Iterator<Item = &Place>| -> String {
+        let words = |places: &mut dyn Iterator<Item = &MessageVersion>| -> String {
             let words: Vec<String> = places
-                .map(|place| format!("{} {}", place.name, place.version))
+                .map(|message_version| {
+                    format!("{} {}", message_version.name, message_version.version)
+                })
                 .collect();
             words.join(", ")
         };
@@ -95,30 +107,34 @@ impl Ledger {
         }
         assert!(self.values > 0, "{codec}: nothing was compared");
         let known = known_differences(codec);
-        let news = self.wrong.iter().find(|(place, _)| !known.contains(place));
-        assert_eq!(news, None, "{codec}");
-        let gone: Vec<&Place> = known
+        let news = self
+            .wrong
             .iter()
-            .filter(|place| !self.wrong.contains_key(place))
+            .find(|(message_version, _)| !known.contains(message_version));
+        assert_eq!(news, None, "{codec}");
+        let gone: Vec<&MessageVersion> = known
+            .iter()
+            .filter(|message_version| !self.wrong.contains_key(message_version))
             .collect();
-        assert!(gone.is_empty(), "{codec} differs no more in {gone:?}");
+        assert!(gone.is_empty(), "{codec} no longer differs in {gone:?}");
         self.unknown
     }
 }
 
-/// Where that codec is known to be wrong.
-fn known_differences(codec: &str) -> BTreeSet<Place> {
-    let text = std::fs::read_to_string(workspace().join(DIFFERENCES)).expect("the differences");
+/// The listed differences of a codec.
+fn known_differences(codec: &str) -> BTreeSet<MessageVersion> {
+    let text = std::fs::read_to_string(workspace().join(DIFFERENCES))
+        .expect("differences.txt is readable");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines
         .filter_map(|line| line.strip_prefix(codec)?.strip_prefix(": "))
         .map(|line| {
             let mut words = line.split([' ', ',']);
-            let name = words.next().expect("a message").to_owned();
+            let name = words.next().expect("the line names a message").to_owned();
             let version = words.next().and_then(|word| word.parse().ok());
-            Place {
+            MessageVersion {
                 name,
-                version: version.expect("a version"),
+                version: version.expect("the line has a version"),
             }
         })
         .collect()

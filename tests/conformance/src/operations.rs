@@ -1,30 +1,30 @@
-//! Disk operations in few words.
+//! Short constructors for disk operations and their results.
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, File, Mode, Name};
 
-use crate::Answer;
+use crate::DiskResult;
 
-/// It is done.
-pub const DONE: Answer = Ok(DiskOutput::Done);
+/// The result of a successful operation without output.
+pub const DONE: DiskResult = Ok(DiskOutput::Done);
 
-/// A file of this length was opened.
-pub fn opened(len: u64) -> Answer {
+/// The result of opening a file of this length.
+pub fn opened(len: u64) -> DiskResult {
     Ok(DiskOutput::Opened { len })
 }
 
-/// What was read.
+/// The bytes that a read returned. Panics on any other result.
 #[track_caller]
-pub fn bytes(answer: &Answer) -> &[u8] {
-    match answer {
+pub fn bytes(result: &DiskResult) -> &[u8] {
+    match result {
         Ok(DiskOutput::Read(bytes)) => bytes,
-        other => panic!("{other:?} is no bytes"),
+        other => panic!("expected the result of a read, got {other:?}"),
     }
 }
 
-/// A name.
+/// A file name. Panics if it is invalid.
 pub fn name(text: &str) -> Name {
-    Name::new(text).expect("a name")
+    Name::new(text).expect("the name is valid")
 }
 
 /// `DiskOp::Open`.
