@@ -23,6 +23,7 @@ class Crate(NamedTuple):
     # Crates of ours that go into it, and those that only its tests need.
     uses: frozenset[str]
     tests_use: frozenset[str]
+    integration_tests: tuple[str, ...] = ()
 
 
 def crates() -> dict[str, Crate]:
@@ -34,7 +35,8 @@ def crates() -> dict[str, Crate]:
             ours = {kind: frozenset(d["name"] for d in package["dependencies"] if d.get("path") and (d["kind"] == "dev") == (kind == "dev"))
                     for kind in ("dev", "normal")}
             folder = Path(package["manifest_path"]).parent.relative_to(ROOT).as_posix()
-            found[package["name"]] = Crate(folder, ours["normal"], ours["dev"])
+            tests = tuple(target["name"] for target in package["targets"] if target["kind"] == ["test"])
+            found[package["name"]] = Crate(folder, ours["normal"], ours["dev"], tests)
     return found
 
 
