@@ -1,13 +1,14 @@
 //! Authorized operations. Without an authorizer everything is allowed, so responses list all
 //! operations.
 
-/// Authorized operations that nobody asked for.
+/// The value of authorized operations that the client did not request.
 pub(crate) const NOT_ASKED: i32 = i32::MIN;
 
 /// On a topic: read, write, create, delete, alter, describe, describe and alter its configuration (bits 3 to 8, 10, 11).
 pub(crate) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 
-/// On the cluster: create, alter, describe, act as a node, describe and alter its configuration, write idempotently (bits 5, 7 to 12).
+/// On the cluster: create, alter, describe, cluster action, describe and alter its configuration,
+/// idempotent write (bits 5, 7 to 12).
 pub(crate) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 
 #[cfg(test)]

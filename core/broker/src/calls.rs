@@ -16,7 +16,7 @@ use crate::connection::Reply;
 use crate::peers::transactions::TransactionRequest;
 use crate::pending_request::{self, Home, RequestId};
 
-/// What a request in flight was sent for.
+/// The purpose of an in-flight request.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// AddPartitionsToTxn, for this call of the shard.

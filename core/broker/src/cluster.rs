@@ -11,17 +11,17 @@ use crate::config::BrokerConfig;
 use crate::fetch_session::TopicKey;
 use crate::request_context::RequestContext;
 
-/// Topics that only the cluster itself writes.
+/// The topics that clients may not write to.
 const INTERNAL: [&str; 3] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
 ];
 
-/// The longest name of a topic: its directory's name must have room for the partition.
+/// The maximum length of a topic name. Its directory name must also fit the partition index.
 const LONGEST_NAME: usize = 249;
 
-/// A broker as clients are told of it.
+/// A broker as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub id: i32,
@@ -31,25 +31,25 @@ pub(crate) struct Node {
     pub fenced: bool,
 }
 
-/// Whether only the cluster itself may write to it.
+/// Whether a topic is internal.
 pub(crate) fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// The same of a topic's id.
+/// Whether the topic with this id is internal.
 pub(crate) fn is_internal_id(image: &Image, id: Uuid) -> bool {
     image
         .topic(id)
         .is_some_and(|topic| is_internal(&topic.name))
 }
 
-/// Whether a topic may be called so.
+/// Whether a string is a valid topic name.
 pub(crate) fn is_topic_name(name: &str) -> bool {
     let known = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'.' | b'_' | b'-');
     !matches!(name, "" | "." | "..") && name.len() <= LONGEST_NAME && name.bytes().all(known)
 }
 
-/// A topic by its id, or by its name when it has none.
+/// Finds a topic by id, or by name if the id is zero.
 pub(crate) fn topic<'a>(image: &'a Image, name: &str, id: Uuid) -> Option<&'a Topic> {
     let found = if id.is_zero() {
         image.topic_named(name)
@@ -59,7 +59,7 @@ pub(crate) fn topic<'a>(image: &'a Image, name: &str, id: Uuid) -> Option<&'a To
     found.map(|topic| &**topic)
 }
 
-/// A topic as a fetch names it.
+/// Finds the topic of a fetch.
 pub(crate) fn topic_of<'a>(image: &'a Image, key: &TopicKey) -> Option<&'a Topic> {
     match key {
         TopicKey::Name(name) => topic(image, name, Uuid::ZERO),
@@ -67,7 +67,7 @@ pub(crate) fn topic_of<'a>(image: &'a Image, key: &TopicKey) -> Option<&'a Topic
     }
 }
 
-/// A partition as a fetch names it.
+/// Finds the partition of a fetch.
 pub(crate) fn find(
     image: &Image,
     key: &TopicKey,
@@ -121,8 +121,8 @@ pub(crate) fn has_followers(topic: &Topic, index: i32) -> bool {
     partition.is_some_and(|partition| partition.isr.len() > 1)
 }
 
-/// Who leads a partition, in which epoch. That broker's address, at the listener a request came in by, goes to the others unless
-/// it is there already.
+/// A partition's leader id and leader epoch. Also adds the leader's address on `listener` to
+/// `addresses`, unless it is there already.
 pub(crate) fn leader(
     context: &RequestContext,
     listener: u16,
@@ -171,7 +171,7 @@ fn lacks_listener(context: &RequestContext, listener: u16, broker: &Broker) -> b
     own.is_some_and(|own| broker.endpoints.iter().all(|it| it.name != own.name))
 }
 
-/// The brokers that have the listener a request came in by, with their addresses there.
+/// The brokers that have `listener`, with their addresses on it.
 pub(crate) fn nodes(context: &RequestContext, listener: u16, fenced: bool) -> Vec<Node> {
     let brokers = context
         .image
@@ -182,8 +182,8 @@ pub(crate) fn nodes(context: &RequestContext, listener: u16, fenced: bool) -> Ve
         .collect()
 }
 
-/// Whom clients take for the controller. Any of these brokers passes on what is for it; this one is there, as whoever hears of it knows, while another may be
-/// about to be missed.
+/// The controller id for clients. Any broker forwards admin requests, so this prefers the local
+/// one: the client has just reached it, while another may be about to be fenced.
 pub(crate) fn passes_on(context: &RequestContext, nodes: &[Node]) -> i32 {
     let own = context.config.node_id;
     let rank = |node: &&Node| {
@@ -195,7 +195,7 @@ pub(crate) fn passes_on(context: &RequestContext, nodes: &[Node]) -> i32 {
     live.min_by_key(rank).map_or(-1, |node| node.id)
 }
 
-/// One broker's address at the listener a request came in by.
+/// A broker with its address on `listener`.
 pub(crate) fn node(context: &RequestContext, listener: u16, id: i32) -> Option<Node> {
     let name = &context.config.listeners.get(usize::from(listener))?.name;
     let broker = context.image.broker(NodeId(id))?;
@@ -212,7 +212,8 @@ pub(crate) fn node(context: &RequestContext, listener: u16, id: i32) -> Option<N
     })
 }
 
-/// Where brokers reach one another (`inter.broker.listener.name`; the first listener, if nobody says so: this node's, or, where it has none, theirs).
+/// A broker's address on `inter.broker.listener.name`. The default is this node's first listener
+/// or, if it has none, that broker's first.
 pub(crate) fn between_brokers(
     config: &BrokerConfig,
     image: &Image,
@@ -243,7 +244,7 @@ pub(crate) fn features(context: &RequestContext) -> Vec<(String, i16)> {
         .collect()
 }
 
-/// The settings that hold for a topic, or for this broker.
+/// The config layers of a topic, or of this broker.
 pub(crate) fn layers<'a>(context: &'a RequestContext, topic: Option<&str>) -> Layers<'a> {
     context
         .image

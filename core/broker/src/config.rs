@@ -7,7 +7,7 @@ use ottla_metadata::config::StaticConfig;
 
 use crate::limits;
 
-/// One listener for clients. Its place in the list is the number that `Peer::listener` bears.
+/// A client listener. Its index in the list is the value of `Peer::listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerAddress {
     /// Its name, as in the broker's registration.
@@ -38,22 +38,22 @@ pub struct BrokerConfig {
     /// `None` leaves the choice to the controller.
     pub default_replication_factor: Option<i16>,
     pub delete_topic_enable: bool,
-    /// Everything, as DescribeConfigs shows it.
+    /// All static settings, for DescribeConfigs.
     pub statics: Arc<StaticConfig>,
 }
 
 impl BrokerConfig {
-    /// How many connections may be open.
+    /// The value of `max.connections`.
     pub fn max_connections(statics: &StaticConfig) -> usize {
         usize::try_from(statics.integer("max.connections")).unwrap_or(usize::MAX)
     }
 
-    /// Whether a listener is the controller's: it stands behind those for clients.
+    /// Whether a listener is the controller's, which is numbered after the client listeners.
     pub fn is_controllers(&self, listener: u16) -> bool {
         usize::from(listener) >= self.listeners.len()
     }
 
-    /// Types the settings. `node.id` must be set.
+    /// Builds the typed configuration. `node.id` must be set.
     pub fn new(statics: Arc<StaticConfig>, listeners: Vec<ListenerAddress>) -> BrokerConfig {
         let size = |name: &str| usize::try_from(statics.integer(name)).ok();
         let int = |name: &str| i32::try_from(statics.integer(name)).unwrap_or(i32::MAX);

@@ -26,25 +26,25 @@ use crate::counters::Client;
 use crate::limits;
 use crate::waiter::Waiter;
 
-/// What lies at the front of the input.
+/// The result of taking the next frame from the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// Nothing to start now: no whole frame, or the frame has to wait for earlier ones.
+    /// No request can start: the frame is incomplete, or must wait for earlier requests.
     Nothing,
-    /// The prefix announces nothing, less than nothing, or more than is allowed.
+    /// The length prefix is zero, negative or above the limit.
     BadLength(i32),
-    /// A frame without its prefix, and the response slot it has got.
+    /// The assigned response slot, and the frame without its length prefix.
     Frame(u64, Bytes),
 }
 
-/// What a request is answered with.
+/// The outcome of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
     /// These bytes, length prefix included.
     Parts(Parts),
-    /// Nothing, and nothing is wrong (acks=0).
+    /// No response, as for acks=0.
     Silent,
-    /// The connection ends here; earlier answers still leave.
+    /// The connection closes after the earlier responses are sent.
     Close,
 }
 
@@ -54,48 +54,51 @@ enum ResponseSlot {
     Answered(Reply),
 }
 
-/// What is left to do for a connection's output.
+/// The state of a connection's output after completed responses were moved to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Left {
     /// Nothing was ready.
     Nothing,
-    /// Bytes wait in `output`.
+    /// Bytes are waiting in `output`.
     Output,
-    /// The connection ends behind what waits in `output`.
+    /// The connection closes after `output` is sent.
     Ended,
 }
 
 /// One accepted connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// Which listener it came in by.
+    /// The listener that accepted it.
     pub listener: u16,
-    /// It is another node's, to the controller: served before clients are, and until the node has left.
+    /// Whether it is another node's connection to the controller listener. Those are served before
+    /// clients, and until this node has left the cluster.
     pub of_node: bool,
-    /// The other broker whose heartbeats or fetches come by it.
+    /// The broker whose heartbeats or fetches arrive on it.
     pub broker: Option<NodeId>,
-    /// Who is at the other end, for people.
+    /// The peer's address, for log messages.
     pub peer: Box<str>,
-    /// What the client calls itself, once it has said so: the name under which its answers are counted.
+    /// The name under which its responses are counted, once the client has identified itself.
     pub client: Option<Client>,
     /// The client id of its first request.
     pub client_id: Box<str>,
-    /// When something was last received, answered, or taken by the kernel.
+    /// When data was last received, queued for sending or sent.
     pub active: Time,
-    /// Since when the outstanding `Receive` waits.
+    /// When the outstanding `Receive` was issued.
     pub asked_at: Time,
     /// Nothing more is read, started or sent.
     pub ended: bool,
-    /// It waits in the queue of those that may have a request to start.
+    /// Whether it is in the queue of connections that may have a request to start.
     pub runnable: bool,
-    /// It waits in the queue of those with something to send.
+    /// Whether it is in the queue of connections with output to send.
     pub dirty: bool,
-    /// It stands in the queues of those that are to be read when there is room: in the middle of a frame, and between two.
+    /// Whether it is in each of the two queues that wait for buffer space: within a frame, and
+    /// between frames.
     pub hungry: [bool; 2],
     /// The size of the buffer that the input is part of.
     pub buffer: usize,
     input: Bytes,
-    /// The last frame was large, and so may be the next: its prefix is read alone, so that the rest comes to where it stays.
+    /// Whether the last frame was large. The next prefix is then read alone, so that another large
+    /// frame needs no copy.
     large: bool,
     asked: Option<usize>,
     /// Whether to keep reading although a complete frame waits.
@@ -107,7 +110,7 @@ pub(crate) struct Connection {
     slots: VecDeque<ResponseSlot>,
     first: u64,
     working: usize,
-    /// The kind of those in work, if it overlaps.
+    /// The API key of the requests in progress, if they may run concurrently.
     overlapping: Option<i16>,
     output: Parts,
     queued: u64,
@@ -150,7 +153,7 @@ impl Connection {
         }
     }
 
-    /// What to ask for next and how many bytes to charge for it, if anything is to be asked for. Frames have at most `most` bytes.
+    /// The next read, if any, and the bytes to charge for it. Frames have at most `most` bytes.
     pub fn want(&self, most: i32) -> Option<(Want, usize)> {
         if self.ended || self.asked.is_some() {
             return None;
@@ -173,7 +176,8 @@ impl Connection {
             least,
             most: least.max(ahead),
         };
-        // A quiet connection holds nothing; one in the middle of a frame holds the frame.
+        // An idle connection is charged nothing, and one with a partial frame is charged the whole
+        // frame.
         Some((want, if least > 4 { least } else { 0 }))
     }
 
@@ -184,7 +188,7 @@ impl Connection {
         self.watches_close = self.input.get(4..).is_some_and(is_unsafe_late);
     }
 
-    /// The `Receive` was issued.
+    /// Records that a `Receive` was issued.
     pub fn asked(&mut self, charge: usize, now: Time) {
         assert!(self.asked.is_none(), "C3: one Receive at a time");
         self.asked = Some(charge);
@@ -198,7 +202,8 @@ impl Connection {
         self.asked.unwrap_or(0)
     }
 
-    /// Takes what was received. Answers the change of the bytes charged: (released, newly held).
+    /// Handles received bytes. Returns the charged bytes that are released and those that are newly
+    /// held.
     pub fn on_received(&mut self, bytes: Bytes, now: Time) -> (usize, usize) {
         let released = self.asked.take().unwrap_or(0);
         self.active = now;
@@ -212,13 +217,13 @@ impl Connection {
         (released, self.pinned)
     }
 
-    /// Whether so much waits to be sent that no request is started.
+    /// Whether too much output is unsent to start another request.
     pub fn is_full(&self) -> bool {
         self.queued - self.sent > limits::UNSENT.of(self.switch) as u64
     }
 
-    /// Judges what lies at the front of the input, and gives the next request a response slot when it may start.
-    /// `overlaps` tells from a frame of which kind it is, if it may run beside others of that.
+    /// Takes the next request and assigns it a response slot, if it may start. `overlaps` returns
+    /// the API key of a frame that may run concurrently with others of that key.
     pub fn take(&mut self, most: i32, overlaps: impl Fn(&[u8]) -> Option<i16>) -> Taken {
         if self.ended || self.is_full() {
             return Taken::Nothing;
@@ -257,7 +262,7 @@ impl Connection {
         let slot = self.first + self.slots.len() as u64;
         self.slots.push_back(ResponseSlot::Working(None));
         self.working += 1;
-        // The buffer is held until the last request that begins in it is answered.
+        // The buffer is charged until the last request that starts in it completes.
         let next = self.announced();
         let last = next.is_none_or(|length| 4 + i64::from(length) > self.input.len() as i64);
         if last && self.pinned > 0 {
@@ -267,7 +272,7 @@ impl Connection {
         slot
     }
 
-    /// What is charged for input without a whole frame: it is given back when more is asked for, which charges anew.
+    /// The charge for input without a complete frame. The next `Receive` replaces it with its own.
     pub fn unframed(&self) -> usize {
         self.pinned
     }
@@ -278,14 +283,14 @@ impl Connection {
             .map(|prefix| i32::from_be_bytes(*prefix))
     }
 
-    /// The request of this response slot waits as this, or elsewhere.
+    /// Records what the request in this slot waits for. `None` means that it is parked elsewhere.
     pub fn waits(&mut self, slot: u64, waiter: Option<Waiter>) {
         if let Some(ResponseSlot::Working(waiting)) = self.slot(slot) {
             *waiting = waiter;
         }
     }
 
-    /// The request of this response slot is answered.
+    /// Completes the request in this slot.
     pub fn answer(&mut self, slot: u64, reply: Reply) {
         plant!(self.switch, "responses-out-of-order" => let slot = if self.ended { slot } else { self.first });
         let Some(place) = self.slot(slot) else { return };
@@ -302,7 +307,8 @@ impl Connection {
         self.slots.get_mut(usize::try_from(index).ok()?)
     }
 
-    /// Moves every answer whose turn it is to the output. Also answers how many charged bytes are free now.
+    /// Moves the completed responses at the front of the queue to the output. Also returns the
+    /// charged bytes that this frees.
     pub fn leave(&mut self) -> (Left, usize) {
         let (mut left, mut free) = (Left::Nothing, 0);
         if self.ended {
@@ -336,7 +342,7 @@ impl Connection {
         (left, free)
     }
 
-    /// What is to be sent now.
+    /// Takes the output to send.
     pub fn output(&mut self) -> Option<Parts> {
         if self.output.0.is_empty() {
             return None;
@@ -344,7 +350,7 @@ impl Connection {
         Some(std::mem::take(&mut self.output))
     }
 
-    /// The kernel has taken so many bytes in all. Answers how many are new.
+    /// Records that the kernel has accepted `to` bytes in total, and returns how many are new.
     pub fn on_sent(&mut self, to: u64, now: Time) -> u64 {
         assert!(
             self.sent <= to && to <= self.queued,
@@ -356,12 +362,12 @@ impl Connection {
         new
     }
 
-    /// Whether a request is in work: such a connection is not idle.
+    /// Whether a request is in progress, so that the connection is not idle.
     pub fn is_busy(&self) -> bool {
         self.working > 0
     }
 
-    /// Whether it waits for an answer that is more than what a fetch finds.
+    /// Whether a request other than a fetch is in progress.
     pub fn is_owed(&self) -> bool {
         self.slots.iter().any(|slot| match slot {
             ResponseSlot::Working(Some(waiting)) => !waiting.is_fetch(),
@@ -370,13 +376,13 @@ impl Connection {
         })
     }
 
-    /// Everything that is charged to it.
+    /// The total bytes charged to the connection.
     pub fn charged(&self) -> usize {
         let requests: usize = self.charges.iter().map(|(_, bytes)| *bytes).sum();
         self.asked.unwrap_or(0) + self.pinned + requests
     }
 
-    /// C1, C2, C5.
+    /// Panics if an invariant is violated.
     pub fn check(&self) {
         let working = |slot: &&ResponseSlot| matches!(slot, ResponseSlot::Working(_));
         assert_eq!(
@@ -390,7 +396,7 @@ impl Connection {
         assert!(self.sent <= self.queued, "C5");
     }
 
-    /// Everything that is charged to it, and the pending requests that wait for it, when it is no more.
+    /// Ends the connection. Returns its charged bytes and its waiting requests.
     pub fn on_closed(&mut self) -> (usize, Vec<Waiter>) {
         self.ended = true;
         let charged = self.charged();

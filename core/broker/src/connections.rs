@@ -26,21 +26,21 @@ use crate::limits;
 use crate::repeated_notes::RepeatedNotes;
 use crate::waiter::Waiter;
 
-/// The connections and what they share.
+/// The accepted connections and their shared budget.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
     all: BTreeMap<Conn, Connection>,
-    /// How many listeners are for clients; the one behind them is the controller's.
+    /// The number of client listeners. The controller listener is numbered after them.
     clients: usize,
     idle: Timers<Conn>,
     runnable: VecDeque<Conn>,
     dirty: VecDeque<Conn>,
-    /// Who waits for room: in the middle of a frame, and between two.
+    /// The connections that wait for buffer space: within a frame, and between frames.
     hungry: [VecDeque<Conn>; 2],
     exceeding: Option<Conn>,
-    /// The node stops.
+    /// Whether the node is shutting down.
     stopping: bool,
-    /// Who is owed an answer, once it stops.
+    /// The connections whose responses the shutdown waits for.
     owed: BTreeSet<Conn>,
     stall_check: Option<Time>,
     held: usize,
@@ -56,7 +56,7 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// None yet.
+    /// Creates an empty set.
     pub fn new(config: &BrokerConfig, switch: Switch) -> Connections {
         Connections {
             all: BTreeMap::new(),
@@ -85,12 +85,12 @@ impl Connections {
         }
     }
 
-    /// So many may be open from now on; those that are stay.
+    /// Sets the connection limit. Open connections are not closed.
     pub fn allow(&mut self, most: usize) {
         self.most = most;
     }
 
-    /// The connection, unless it is gone.
+    /// The connection, if it is still open.
     pub fn get(&self, conn: Conn) -> Option<&Connection> {
         self.all.get(&conn)
     }
@@ -100,21 +100,21 @@ impl Connections {
         self.all.values().filter(|connection| !connection.ended)
     }
 
-    /// The client says what it calls itself.
+    /// Sets the name under which the connection's responses are counted.
     pub fn name(&mut self, conn: Conn, client: Client) {
         if let Some(connection) = self.all.get_mut(&conn) {
             connection.client = Some(client);
         }
     }
 
-    /// A request of the connection bears this client id.
+    /// Records the connection's client id.
     pub fn identify(&mut self, conn: Conn, client_id: &str) {
         if let Some(connection) = self.all.get_mut(&conn) {
             connection.client_id = client_id.into();
         }
     }
 
-    /// Ends the connections of a client at once.
+    /// Closes all connections with this client id immediately.
     pub fn disconnect(&mut self, client_id: &str, fx: &mut Effects<Broker>) {
         let of_client = |connection: &&mut Connection| *connection.client_id == *client_id;
         let all = self.all.iter_mut();
@@ -124,7 +124,7 @@ impl Connections {
         }
     }
 
-    /// A connection was accepted.
+    /// Handles an accepted connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let of_node = usize::from(peer.listener) >= self.clients;
         if self.stopping && !of_node {
@@ -150,7 +150,7 @@ impl Connections {
         self.all.insert(conn, connection);
     }
 
-    /// Input has come.
+    /// Handles received bytes.
     pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes) {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
@@ -161,7 +161,7 @@ impl Connections {
         self.run(conn);
     }
 
-    /// Output was taken by the kernel.
+    /// Handles bytes that the kernel has accepted.
     pub fn on_sent(&mut self, now: Now, conn: Conn, to: u64) {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
@@ -173,7 +173,7 @@ impl Connections {
         }
     }
 
-    /// The connection is no more. Answers the pending requests that waited for it.
+    /// Handles a closed connection, and returns its waiting requests.
     pub fn on_closed(&mut self, conn: Conn) -> Vec<Waiter> {
         let Some(mut connection) = self.all.remove(&conn) else {
             return Vec::new();
@@ -207,7 +207,7 @@ impl Connections {
         Some(conn)
     }
 
-    /// It has had its share for now but may have more to start.
+    /// Requeues a connection that has used up its share of this step.
     pub fn run_later(&mut self, conn: Conn) {
         self.run(conn);
     }
@@ -228,14 +228,14 @@ impl Connections {
         }
     }
 
-    /// The request of this response slot waits as this, or elsewhere.
+    /// See [`Connection::set_waiter`].
     pub fn waits(&mut self, conn: Conn, slot: u64, waiter: Option<Waiter>) {
         if let Some(connection) = self.all.get_mut(&conn) {
             connection.waits(slot, waiter);
         }
     }
 
-    /// A request is answered. The answer leaves when its turn has come and the turn ends.
+    /// Completes a request. Its response is sent at the end of the turn, after the earlier ones.
     pub fn answer(&mut self, conn: Conn, slot: u64, reply: Reply) {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
@@ -253,7 +253,7 @@ impl Connections {
         self.run(conn);
     }
 
-    /// The peer broke the protocol: the connection ends behind its earlier answers, and the operator reads why.
+    /// Logs a protocol violation, and closes the connection after its earlier responses.
     pub fn malformed(
         &mut self,
         conn: Conn,
@@ -274,7 +274,7 @@ impl Connections {
         }
     }
 
-    /// The connection ends behind the answers that it has been given.
+    /// Closes the connection after its completed responses.
     pub fn end(&mut self, conn: Conn) {
         self.owed.remove(&conn);
         if let Some(connection) = self.all.get_mut(&conn)
@@ -288,7 +288,7 @@ impl Connections {
         }
     }
 
-    /// Asks for input of every connection.
+    /// Requests input on every connection.
     pub fn read_all(&mut self, now: Now, fx: &mut Effects<Broker>) {
         let all: Vec<Conn> = self.all.keys().copied().collect();
         for conn in all {
@@ -296,7 +296,7 @@ impl Connections {
         }
     }
 
-    /// Asks for more input of this connection, if it wants any and there is room.
+    /// Requests more input if the connection needs it and the budget allows it.
     pub fn read(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
         if self.stopping {
             return;
@@ -331,7 +331,7 @@ impl Connections {
         fx.receive(conn, want);
     }
 
-    /// Ends the turn: sends what has left, reads who may be read again, closes who was silent.
+    /// Ends the turn: sends output, resumes reading, and closes idle or stalled connections.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
         while let Some(conn) = self.dirty.pop_front() {
             let Some(connection) = self.all.get_mut(&conn) else {
@@ -353,7 +353,7 @@ impl Connections {
         self.close_stalled(now, fx);
     }
 
-    /// Reads who waits for room, in the order in which they came to wait.
+    /// Resumes the connections that wait for buffer space, in arrival order.
     fn read_hungry(&mut self, place: usize, now: Now, fx: &mut Effects<Broker>) {
         for _ in 0..self.hungry[place].len() {
             let Some(conn) = self.hungry[place].pop_front() else {
@@ -389,7 +389,7 @@ impl Connections {
         }
     }
 
-    /// Closes who has announced a large frame and does not deliver it while others wait for the room it holds.
+    /// Closes a connection that does not complete its frame while others wait for its buffer space.
     fn close_stalled(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if self.stall_check.is_none_or(|at| at > now.mono) {
             return;
@@ -431,7 +431,7 @@ impl Connections {
             .min()
     }
 
-    /// N1: what is held is what the connections hold.
+    /// Panics unless the held bytes equal the sum of the connections' charges.
     pub fn check(&self) {
         let mut charged = 0;
         for connection in self.all.values() {
@@ -441,7 +441,7 @@ impl Connections {
         assert_eq!(self.held, charged, "N1");
     }
 
-    /// Shows what is counted.
+    /// Reports metrics.
     pub fn inspect(&self, out: &mut dyn Inspect) {
         out.gauge("ottla_connections", &[], self.all.len() as i64);
         out.counter("ottla_connections_accepted_total", &[], self.accepted);
@@ -450,7 +450,8 @@ impl Connections {
         out.counter("ottla_bytes_out_total", &[], self.bytes_out);
     }
 
-    /// The node stops (N3). Who only waits for a fetch is owed nothing: another node will find the same.
+    /// Starts the shutdown. It does not wait for fetches, because another broker can serve the same
+    /// data.
     pub fn stop(&mut self) {
         self.stopping = true;
         let owed = |(conn, connection): (&Conn, &Connection)| {
@@ -465,37 +466,37 @@ impl Connections {
         }
     }
 
-    /// Nobody is waited for any longer.
+    /// Closes the connections that the shutdown still waits for.
     pub fn give_up(&mut self) {
         for conn in std::mem::take(&mut self.owed) {
             self.end(conn);
         }
     }
 
-    /// Whether other brokers ask the controller of this node.
+    /// Whether other brokers are connected to this node's controller.
     pub fn has_brokers(&self) -> bool {
         let mut nodes = self.all.values().filter(|it| it.of_node);
         nodes.any(|it| it.broker.is_some())
     }
 
-    /// Whether somebody is owed an answer, once the node stops.
+    /// Whether the shutdown still waits for responses.
     pub fn owe(&self) -> bool {
         !self.owed.is_empty()
     }
 
-    /// Whether no client is there any more.
+    /// Whether all client connections are closed.
     pub fn is_empty(&self) -> bool {
         self.all.values().all(|connection| connection.of_node)
     }
 
-    /// Another broker's heartbeats or fetches come by this connection.
+    /// Records that this connection carries a broker's heartbeats or fetches.
     pub fn belongs_to(&mut self, conn: Conn, node: NodeId) {
         if let Some(connection) = self.all.get_mut(&conn) {
             connection.broker = Some(node);
         }
     }
 
-    /// Asks for the input of those that the other nodes have to the controller.
+    /// Requests input on the connections of the controller listener.
     pub fn read_nodes(&mut self, now: Now, fx: &mut Effects<Broker>) {
         let nodes = self.all.iter().filter(|(_, it)| it.of_node);
         let nodes: Vec<Conn> = nodes.map(|(conn, _)| *conn).collect();

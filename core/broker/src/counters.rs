@@ -23,10 +23,10 @@ struct OfApi {
     durations: Durations,
 }
 
-/// Upper bounds of what requests take, in milliseconds; what takes longer is in one more bucket.
+/// The upper bounds of the request duration buckets, in milliseconds. A last bucket is unbounded.
 const BOUNDS_MS: [u64; 11] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000];
 
-/// How long requests took, from the step that read them to the one that made their answer.
+/// Request durations, from the step that read a request to the one that encoded its response.
 #[derive(Clone, Copy, Debug, Default)]
 struct Durations {
     buckets: [u64; BOUNDS_MS.len() + 1],
@@ -53,7 +53,7 @@ impl Durations {
     }
 }
 
-/// A name under which answers are counted; `None` for those who came when there was no room for one more.
+/// The index of a client name in the metrics, or `None` if the name did not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Client(Option<u8>);
 
@@ -66,7 +66,7 @@ pub(crate) struct Counters {
     named: Vec<Box<str>>,
     answers: BTreeMap<(Client, ApiKey, i16), u64>,
     erring: Option<ApiKey>,
-    /// When this step began.
+    /// The start of the current step.
     pub now: Time,
     /// Bytes of batches accepted.
     pub produced_bytes: u64,
@@ -100,12 +100,12 @@ impl Counters {
         }
     }
 
-    /// A request could not be read.
+    /// Counts a malformed request.
     pub fn malformed(&mut self, key: ApiKey) {
         self.apis.entry(key).or_default().malformed += 1;
     }
 
-    /// An answer bears this code, at the top or for one of its items.
+    /// Counts an error code in a response or in one of its entries.
     pub fn error(&mut self, key: ApiKey, code: ErrorCode) {
         if !code.is_none() {
             self.apis.entry(key).or_default().errors += 1;
@@ -113,7 +113,7 @@ impl Counters {
         }
     }
 
-    /// Under what to count the answers of a client of this name.
+    /// Registers a client name, under which responses are counted.
     pub fn client(&mut self, name: &str) -> Client {
         let known = self.named.iter().position(|it| **it == *name);
         let room = self.named.len() < limits::CLIENTS && name.len() <= limits::CLIENT_NAME_BYTES;
@@ -124,7 +124,8 @@ impl Counters {
         Client(at.and_then(|at| u8::try_from(at).ok()))
     }
 
-    /// An answer is about to be encoded. Every one is timed; only one without an error is counted by client (K1).
+    /// Counts a response that is about to be encoded. Every response is timed, but only successful
+    /// ones are counted by client.
     pub fn answered(&mut self, client: Option<Client>, call: &Call) {
         let Call {
             key,
@@ -140,7 +141,7 @@ impl Counters {
         }
     }
 
-    /// Shows them.
+    /// Reports metrics.
     pub fn inspect(&self, out: &mut dyn Inspect) {
         for (key, of) in &self.apis {
             let labels = [("api", key.name())];

@@ -7,25 +7,26 @@ use ottla_machine::Ticket;
 
 use crate::limits;
 
-/// The topics that were asked of the controller and not answered yet.
+/// The topics whose creation the controller has not confirmed yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Creating {
     batches: BTreeMap<i32, Batch>,
     number: i32,
 }
 
-/// What one request to the controller is about.
+/// The topics of one controller request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
     names: BTreeSet<String>,
-    /// Who has asked first, for the operator.
+    /// The client that requested them first, for log messages.
     pub client: String,
-    /// Who waits for it.
+    /// The Metadata requests that wait for the result.
     pub waiting: Vec<Ticket>,
 }
 
 impl Creating {
-    /// Begins a batch with those names that are not under way, as many as may be. Answers its number and them.
+    /// Starts a batch with the names that are not being created yet, up to the limit. Returns its
+    /// number and those names.
     pub fn begin(
         &mut self,
         names: impl Iterator<Item = String>,
@@ -53,7 +54,7 @@ impl Creating {
         found.map(|(number, _)| *number)
     }
 
-    /// The batches that some of these names are in, if one more may wait for each.
+    /// The batches that contain any of these names and accept another waiter.
     pub fn batches_of(&self, names: &[String]) -> BTreeSet<i32> {
         let batches = names.iter().filter_map(|name| self.of(name));
         let has_room = |number: &i32| {
@@ -63,7 +64,7 @@ impl Creating {
         batches.filter(has_room).collect()
     }
 
-    /// This ticket waits for a batch.
+    /// Adds a waiter to a batch.
     pub fn wait(&mut self, number: i32, ticket: Ticket) {
         let batch = self.batches.get_mut(&number);
         batch
@@ -72,7 +73,7 @@ impl Creating {
             .push(ticket);
     }
 
-    /// The answer to this batch has come, or never will.
+    /// Removes a batch that has completed or timed out.
     pub fn done(&mut self, number: i32) -> Batch {
         self.batches.remove(&number).unwrap_or_default()
     }

@@ -17,20 +17,20 @@ use ottla_metadata::Image;
 use crate::limits;
 use crate::pending_request::Call;
 
-/// Who has gone, and who waits for others to lead.
+/// Recently failed brokers, and the requests that wait for their successors.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Departures {
-    /// Brokers whose connections have ended, and until when other leaders are waited for.
+    /// Brokers whose connections have closed, with the deadline for electing other leaders.
     missed: BTreeMap<NodeId, Time>,
-    /// Fenced brokers that are still named, until then.
+    /// Fenced brokers that stay in the broker list until this time.
     named: BTreeMap<NodeId, Time>,
     waiting: Vec<Call>,
-    /// When those ask again.
+    /// When the waiting requests are retried.
     again_at: Option<Time>,
 }
 
 impl Departures {
-    /// This node has fetched from a leader, or could not.
+    /// Records whether a fetch from a leader succeeded.
     pub fn on_fetched(&mut self, now: Time, leader: NodeId, answered: bool) {
         if !answered {
             self.miss(now, leader);
@@ -39,13 +39,13 @@ impl Departures {
         }
     }
 
-    /// A connection to or from this broker has ended.
+    /// Records that a connection to or from this broker has closed.
     pub fn miss(&mut self, now: Time, broker: NodeId) {
         let until = now.after_ms(limits::ELECTION_MS);
         self.missed.entry(broker).or_insert(until);
     }
 
-    /// The metadata change. Whoever is fenced then leads nothing any more.
+    /// Handles a new image, in which a fenced broker no longer leads any partition.
     pub fn on_image(&mut self, now: Time, before: &Image, image: &Image) {
         let serves = |image: &Image, id| image.broker(id).is_some_and(|it| !it.fenced);
         let until = now.after_ms(limits::NAMED_MS);
@@ -60,29 +60,29 @@ impl Departures {
         }
     }
 
-    /// Until when it is worth waiting for another leader than this one.
+    /// The deadline for electing a successor, if this leader appears to have failed.
     pub fn until(&self, now: Time, leader: NodeId) -> Option<Time> {
         let until = self.missed.get(&leader).copied();
         until.filter(|until| *until > now)
     }
 
-    /// Whether anybody is missed whose place another may take.
+    /// Whether any broker appears to have failed and may soon be replaced.
     pub fn misses(&self, now: Time) -> bool {
         self.missed.values().any(|until| *until > now)
     }
 
-    /// Whether a fenced broker is still named.
+    /// Whether a fenced broker is still in the broker list.
     pub fn names(&self, now: Time, node: i32) -> bool {
         self.named.get(&NodeId(node)).is_some_and(|it| *it > now)
     }
 
-    /// A question waits, until then at most.
+    /// Holds a request, at most until `until`.
     pub fn wait(&mut self, call: Call, until: Time) {
         self.waiting.push(call);
         self.again_at = Some(self.again_at.map_or(until, |at| at.min(until)));
     }
 
-    /// The questions that are to be asked again now.
+    /// Takes the requests that are due to be retried.
     pub fn due(&mut self, now: Time, fx: &mut impl Emit) -> Vec<Call> {
         if self.again_at.is_none_or(|at| at > now) {
             return Vec::new();
@@ -92,12 +92,12 @@ impl Departures {
         std::mem::take(&mut self.waiting)
     }
 
-    /// When there are some.
+    /// When the waiting requests are due.
     pub fn deadline(&self) -> Option<Time> {
         self.again_at
     }
 
-    /// Nobody is waited for any more.
+    /// Stops waiting for elections.
     pub fn give_up(&mut self) {
         self.missed.clear();
         self.ask_again();

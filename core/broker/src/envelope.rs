@@ -7,10 +7,10 @@ use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Frame, Reader, ResponseHead
 use crate::forwarding;
 use crate::pending_request::Call;
 
-/// Bytes of a frame's length.
+/// The size of a frame's length prefix.
 const LENGTH: usize = 4;
 
-/// An answer, put into an envelope that bears this number.
+/// Wraps a response in an envelope with this correlation id.
 pub(crate) fn seal(call: &Call, correlation_id: i32, answer: &[u8]) -> Result<Frame, EncodeError> {
     let inside = &answer[LENGTH..];
     let mut reader = Reader::new(inside);

@@ -1,20 +1,20 @@
 //! Recognizes other protocols sent to a listener by mistake, from the four bytes that would be a
 //! Kafka frame's length.
 
-/// What a client speaks instead of Kafka's protocol.
+/// A protocol that a client uses instead of Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Foreign {
     Http,
     Tls,
 }
 
-/// How requests of HTTP begin; the last is version 2.
+/// The first bytes of HTTP requests. The last entry is HTTP/2.
 const METHODS: [&[u8; 4]; 9] = [
     b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"CONN", b"PATC", b"PRI ",
 ];
 
 impl Foreign {
-    /// What begins with these bytes, if it is known.
+    /// Recognizes a protocol by its first bytes.
     pub fn of(first: [u8; 4]) -> Option<Foreign> {
         match first {
             // A handshake record of SSL 3.0 to TLS 1.3.
@@ -24,7 +24,7 @@ impl Foreign {
         }
     }
 
-    /// Its name.
+    /// The protocol's name.
     pub fn name(self) -> &'static str {
         match self {
             Foreign::Http => "HTTP",
@@ -32,7 +32,7 @@ impl Foreign {
         }
     }
 
-    /// What is wrong and what to do.
+    /// The problem and its remedy, for the log.
     pub fn why(self) -> &'static str {
         match self {
             Foreign::Http => {

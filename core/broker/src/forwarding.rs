@@ -50,27 +50,28 @@ pub(crate) struct Rejected {
     pub refusal: ApiError,
 }
 
-/// The requests.
+/// The requests that wait to be forwarded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forwarding {
     ready: VecDeque<Call>,
-    /// Not before these times; the earliest first.
+    /// Requests in their retry backoff, the earliest first.
     later: VecDeque<(Time, Call)>,
 }
 
 impl Forwarding {
-    /// One more.
+    /// Queues a request.
     pub fn add(&mut self, call: Call) {
         self.ready.push_back(call);
     }
 
-    /// The next that goes to the controller now.
+    /// Takes the next request that is due.
     pub fn next(&mut self, now: Now) -> Option<Call> {
         let due = self.later.pop_front_if(|(at, _)| *at <= now.mono);
         due.map(|(_, call)| call).or_else(|| self.ready.pop_front())
     }
 
-    /// Nobody has served it: it goes again, if its client still waits for it. Else it comes back.
+    /// Schedules a retry of a request that no controller served. Returns the request instead if it
+    /// has timed out.
     pub fn again(&mut self, now: Now, call: Call) -> Option<Call> {
         if call.since.after_ms(limits::FORWARDED_PATIENCE_MS) <= now.mono {
             return Some(call);
@@ -80,16 +81,16 @@ impl Forwarding {
         None
     }
 
-    /// When the next one goes again.
+    /// When the next retry is due.
     pub fn deadline(&self) -> Option<Time> {
         self.later.front().map(|(at, _)| *at)
     }
 }
 
-/// Whether an answer says that it comes from no controller.
+/// Whether a response reports that its sender is not the controller.
 pub(crate) fn is_of_another(call: &Call, body: &[u8]) -> bool {
     let r = &mut Reader::new(body);
-    // The quorum has its own word for it.
+    // The quorum's APIs use another error code.
     let none = match call.key {
         ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => {
             ErrorCode::NotLeaderOrFollower
@@ -97,7 +98,7 @@ pub(crate) fn is_of_another(call: &Call, body: &[u8]) -> bool {
         _ => ErrorCode::NotController,
     };
     let none = none.code();
-    // Some of a request may have been refused for what it is.
+    // Some entries may have failed validation with other errors.
     macro_rules! any {
         ($response:ident, $each:ident) => {{
             let read = $response::decode(r, call.version);
@@ -114,7 +115,7 @@ pub(crate) fn is_of_another(call: &Call, body: &[u8]) -> bool {
         ApiKey::DeleteTopics => any!(DeleteTopicsResponse, responses),
         ApiKey::AlterConfigs => any!(AlterConfigsResponse, responses),
         ApiKey::CreatePartitions => any!(CreatePartitionsResponse, results),
-        // The first version says it of each partition alone.
+        // Version 0 has only per-partition errors.
         ApiKey::ElectLeaders if call.version == 0 => {
             ElectLeadersResponse::decode(r, 0).is_ok_and(|it| {
                 let mut topics = it.replica_election_results.iter();

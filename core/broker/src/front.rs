@@ -33,23 +33,24 @@ use crate::request_context::{Answer, RequestContext};
 use crate::request_faults::{Fate, RequestFault, RequestFaults};
 use crate::waiter::Waiter;
 
-/// What the clients meet.
+/// The client-facing side of the broker.
 #[derive(Clone)]
 pub(crate) struct Front {
     /// The state available to the APIs.
     pub context: RequestContext,
-    /// Whether requests are taken: only between the end of the boot and the stop.
+    /// Whether client requests are served: from the end of startup until shutdown.
     serving: bool,
-    /// Whether other nodes' requests to the controller are taken: from the end of the boot until the node has left, where there are other nodes.
+    /// Whether the controller listener is served: in a multi-node cluster, from the end of the boot
+    /// until the node has left.
     serves_nodes: bool,
-    /// There once somebody has wanted one.
+    /// The injected faults. Allocated on first use.
     faults: Option<Box<RequestFaults>>,
-    /// What a step or a settle may do, and what is left of it in this one.
+    /// The work budget of a step or settle, and what remains of it.
     share: Share,
     left: Share,
 }
 
-/// A share of work.
+/// A work budget.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     requests: usize,
@@ -59,7 +60,7 @@ struct Share {
 }
 
 impl Front {
-    /// A front that takes no requests yet.
+    /// Creates a front that serves no requests yet.
     pub fn new(
         config: Arc<BrokerConfig>,
         cluster_id: Arc<str>,
@@ -104,19 +105,19 @@ impl Front {
         self.context.connections.stop();
     }
 
-    /// Some requests are to fail.
+    /// Injects a request fault.
     pub fn fail(&mut self, fault: RequestFault) {
         self.faults.get_or_insert_default().add(fault);
     }
 
-    /// No request is to fail any more.
+    /// Removes all injected faults.
     pub fn heal(&mut self) {
         if let Some(faults) = &mut self.faults {
             faults.heal();
         }
     }
 
-    /// Ends the connections of a client.
+    /// Closes the connections with this client id.
     pub fn disconnect(&mut self, client_id: &str, fx: &mut Effects<Broker>) {
         self.context.connections.disconnect(client_id, fx);
     }
@@ -136,7 +137,7 @@ impl Front {
         self.context.connections.is_empty()
     }
 
-    /// A connection was accepted.
+    /// Handles an accepted connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let listener = peer.listener;
         self.context.connections.on_opened(now, conn, peer, fx);
@@ -146,12 +147,12 @@ impl Front {
         }
     }
 
-    /// Bytes have come.
+    /// Handles received bytes.
     pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes) {
         self.context.connections.on_received(now, conn, bytes);
     }
 
-    /// Bytes were taken by the kernel.
+    /// Handles bytes that the kernel has accepted.
     pub fn on_sent(&mut self, now: Now, conn: Conn, to: u64) {
         self.context.connections.on_sent(now, conn, to);
     }
@@ -255,7 +256,7 @@ impl Front {
 
     fn finish(&mut self, now: Now, pending: PendingRequest<Answer>) {
         if self.had_no_controller(&pending) {
-            // Whoever is the controller next is asked.
+            // Forward the request to the next controller.
             self.context.waits(pending.call.home, None);
             return self.on_forwarded(now, pending.call, None);
         }
@@ -264,7 +265,7 @@ impl Front {
         self.context.reply(home, reply);
     }
 
-    /// Whether a client's request found this node to be the controller no more.
+    /// Whether a client's request failed because this node is no longer the controller.
     fn had_no_controller(&self, pending: &PendingRequest<Answer>) -> bool {
         let call = &pending.call;
         let is_client = !self.context.config.is_controllers(call.listener);
@@ -302,7 +303,8 @@ impl Front {
         }
     }
 
-    /// Starts requests of one connection, then it is the others' turn.
+    /// Starts a limited number of one connection's requests, so that other connections get their
+    /// turn.
     fn run(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
         for _ in 0..self
             .left
@@ -333,7 +335,7 @@ impl Front {
         self.context.connections.run_later(conn);
     }
 
-    /// Whether the first bytes are of another protocol; the operator reads which, and what to do.
+    /// Whether the first bytes belong to another protocol. If so, this logs the remedy.
     fn is_foreign(&mut self, now: Now, conn: Conn, length: i32) -> bool {
         let Some(protocol) = Foreign::of(length.to_be_bytes()) else {
             return false;
@@ -367,14 +369,14 @@ impl Front {
         }
     }
 
-    /// Who has asked for a leader that was just gone is told who leads now.
+    /// Retries the requests that were waiting for a leader election.
     fn ask_again(&mut self, now: Now, fx: &mut Effects<Broker>) {
         for call in self.context.departures.due(now.mono, fx) {
             self.perform(now, call, fx);
         }
     }
 
-    /// Serves what this node asks itself, and hands the answers to whoever has called.
+    /// Serves this node's requests to itself, and delivers their responses.
     fn serve_own(&mut self, now: Now) {
         while let Some(call) = self.context.calls.own.pop_front() {
             let home = call.home;
@@ -387,7 +389,7 @@ impl Front {
         api::own_calls::take_answered(&mut self.context, now);
     }
 
-    /// Gives a request to its API.
+    /// Passes a request to its API.
     pub fn perform(&mut self, now: Now, call: Call, fx: &mut Effects<Broker>) {
         let (home, name) = (call.home, call.key);
         let (Home::Slot(conn, slot) | Home::Unheard(conn, slot)) = home else {
@@ -472,7 +474,7 @@ impl Front {
         }
     }
 
-    /// A step or a settle begins: it may do its share of work, whatever the one before it has left.
+    /// Resets the work budget at the start of a step or settle.
     pub fn begin(&mut self, now: Now) {
         self.context.counters.now = now.mono;
         self.left = self.share;
@@ -522,7 +524,7 @@ impl Front {
             return Some(Time::ZERO);
         }
         [
-            // Before it serves and once it stops nobody is run or read.
+            // No connection is read or run before startup completes or during shutdown.
             self.context
                 .connections
                 .deadline()
@@ -539,7 +541,7 @@ impl Front {
         .min()
     }
 
-    /// Panics when an invariant of the clients' side does not hold.
+    /// Panics if an invariant is violated.
     pub fn check(&self) {
         self.context.connections.check();
         self.context.pending.check();

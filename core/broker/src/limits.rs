@@ -35,7 +35,7 @@ pub const STALL_CHECK_MS: i64 = 1_000;
 pub const READS_AT_ONCE: Limit =
     Limit::new("reads at once", ottla_machine::limits::STEP_PARTITIONS, 1);
 
-/// How long a node that stops waits for others to lead its partitions, milliseconds.
+/// How long a stopping node waits for other brokers to take over its partitions.
 pub const HANDING_OVER_MS: i64 = 30_000;
 
 /// How long shutdown waits for requests in progress, capped at half its timeout. Clients give up
@@ -74,7 +74,7 @@ pub const BATCHES_AT_ONCE: Limit = Limit::new(
     1,
 );
 
-/// Watches given up per settle, after fetches with many idle partitions.
+/// Watches cancelled per settle, after fetches with many idle partitions.
 pub const UNWATCHES_AT_ONCE: Limit = Limit::new("watches given up at once", 256, 1);
 
 /// Partitions in all cached fetch sessions, about 100 MiB. Beyond it, new sessions are not cached.
@@ -91,7 +91,8 @@ pub const SWEEPS: i64 = 10;
 /// truncate their log.
 pub const AFTER_ELECTION_MS: i64 = 1_000;
 
-/// So long a follower's fetch waits meanwhile: 40 small requests more for each follower.
+/// The maximum wait of a follower's fetch during that time. It costs 40 small requests per
+/// follower.
 pub const BRIEF_WAIT_MS: i64 = 25;
 
 /// Topics being auto-created. Further names are reported as unknown.
@@ -101,8 +102,8 @@ pub const CREATING_TOPICS: usize = 1_000;
 /// COORDINATOR_LOAD_IN_PROGRESS.
 pub const WAITING_PRODUCERS: usize = 1_000;
 
-/// Bytes of the metadata's log, behind its last snapshot, that are worth another one when that is half as long: five thousand records,
-/// which a start folds in as many microseconds.
+/// The minimum log size since the last snapshot that justifies a new one when the log has grown to
+/// twice the snapshot. It is about 5,000 records, which replay in as many microseconds.
 pub const FOLDED_BYTES: Limit =
     Limit::new("bytes of metadata worth a snapshot", 256 << 10, 4 << 10);
 
@@ -113,17 +114,17 @@ pub const SNAPSHOT_RECORDS: Limit = Limit::new(
     1,
 );
 
-/// The bytes of those.
+/// Metadata snapshot bytes serialized per settle.
 pub const SNAPSHOT_BYTES: Limit = Limit::new(
     "bytes of a snapshot at once",
     ottla_machine::limits::STEP_BYTES,
     1,
 );
 
-/// Lines of the log that a client can cause at will are written once in this time, of each kind.
+/// The minimum interval between log messages of one kind that clients can trigger.
 pub const REPEATED_NOTES_MS: i64 = 60_000;
 
-/// How often a node looks whether it waits for others.
+/// How often a node checks whether it is waiting for other nodes.
 pub const ABSENCES_LOOK_MS: i64 = 1_000;
 
 /// How long a node waits for others before it logs that. Nodes started together find each other
@@ -152,7 +153,7 @@ pub const CLIENT_IDS: usize = 100;
 /// version. All others are counted together.
 pub const CLIENTS: usize = 32;
 
-/// Bytes of such a name.
+/// The maximum length of such a client name.
 pub const CLIENT_NAME_BYTES: usize = 128;
 
 /// The timeout of quorum requests, in addition to a fetch's wait

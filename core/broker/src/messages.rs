@@ -14,9 +14,9 @@ use crate::request_faults::RequestFault;
 pub enum BrokerCommand {
     /// Starts the broker. Sent once, first.
     Start(Box<StartBroker>),
-    /// End: cleanly, if that can be done by then.
+    /// Shuts down, cleanly if that is possible in time.
     Stop {
-        /// When patience ends.
+        /// The deadline, after which the shutdown is unclean.
         by: Time,
     },
     /// Runs retention and offset expiration now.
@@ -24,11 +24,11 @@ pub enum BrokerCommand {
     /// Query other brokers for the end offsets that consumer lag needs. A scrape sends this first,
     /// and waits for [`Broker::has_refreshed_end_offsets`](crate::Broker::has_refreshed_end_offsets).
     RefreshEndOffsets,
-    /// From now on, some requests fail.
+    /// Injects a fault into matching requests.
     Fail(Box<RequestFault>),
-    /// No request fails any more.
+    /// Removes all injected faults.
     Heal,
-    /// End the connections of a client.
+    /// Closes the connections of a client.
     Disconnect {
         /// The client id in its requests.
         client_id: String,
@@ -42,11 +42,11 @@ pub struct StartBroker {
     pub settings: Arc<StaticConfig>,
     /// The listeners for clients, in the order of the driver's.
     pub listeners: Vec<ListenerAddress>,
-    /// Where the controller is recorded to listen.
+    /// The advertised address of the controller listener.
     pub controller: ListenerAddress,
-    /// The other nodes of the quorum, and how patient it is with them.
+    /// The quorum's other nodes and timeouts.
     pub quorum: QuorumSettings,
-    /// The log directories, as the driver names them; the first keeps the metadata.
+    /// The driver's handles of the log directories. The first one holds the metadata log.
     pub dirs: Vec<Dir>,
     /// Their display names.
     pub dir_names: Vec<String>,
@@ -57,18 +57,18 @@ pub struct StartBroker {
 /// A message from a broker to its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerReply {
-    /// Clients are served.
+    /// The broker serves clients.
     Ready,
-    /// It has ended; nothing comes after this.
+    /// The broker has stopped, and sends nothing more.
     Stopped(StopReason),
 }
 
-/// Why a broker has ended.
+/// The reason why a broker has stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
     /// A requested shutdown. `clean` means that the next start may trust the files.
     Requested {
-        /// Whether all was written and marked in time.
+        /// Whether all data and the clean shutdown marker were written in time.
         clean: bool,
     },
     /// The directory or settings are unusable. The message states what failed, where, and what to

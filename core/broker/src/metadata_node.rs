@@ -1,10 +1,15 @@
-//! The metadata node of the node: the metadata quorum (`raft`), the images that are made of its log (`loader`), the controller on top of it (`controller`),
-//! and this node's own membership (`lifecycle`), which asks that controller like anybody else (`controller_channel`). Inputs come from the broker (completions
-//! of parts [`QUORUM`] and [`QUORUM_LOG`], requests of the clients' side); what is committed and answered goes back as [`MetadataNodeEvent`].
+//! The node's metadata subsystem: the quorum (`raft`), the images built from its log (`loader`),
+//! the controller on top of it (`controller`), and this node's own membership (`lifecycle`), which
+//! calls the controller like any other node (`controller_channel`).
 //!
-//! F1: the controller is asked at the log's tail, always: what it replayed is what the quorum has assigned.
-//! F2: the image that is told is folded from committed records only.
-//! F3: a controller begins as that image when its leader term does: all of the log is committed then, for one voter is the quorum.
+//! The broker supplies completions of the parts [`QUORUM`] and [`QUORUM_LOG`], and requests from
+//! the front. Committed metadata and responses return as [`MetadataNodeEvent`]s.
+//!
+//! - Controller at the log end: the controller has replayed every record that the quorum has
+//!   assigned before it decides a request.
+//! - Committed images: a published image contains only committed records.
+//! - Committed start: a new controller starts from that image, because the whole log is committed
+//!   when its term starts.
 
 mod acls;
 mod altering;
@@ -44,41 +49,41 @@ use raft::Shown;
 use snapshots::Snapshots;
 use upgrading::Upgrade;
 
-/// The part of the machine that the quorum's own files answer to.
+/// The part that receives the completions of the quorum's own files.
 pub(crate) const QUORUM: u16 = 4;
-/// The part that the metadata log's operations answer to.
+/// The part that receives the completions of the metadata log.
 pub(crate) const QUORUM_LOG: u16 = 5;
 
-/// What the metadata node tells.
+/// An event for the broker.
 #[derive(Clone, Debug)]
 pub(crate) enum MetadataNodeEvent {
-    /// The committed metadata is this now.
+    /// The new committed metadata.
     Image(Arc<Image>),
-    /// The controller's answer.
+    /// The controller's response.
     Answer(Ticket, Response),
     /// This broker is registered and unfenced.
     Serving,
-    /// This broker leads nothing any more and is fenced.
+    /// This broker leads no partition any more and is fenced.
     Left,
     /// The metadata log is closed and durable.
     Closed,
-    /// The directory cannot be served with these settings, in a sentence.
+    /// The directory cannot be served with these settings, with an error message.
     Refused(String),
-    /// It can, but the operator should know this.
+    /// A warning for the operator.
     Warning(String),
-    /// The node can go on no more, in a sentence.
+    /// The node must stop, with an error message.
     Offline(String),
-    /// Another node is to be asked this.
+    /// A request to send to another node.
     Ask(Endpoint, PeerCall),
-    /// The quorum's answer to another node.
+    /// The quorum's response to another node.
     Raft(Ticket, PeerResponse),
     /// This node is the controller now.
     Leading,
-    /// What became of an ISR that was wanted.
+    /// The outcome of an ISR proposal.
     Altered(Altered),
 }
 
-/// What the metadata node needs to know of the node.
+/// The parameters of the metadata node.
 #[derive(Clone, Debug)]
 pub(crate) struct MetadataNodeSettings {
     pub(crate) booted: Booted,
@@ -97,19 +102,19 @@ pub(crate) struct MetadataNode {
     runtime: Runtime<Controller>,
     view: ControllerView,
     fold: ImageBuilder,
-    /// The fold has moved since the image was told.
+    /// Whether the metadata has changed since the last image was published.
     stale: bool,
     membership: Membership,
     /// The registration waits for `may_register`.
     join_deferred: bool,
     /// The controller has unfenced this node, and `report_serving` waits for that record.
     serving_deferred: bool,
-    /// The controller, when it is another node.
+    /// The address of the active controller, if it is another node.
     elsewhere: Option<Endpoint>,
-    /// How many controllers there have been.
+    /// The number of controller changes that this node has seen.
     controllers: u32,
     altering: Altering,
-    /// Log directories that have failed, of which the controller was not told yet.
+    /// Failed log directories that have not been reported to the controller yet.
     failed: Vec<Uuid>,
     snapshots: Snapshots,
     upgrade: Option<Upgrade>,
@@ -117,20 +122,20 @@ pub(crate) struct MetadataNode {
     strangers: BTreeSet<Endpoint>,
     /// The check of the snapshot that is being downloaded from the leader.
     offered: SnapshotCheck,
-    /// The operator knows that there are ACLs.
+    /// Whether the warning about ACLs has been logged.
     acls_told: bool,
-    /// Records of the snapshot that the log joins on to, so far.
+    /// The number of snapshot records replayed so far.
     told: i64,
-    /// High watermark, end of the log and leader as they were shown last, and when.
+    /// The state behind the last published quorum view, and when it was published.
     shown: Option<(Shown, Time)>,
     events: Vec<QuorumEvent>,
     tells: VecDeque<MetadataNodeEvent>,
-    /// When `settle` has something to do; at once after it was spoken to.
+    /// When `settle` is due. Any input makes it due immediately.
     due: Option<Time>,
 }
 
 impl MetadataNode {
-    /// A metadata node that begins to read its log.
+    /// Creates the metadata node, which starts reading its log.
     pub(crate) fn begin(
         settings: MetadataNodeSettings,
         mut rng: Rng,
@@ -192,7 +197,7 @@ impl MetadataNode {
         }
     }
 
-    /// Ends a turn: timers, then the log writes and syncs what was decided.
+    /// Ends a turn: runs the timers, then writes and syncs the appended records.
     pub(crate) fn settle(&mut self, now: Now, fx: &mut impl Emit) {
         if self.due.is_none_or(|due| due > now.mono) {
             return;
@@ -218,14 +223,16 @@ impl MetadataNode {
         self.due
     }
 
-    /// What is to be told, in order.
+    /// Takes the next event for the broker.
     pub(crate) fn tell(&mut self) -> Option<MetadataNodeEvent> {
-        // Not while the log is folded: an image that somebody has is copied by the next change.
+        // No image is published during replay, because the next change would have to copy the
+        // shared parts.
         if self.stale && self.events.is_empty() && self.membership.has_served() {
             self.stale = false;
             self.warn_of_acls();
             let image = Arc::new(self.fold.image().clone());
-            // Who wants to stop waits until everybody knows where its partitions are now.
+            // A broker in controlled shutdown waits until all brokers report that they know the new
+            // leaders.
             let leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
             if image.brokers().any(|broker| leaving(broker)) && self.membership.has_news() {
                 self.due = Some(Time::ZERO);

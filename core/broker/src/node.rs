@@ -1,7 +1,7 @@
 //! The node as one machine. Its inputs are driver events and the owner's [`BrokerCommand`], and its
 //! effects are those of the front, the shard and the metadata node. This file routes messages
-//! between those three. `others` handles other nodes, and `starting` and `stopping` sequence
-//! startup and shutdown.
+//! between those three. `peer_routing` handles other nodes, and `startup` and `shutdown` sequence
+//! the lifecycle.
 //!
 //! | state | event | next |
 //! |---|---|---|
@@ -67,7 +67,7 @@ enum Life {
     Leaving(Time),
     Parting,
     Closing,
-    /// Log directories that have their marker, and the next one's.
+    /// The number of log directories that have their marker, and the write of the next one.
     Marking(usize, Rewrite),
     Ended,
 }
@@ -78,19 +78,19 @@ pub struct Broker {
     life: Life,
     start: Option<Box<StartBroker>>,
     front: Option<Front>,
-    /// Connections that came before there was a front.
+    /// Connection events that arrived before the front existed.
     early: VecDeque<Event<Broker>>,
     shard: Shard,
     shard_fx: Effects<Shard>,
-    /// Takes its place while those are carried on.
+    /// Replaces `shard_fx` while its effects are delivered.
     spare_fx: Effects<Shard>,
     metadata_node: Option<MetadataNode>,
     peers: Option<Peers>,
     detector: FailureDetector,
-    /// Which cluster is this node's?
+    /// The queries that determine this node's cluster.
     founding: Option<Founding>,
     image: Arc<Image>,
-    /// The log directories that are used, with their ids; the first has the metadata.
+    /// The online log directories with their ids. The first one holds the metadata log.
     dirs: Vec<(Dir, Uuid)>,
     shard_started: bool,
     metadata_node_serves: bool,
@@ -133,7 +133,7 @@ impl Default for Broker {
 }
 
 impl Broker {
-    /// A broker that waits for its start.
+    /// Creates a broker that waits for [`BrokerCommand::Start`].
     pub fn new() -> Broker {
         Broker::default()
     }
@@ -225,7 +225,7 @@ impl Broker {
         }
     }
 
-    /// The node goes on with the other log directories; not without the metadata.
+    /// Takes a log directory offline. The node stops if that is the metadata directory.
     fn on_dir_failed(&mut self, now: Now, dir: Dir, why: String, fx: &mut Effects<Broker>) {
         let at = self.dirs.iter().position(|(known, _)| *known == dir);
         match at {
@@ -243,7 +243,7 @@ impl Broker {
         }
     }
 
-    /// What a log directory is called, for people.
+    /// The display name of a log directory.
     fn dir_name(&self, dir: Dir) -> Arc<str> {
         let context = self.front.as_ref().map(|front| &front.context);
         let mut dirs = context.into_iter().flat_map(|it| &it.log_dirs);
@@ -268,7 +268,8 @@ impl Broker {
         }
     }
 
-    /// Whether anything is to be carried on now: most completions only touch a replica, which the settle visits.
+    /// Routes a completion, and returns whether there are messages to deliver. Most completions
+    /// only touch a replica, which the next settle visits.
     fn on_done(
         &mut self,
         now: Now,
@@ -305,7 +306,7 @@ impl Broker {
         self.shard.step(now, event, &mut self.shard_fx);
     }
 
-    /// Carries words up and down until nobody has any left.
+    /// Delivers messages between the components until none is left.
     fn carry(&mut self, now: Now, fx: &mut Effects<Broker>) {
         loop {
             let mut moved = self.carry_shard(now, fx);
@@ -339,13 +340,13 @@ impl Broker {
         }
     }
 
-    /// Whether the shard wants something done; what its step cost is counted here.
+    /// Whether the shard has effects. This also accounts for the cost of its step.
     fn shard_says(&mut self, fx: &mut Effects<Broker>) -> bool {
         fx.account(&mut self.shard_fx);
         !self.shard_fx.is_empty()
     }
 
-    /// Passes the shard's effects on; what it tells is taken in.
+    /// Passes the shard's effects on, and handles its replies.
     fn carry_shard(&mut self, now: Now, fx: &mut Effects<Broker>) -> bool {
         if !self.shard_says(fx) {
             return false;
@@ -370,7 +371,8 @@ impl Broker {
         true
     }
 
-    /// Files that their logs let go are closed behind the answers that name them: those in work, and those that have just been sent.
+    /// Lets the shard close released files, except those that in-progress or just-sent responses
+    /// refer to.
     fn close_files(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if !self.shard.holds_files() {
             return;
@@ -509,7 +511,7 @@ fn fetch_settings(settings: &StaticConfig) -> FetchSettings {
     }
 }
 
-/// Whether an event is of a connection that this node has asked for.
+/// Whether an event belongs to an outgoing connection.
 fn is_peers(event: &Event<Broker>) -> bool {
     match event {
         Event::Opened(conn, _)
@@ -520,7 +522,7 @@ fn is_peers(event: &Event<Broker>) -> bool {
     }
 }
 
-/// The part by which the broker names the files of its stop.
+/// The part that receives the completions of the broker's own files.
 const BROKER_FILES: u16 = 6;
 
 mod absences;

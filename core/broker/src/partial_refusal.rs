@@ -17,10 +17,11 @@ use ottla_protocol::{ApiKey, Reader, Uuid, Writer};
 
 use crate::connection::Reply;
 
-/// Whether a topic, by its name (else empty) or its id (else zero), stays in a request.
+/// Selects the topics to keep, by name (empty if absent) or id (zero if absent).
 type Stays<'a> = &'a dyn Fn(&str, Uuid) -> bool;
 
-/// A request's body with some of its topics, and how many these are; `None` of an API that does not answer by topic.
+/// Re-encodes a request with only the selected topics, and returns their number. Returns `None` if
+/// the API has no per-topic results.
 pub(crate) fn with_topics(
     key: ApiKey,
     version: i16,
@@ -48,12 +49,12 @@ pub(crate) fn with_topics(
         ApiKey::Fetch => {
             let mut request = FetchRequest::decode(r, version).ok()?;
             request.topics.retain(|it| stays(&it.topic, it.topic_id));
-            // An error does not wait for others' records.
+            // An error must not wait for the records of other topics.
             request.min_bytes = 0;
             request.encode(&mut w, version).ok()?;
             request.topics.len()
         }
-        // No topics at all mean every topic in version 0.
+        // In version 0, an empty list means all topics.
         ApiKey::Metadata if version > 0 => {
             let mut request = MetadataRequest::decode(r, version).ok()?;
             let topics = request.topics.as_mut()?;
@@ -74,7 +75,7 @@ pub(crate) fn with_topics(
     Some((w.finish().0, left))
 }
 
-/// How many bytes an answer without topics has behind its array.
+/// The number of bytes after the topic array of a response.
 fn tail(key: ApiKey, version: i16) -> usize {
     let numbers = match (key, version) {
         (ApiKey::Produce, _) | (ApiKey::Metadata, 8..=10) => 4,
@@ -84,10 +85,10 @@ fn tail(key: ApiKey, version: i16) -> usize {
     numbers + usize::from(version >= key.first_flexible())
 }
 
-/// What an answer will say of the topics that were refused.
+/// The encoded response entries of the rejected topics.
 #[derive(Clone, Debug)]
 pub(crate) struct Refused {
-    /// Where the array begins. O1.
+    /// The position of the topic array in the response.
     at: usize,
     flexible: bool,
     topics: u32,
@@ -95,7 +96,8 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    /// `refusal`: the whole answer that refuses them; `nothing`: the same to a request without topics.
+    /// `refusal` is the complete response that rejects these topics, and `nothing` the response to
+    /// a request without topics.
     pub fn new(
         key: ApiKey,
         version: i16,
@@ -116,7 +118,7 @@ impl Refused {
         })
     }
 
-    /// The answer to all that was asked.
+    /// Adds the rejected topics to the response for the other ones.
     pub fn beside(&self, reply: Reply) -> Reply {
         let Reply::Parts(parts) = reply else {
             return reply;
@@ -145,7 +147,7 @@ impl Refused {
     }
 }
 
-/// The length of an array, as it is written before it.
+/// Encodes the length prefix of an array.
 fn count(elements: u32, flexible: bool) -> Bytes {
     let mut w = Writer::new();
     match flexible {

@@ -1,9 +1,11 @@
-//! The other nodes of the cluster, as this one asks them: the quorum's requests, what this node wants of the controller, clients' requests
-//! that only the controller can serve, and the records that this node's replicas lack. In: a [`PeerCall`] and where it goes; the driver's events of
-//! the connections that were asked for here. Out: those connections, and for each call how it ended.
+//! This node's requests to other nodes: the quorum's requests, its own and forwarded controller
+//! requests, replica fetches and transaction requests.
 //!
-//! Y1: a slow request never delays a vote, a heartbeat or an ISR change: see [`lane`].
-//! Y2: every request uses the newest version that both nodes support.
+//! The inputs are a [`PeerCall`] with its destination, and the driver's events for outgoing
+//! connections. The outputs are socket effects and the result of each call.
+//!
+//! - Isolation: a slow request never delays a vote, a heartbeat or an ISR change; see [`lane`].
+//! - Negotiation: every request uses the newest version that both nodes support.
 
 pub(crate) mod bounds;
 pub(crate) mod clusters;
@@ -50,52 +52,52 @@ use crate::forwarding::Forwarded;
 use crate::limits;
 use crate::pending_request::RequestId;
 
-/// What is asked of another node.
+/// A request to another node.
 #[derive(Clone, Debug)]
 pub(crate) enum PeerCall {
-    /// The quorum's, by its number.
+    /// A request of the quorum, with its number.
     Raft(u64, PeerRequest),
-    /// What this node wants of the controller.
+    /// One of this node's own requests to the controller.
     Controller(Ticket, Request),
     /// A client's request, in the client's version.
     Forwarded(Forwarded),
-    /// What a partition of this node wants done there.
+    /// A transaction request for one of this node's partitions.
     Called(RequestId, TransactionRequest),
-    /// To which cluster does whoever listens there belong?
+    /// Queries the cluster id of the node at this address.
     Cluster(Endpoint),
     /// Checks whether a broker is listening at an address.
     Probe(Probe),
-    /// What partitions of this node lack that the other node leads.
+    /// A replica fetch.
     Replicate(ReplicaFetch, Follower),
-    /// Where the log of the other node begins and ends.
+    /// Queries the leader's log start and end offsets.
     Bounds(Box<Bounds>),
     /// The high watermarks of partitions that the other node leads, for consumer lag.
     EndOffsets(EndOffsetsRequest),
 }
 
-/// How it ended.
+/// The result of a [`PeerCall`].
 #[derive(Clone, Debug)]
 pub(crate) enum PeerAnswered {
     Raft(u64, Result<PeerResponse, Unreachable>),
     /// The quorum's leader refused the connection for this fetch.
     LeaderRefused(u64),
-    /// Without an answer the controller may be another one by now.
+    /// `None` if the request failed. The controller may have changed then.
     Controller(Ticket, Option<Response>),
-    /// The body of the answer, for the client's version.
+    /// The response body, in the client's version.
     Forwarded(Forwarded, Result<Bytes, Failure>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
-    /// Some of a fetch was out of range: the next question about that, or what came of it.
+    /// The next query after an out-of-range fetch, or the completed fetch.
     Bounds(Result<Box<Bounds>, (NodeId, u64, Vec<Fetched>)>),
     /// The high watermarks that a leader has reported; none if the request failed.
     EndOffsets(NodeId, Vec<(PartitionId, Offset)>),
     /// The version and the body of the response.
     Called(RequestId, Option<(i16, Bytes)>),
-    /// What it says of its cluster, if it says anything.
+    /// The node's cluster, or `None` if the query failed.
     Cluster(Endpoint, Option<Belongs>),
     Probed(Probe, ProbeResult),
 }
 
-/// A call with what every message of the cluster bears.
+/// A call with everything that is needed to send it.
 #[derive(Clone, Debug)]
 struct Said {
     what: PeerCall,
@@ -203,7 +205,7 @@ pub(crate) struct Peers {
     cluster_id: Arc<str>,
     client_id: Arc<str>,
     fetches: FetchSettings,
-    /// By leader.
+    /// The fetch session with each leader.
     sessions: BTreeMap<NodeId, ReplicaSession>,
     channels: BTreeMap<Key, Channel<Said>>,
     by_conn: BTreeMap<Conn, Key>,
@@ -214,13 +216,13 @@ pub(crate) struct Peers {
     names: ConnectionIds,
     ended: Vec<Completed<Said>>,
     rng: Rng,
-    /// Spoken to since the last settle.
+    /// Whether there has been any input since the last settle.
     stirred: bool,
     switch: Switch,
 }
 
 impl Peers {
-    /// Nobody is known yet.
+    /// Creates a set without connections.
     pub fn new(
         cluster_id: Arc<str>,
         client_id: Arc<str>,
@@ -245,12 +247,12 @@ impl Peers {
         }
     }
 
-    /// This node belongs to this cluster, and says so from now on.
+    /// Sets the cluster id for all further requests.
     pub fn belong(&mut self, cluster_id: Arc<str>) {
         self.cluster_id = cluster_id;
     }
 
-    /// Asks the node that listens there; it is sent when the turn ends.
+    /// Queues a request for the node at this address. It is sent at the end of the turn.
     pub fn ask(&mut self, now: Now, to: &Endpoint, what: PeerCall) {
         let lane = Lane::of(&what);
         let pipelined = lane.is_pipelined();
@@ -285,7 +287,8 @@ impl Peers {
         self.stirred = true;
     }
 
-    /// The fetch for a round of the shard's, in the session with its leader. No round may be left out: each says only what has changed.
+    /// Builds the fetch for a round in the session with its leader. No round may be skipped,
+    /// because each lists only changes.
     pub fn fetch_for(&mut self, round: FetchRound) -> ReplicaFetch {
         self.sessions.entry(round.leader).or_default().next(round)
     }
@@ -301,14 +304,14 @@ impl Peers {
         lanes.find_map(|lane| self.channels.get(&(at.clone(), lane))?.versions())
     }
 
-    /// A connection is there.
+    /// Handles an established connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn) {
         if let Some(channel) = self.channel(conn) {
             channel.on_opened(now, conn);
         }
     }
 
-    /// Bytes have come.
+    /// Handles received bytes.
     pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes, fx: &mut Effects<Broker>) {
         self.stirred = true;
         let Some(key) = self.by_conn.get(&conn) else {
@@ -319,7 +322,7 @@ impl Peers {
         }
     }
 
-    /// A connection is no more.
+    /// Handles a closed connection.
     pub fn on_closed(&mut self, now: Now, conn: Conn, why: CloseReason) {
         self.stirred = true;
         let Some(key) = self.by_conn.remove(&conn) else {
@@ -335,7 +338,7 @@ impl Peers {
         self.channels.get_mut(self.by_conn.get(&conn)?)
     }
 
-    /// The next call that has ended.
+    /// Takes the result of the next completed call.
     pub fn answered(&mut self, fx: &mut impl Emit) -> Option<PeerAnswered> {
         let Completed { call, result } = self.ended.pop()?;
         if let Err(Failure::Unsupported { offered }) = result {
@@ -423,7 +426,7 @@ impl Peers {
         );
     }
 
-    /// Ends a turn: connects, sends, and gives up what is late.
+    /// Ends a turn: connects, sends, and expires overdue requests.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if !self.stirred && self.deadline().is_none_or(|due| due > now.mono) {
             return;
@@ -453,7 +456,7 @@ impl Peers {
         self.unsupported.retain(|(at, _)| is_used(at));
     }
 
-    /// Why the node there did not answer when it was asked last; `None`: it did, or was not asked.
+    /// The failure of the last request to the controller at this address, if it failed.
     pub fn trouble(&self, at: &Endpoint) -> Option<Failure> {
         let channels = Lane::TO_CONTROLLER.map(|lane| self.channels.get(&(at.clone(), lane)));
         let outcomes = channels.into_iter().flatten().filter_map(Channel::outcome);

@@ -21,23 +21,23 @@ use ottla_protocol::ApiKey;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestId(pub u64);
 
-/// Where an answer is to go.
+/// The destination of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Home {
-    /// To a response slot of a connection.
+    /// A response slot of a connection.
     Slot(Conn, u64),
-    /// To a response slot of a connection, in an envelope that bears this number.
+    /// The same, wrapped in an envelope with this correlation id.
     Enveloped(Conn, u64, i32),
-    /// To nobody: the connection ends where it would have been.
+    /// An injected fault drops the response, and the connection closes instead.
     Unheard(Conn, u64),
-    /// To a partition of this node, which has made this call.
+    /// The partition of this node that made the call.
     Called(RequestId),
-    /// To nobody: the broker itself has asked.
+    /// The broker made the request itself, and needs no response.
     Nobody,
 }
 
 impl Home {
-    /// The connection that has asked.
+    /// The connection on which the request arrived.
     pub fn conn(self) -> Option<Conn> {
         match self {
             Home::Slot(conn, _) | Home::Enveloped(conn, ..) | Home::Unheard(conn, _) => Some(conn),
@@ -45,7 +45,7 @@ impl Home {
         }
     }
 
-    /// The same request, whose answer gets lost.
+    /// The same target, with its response dropped.
     pub fn unheard(self) -> Home {
         match self {
             Home::Slot(conn, slot) | Home::Enveloped(conn, slot, _) => Home::Unheard(conn, slot),
@@ -54,20 +54,20 @@ impl Home {
     }
 }
 
-/// A request that is in work: what its answer must bear and its bytes.
+/// A request in progress: its header fields and its undecoded body.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
-    /// Where the answer goes.
+    /// The destination of the response.
     pub home: Home,
-    /// Which API.
+    /// The API.
     pub key: ApiKey,
-    /// Of which version.
+    /// The API version.
     pub version: i16,
-    /// When it was read.
+    /// When the request was read.
     pub since: Time,
-    /// What the answer bears.
+    /// The correlation id for the response.
     pub correlation_id: i32,
-    /// Which listener it came in by.
+    /// The listener that received it.
     pub listener: u16,
     /// The header.
     pub head: Bytes,
@@ -77,12 +77,12 @@ pub(crate) struct Call {
     pub pins: usize,
 }
 
-/// One open pending request.
+/// A request that waits for results.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRequest<A> {
-    /// The question.
+    /// The request.
     pub call: Call,
-    /// Answers by slot.
+    /// The results, by slot.
     pub answers: Vec<Option<A>>,
     missing: usize,
 }
@@ -93,7 +93,7 @@ struct Slot<A> {
     pending: Option<PendingRequest<A>>,
 }
 
-/// All open pending requests.
+/// All pending requests.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRequests<A> {
     slots: Vec<Slot<A>>,
@@ -112,7 +112,7 @@ impl<A> Default for PendingRequests<A> {
 }
 
 impl<A> PendingRequests<A> {
-    /// Opens a pending request without slots yet; its first ticket (slot 0).
+    /// Opens a pending request without slots, and returns its ticket.
     pub fn open(&mut self, call: Call, deadline: Option<Time>) -> Ticket {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
@@ -138,14 +138,14 @@ impl<A> PendingRequests<A> {
         }
     }
 
-    /// The request that a ticket is of.
+    /// The request to which a ticket belongs.
     pub fn call(&self, of: Ticket) -> Option<&Call> {
         let slot = self.slots.get(of.request as usize)?;
         let pending = slot.pending.as_ref()?;
         (slot.generation == of.generation).then_some(&pending.call)
     }
 
-    /// One more slot, to be answered later.
+    /// Adds a slot, and returns the ticket that fills it.
     pub fn expect(&mut self, of: Ticket) -> Ticket {
         let pending = self.find(of).expect("G1: an opener holds a live ticket");
         pending.answers.push(None);
@@ -156,13 +156,13 @@ impl<A> PendingRequests<A> {
         }
     }
 
-    /// One more slot, answered at once.
+    /// Adds a slot whose result is already known.
     pub fn settle(&mut self, of: Ticket, answer: A) {
         let pending = self.find(of).expect("G1: an opener holds a live ticket");
         pending.answers.push(Some(answer));
     }
 
-    /// Takes an answer. The pending request when it was the last one.
+    /// Fills a slot. Returns the request if that was the last one.
     pub fn answer(&mut self, ticket: Ticket, answer: A) -> Option<PendingRequest<A>> {
         let pending = self.find(ticket)?;
         let place = pending.answers.get_mut(ticket.slot as usize)?;
@@ -172,7 +172,7 @@ impl<A> PendingRequests<A> {
         self.complete(ticket)
     }
 
-    /// The pending request, if nothing is missing (any more).
+    /// Closes and returns the request if all its slots are filled.
     pub fn complete(&mut self, of: Ticket) -> Option<PendingRequest<A>> {
         if self.find(of)?.missing > 0 {
             return None;
@@ -180,7 +180,7 @@ impl<A> PendingRequests<A> {
         self.close(of.request).map(|(pending, _)| pending)
     }
 
-    /// The next pending request whose time is up, with the tickets that nobody waits for any more.
+    /// Takes the next request that has timed out, with its unfilled tickets.
     pub fn due(&mut self, now: Time) -> Option<(PendingRequest<A>, Vec<Ticket>)> {
         loop {
             let index = self.deadlines.due(now)?;
@@ -190,7 +190,7 @@ impl<A> PendingRequests<A> {
         }
     }
 
-    /// Ends a pending request early, with the tickets that nobody waits for any more.
+    /// Closes a request, and returns it with its unfilled tickets.
     pub fn close(&mut self, index: u32) -> Option<(PendingRequest<A>, Vec<Ticket>)> {
         let slot = self.slots.get_mut(index as usize)?;
         let pending = slot.pending.take()?;
@@ -219,7 +219,7 @@ impl<A> PendingRequests<A> {
         slot.pending.as_mut()
     }
 
-    /// G1, G2: what is missing is what has no answer; what is free has no deadline.
+    /// Panics if the counts of open requests or unfilled slots are wrong.
     pub fn check(&self) {
         for slot in &self.slots {
             let Some(pending) = &slot.pending else {
@@ -240,12 +240,12 @@ impl<A> PendingRequests<A> {
         assert_eq!(open, self.len(), "G1");
     }
 
-    /// How many are open.
+    /// The number of pending requests.
     pub fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }
 
-    /// When the next one's time is up.
+    /// When the next request times out.
     pub fn deadline(&self) -> Option<Time> {
         self.deadlines.next()
     }

@@ -12,11 +12,11 @@ use crate::pending_request::Call;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerIds {
     left: Range<i64>,
-    /// The block after it.
+    /// The next block.
     pub next: Range<i64>,
-    /// How many ids a block has.
+    /// The number of ids in a block.
     pub size: i64,
-    /// A block was asked for.
+    /// Whether a lease request is in flight.
     pub asked: bool,
     /// Requests that wait for a block.
     pub waiting: VecDeque<Call>,
@@ -31,7 +31,8 @@ impl ProducerIds {
         self.left.next().map(ProducerId)
     }
 
-    /// Whether a block is to be leased: a tenth of this one is left, and no other is there or asked for.
+    /// Whether to lease a block: at most a tenth of the current one is left, and no other is
+    /// available or requested.
     pub fn wants_more(&self) -> bool {
         !self.asked && self.next.is_empty() && (self.left.end - self.left.start) * 10 <= self.size
     }

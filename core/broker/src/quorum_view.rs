@@ -7,7 +7,7 @@
 
 use ottla_protocol::Uuid;
 
-/// What DescribeQuorum shows of the metadata quorum.
+/// The metadata quorum, as DescribeQuorum reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumView {
     /// The leader; -1 when none is known.
@@ -18,33 +18,33 @@ pub struct QuorumView {
     pub high_watermark: i64,
     /// The voters.
     pub voters: Vec<QuorumReplica>,
-    /// Those who only follow.
+    /// The observers.
     pub observers: Vec<QuorumReplica>,
     /// The finalized kraft.version.
     pub kraft_version: i16,
-    /// Where the voters are reached.
+    /// The voters' endpoints.
     pub nodes: Vec<QuorumNode>,
 }
 
 /// One replica of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
-    /// The node.
+    /// The node id.
     pub id: i32,
-    /// Its metadata directory.
+    /// The id of its metadata directory.
     pub directory_id: Uuid,
-    /// How far its log goes; -1 when not known.
+    /// The log end offset, or -1 if it is unknown.
     pub log_end_offset: i64,
-    /// When it last fetched, wall milliseconds; -1 when not known.
+    /// The wall time of the last fetch in milliseconds, or -1 if it is unknown.
     pub last_fetch_ms: i64,
-    /// When it last had everything, wall milliseconds; -1 when not known.
+    /// The wall time at which it was last caught up in milliseconds, or -1 if it is unknown.
     pub last_caught_up_ms: i64,
 }
 
 /// A voter's addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumNode {
-    /// The node.
+    /// The node id.
     pub id: i32,
     /// Name, host and port of each controller listener.
     pub listeners: Vec<(String, String, u16)>,

@@ -7,7 +7,7 @@ use ottla_machine::Time;
 
 use crate::limits;
 
-/// What was written lately.
+/// The kinds of message that were logged recently.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RepeatedNotes {
     kinds: BTreeMap<&'static str, Kind>,
@@ -20,7 +20,7 @@ struct Kind {
 }
 
 impl RepeatedNotes {
-    /// The line as it is to be written, or nothing while its kind is silent.
+    /// Returns the message to log, or `None` while its kind is suppressed.
     pub fn line(&mut self, now: Time, kind: &'static str, text: String) -> Option<String> {
         let known = self.kinds.get_mut(kind);
         if let Some(known) = known

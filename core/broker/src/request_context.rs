@@ -1,6 +1,6 @@
 //! The request context: everything that an API may use. The [`front`](crate) owns and updates it.
 //!
-//! Requests for the shard and the controller are queued in `asks` and `requests`, and
+//! Requests for the shard and the controller are queued in `shard_commands` and `requests`, and
 //! [`crate::Broker`] delivers them in the same step. Responses go out through [`Connections`]. This
 //! module knows no API, log, quorum or disk.
 
@@ -32,20 +32,20 @@ use crate::quorum_view::QuorumView;
 use crate::repeated_notes::RepeatedNotes;
 use crate::waiter::Waiter;
 
-/// An answer from below.
+/// The result of one part of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
-    /// Of the shard.
+    /// A result from the shard.
     Shard(ottla_shard::Answer),
-    /// Of the controller.
+    /// A response from the controller.
     Controller(Response),
-    /// Of the quorum.
+    /// A response from the quorum.
     Raft(Box<PeerResponse>),
-    /// Of the broker itself: what was known when the question was asked.
+    /// The metadata image at the time of the request.
     Known(Arc<Image>),
 }
 
-/// What an API may use.
+/// The state that APIs may use.
 #[derive(Clone)]
 pub(crate) struct RequestContext {
     /// The broker configuration.
@@ -54,7 +54,7 @@ pub(crate) struct RequestContext {
     pub image: Arc<Image>,
     /// The log directories, with their handles and display names.
     pub log_dirs: Vec<(Dir, Arc<str>)>,
-    /// The cluster's id, as text.
+    /// The cluster id.
     pub cluster_id: Arc<str>,
     /// The quorum state for DescribeQuorum.
     pub quorum: QuorumView,
@@ -74,7 +74,7 @@ pub(crate) struct RequestContext {
     pub heartbeats: VecDeque<(NodeId, Conn)>,
     /// Requests that wait for results.
     pub pending: PendingRequests<Answer>,
-    /// The fetches.
+    /// The fetch sessions.
     pub sessions: Sessions,
     /// The leased block of producer ids.
     pub producer_ids: ProducerIds,
@@ -90,11 +90,11 @@ pub(crate) struct RequestContext {
     pub connections: Connections,
     /// Counters for metrics.
     pub counters: Counters,
-    /// Sentences for the operator.
+    /// The messages to log in this step.
     pub notes: Vec<Note>,
-    /// Which of them were written lately.
+    /// The rate limit of messages that clients can trigger.
     pub repeated: RepeatedNotes,
-    /// Which planted mistake is switched on.
+    /// The planted bug switch.
     pub switch: Switch,
 }
 
@@ -160,7 +160,7 @@ impl RequestContext {
         }
     }
 
-    /// The client of a request calls itself so.
+    /// Sets the name under which the responses on a request's connection are counted.
     pub fn name(&mut self, home: Home, name: &str) {
         if let Some(conn) = home.conn() {
             let client = self.counters.client(name);

@@ -1,9 +1,9 @@
-//! Requests that fail because the broker's owner wants them to, so that clients can be tested. In: [`RequestFault`]s, and each request between its
-//! header and its API. Out: that request, an answer instead of it, or nothing yet.
+//! Fault injection for testing clients. The broker's owner registers [`RequestFault`]s, and each
+//! request passes through here between its header and its API. A request proceeds, is rejected, or
+//! is delayed.
 //!
-//! Of the faults that concern a request, the oldest one counts. Nothing here runs until the first fault has come.
-//!
-//! Q1: a request is delayed once.
+//! The oldest matching fault applies, and a request is delayed at most once. This module does not
+//! run until the first fault is registered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,39 +22,40 @@ use crate::partial_refusal::{self, Refused};
 use crate::pending_request::{Call, Home};
 use crate::request_context::RequestContext;
 
-/// The client id whose requests never fail: the owner's own.
+/// The client id of the owner's own requests, to which no fault applies.
 pub const FAULT_EXEMPT_CLIENT_ID: &str = "ottla-embedded";
 
-/// Errors of a whole fetch, not of its partitions.
+/// The errors that apply to an entire fetch instead of its partitions.
 const OF_SESSIONS: [ErrorCode; 3] = [
     ErrorCode::FetchSessionIdNotFound,
     ErrorCode::InvalidFetchSessionEpoch,
     ErrorCode::FetchSessionTopicIdError,
 ];
 
-/// What happens to a request.
+/// The effect of a fault on a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultAction {
-    /// It is not done, and this is the answer.
+    /// The request is not executed, and gets this error.
     Reject(ErrorCode),
-    /// It is begun so much later.
+    /// The request starts after this delay.
     Delay(Duration),
-    /// It is done, but instead of an answer the connection ends.
+    /// The request is executed, but the connection closes instead of sending the response.
     DropResponse,
 }
 
-/// What happens to some of the requests that come.
+/// A fault that applies to matching requests.
 #[derive(Clone, Debug)]
 pub struct RequestFault {
-    /// What happens to them.
+    /// The effect on those requests.
     pub action: FaultAction,
-    /// To those of this API; none: to those of every API.
+    /// Matches only this API, or every API if `None`.
     pub api: Option<ApiKey>,
-    /// To those of this client id.
+    /// Matches only this client id.
     pub client_id: Option<String>,
-    /// To those that name this topic. Of what is refused only the topic's part is, where the answer has one.
+    /// Matches only requests for this topic. A rejection affects only that topic if the response
+    /// has per-topic results.
     pub topic: Option<String>,
-    /// To so many; none: until the faults are healed.
+    /// The number of requests to affect, or `None` for all until the faults are removed.
     pub times: Option<u32>,
     refuse: Refuse,
     is_about: IsAbout,
@@ -67,7 +68,7 @@ type IsAbout = fn(ApiKey, i16, &[u8], &dyn Fn(&str, Uuid) -> bool) -> Result<boo
 type WithTopics = fn(ApiKey, i16, &[u8], &dyn Fn(&str, Uuid) -> bool) -> Option<(Bytes, usize)>;
 
 impl RequestFault {
-    /// It happens to every request.
+    /// Creates a fault that matches every request.
     pub fn new(action: FaultAction) -> RequestFault {
         RequestFault {
             action,
@@ -75,7 +76,8 @@ impl RequestFault {
             client_id: None,
             topic: None,
             times: None,
-            // Named here alone: a program that makes no fault has no code for refusals either.
+            // Only this constructor refers to these functions, so a program without faults does not
+            // link them.
             refuse: refusal::refuse,
             is_about: refusal::is_about,
             with_topics: partial_refusal::with_topics,
@@ -94,11 +96,12 @@ impl RequestFault {
     fn names(&self, context: &RequestContext, call: &Call, topic: &str) -> bool {
         let id = context.image.topic_named(topic).map(|topic| topic.id);
         let is = |name: &str, of: Uuid| name == topic || Some(of) == id;
-        // What cannot be read is for its API to say.
+        // The API reports a malformed request.
         (self.is_about)(call.key, call.version, &call.body, &is).unwrap_or(false)
     }
 
-    /// Refuses the topic that this is about, and gives back what else is asked for; none where the whole request has one answer.
+    /// Rejects the fault's topic, and returns the request for the other topics. Returns `None` if
+    /// the request must be rejected as a whole.
     fn refuse_part(
         &self,
         context: &mut RequestContext,
@@ -137,7 +140,7 @@ impl RequestFault {
         };
         let (refusal, nothing) = (whole(refused)?, whole(nothing)?);
         let refused = Refused::new(call.key, call.version, &refusal, &nothing, topics)?;
-        // Of connections that have ended nobody asks for it.
+        // Drop the entries of closed connections, which would never be claimed.
         let connections = &context.connections;
         let live = |(conn, _): &(Conn, u64), _: &mut _| connections.get(*conn).is_some();
         context.refused.retain(live);
@@ -148,7 +151,7 @@ impl RequestFault {
         })
     }
 
-    /// The answer with an error; none to what cannot be read.
+    /// Builds the error response, or returns `None` if the request is malformed.
     fn refuse(&self, context: &mut RequestContext, call: &Call, code: ErrorCode) -> Option<Reply> {
         context.counters.error(call.key, code);
         match call.key {
@@ -172,17 +175,17 @@ impl RequestFault {
     }
 }
 
-/// What becomes of a request.
+/// The result of applying the faults to a request.
 pub(crate) enum Fate {
-    /// Its API gets it.
+    /// The request goes to its API.
     Done(Call),
-    /// It has this answer.
+    /// The request gets this response instead.
     Answered(Home, Reply),
-    /// It comes again from [`RequestFaults::due`].
+    /// [`RequestFaults::due`] returns the request later.
     Delayed,
 }
 
-/// The faults that there are, and the requests that are held back.
+/// The registered faults and the delayed requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RequestFaults {
     faults: Vec<RequestFault>,
@@ -191,12 +194,12 @@ pub(crate) struct RequestFaults {
 }
 
 impl RequestFaults {
-    /// One more.
+    /// Registers a fault.
     pub fn add(&mut self, fault: RequestFault) {
         self.faults.push(fault);
     }
 
-    /// There are none any more, and nobody is held back.
+    /// Removes all faults, and releases the delayed requests.
     pub fn heal(&mut self) {
         self.faults.clear();
         let delayed = std::mem::take(&mut self.delayed);
@@ -206,7 +209,7 @@ impl RequestFaults {
         self.delayed = due.collect();
     }
 
-    /// A request has come.
+    /// Applies the faults to a new request.
     pub fn meet(&mut self, now: Now, context: &mut RequestContext, call: Call) -> Fate {
         let client_id = client_id(&call);
         if client_id == FAULT_EXEMPT_CLIENT_ID || client_id == PROBE_CLIENT {
@@ -250,7 +253,8 @@ impl RequestFaults {
         fate
     }
 
-    /// Whether a fetch may be refused. One of a session names only what has changed; told that its session is gone, the client names all.
+    /// Whether a fault may reject this fetch. An incremental fetch lists only changes, so the
+    /// client must lose its session and list all partitions.
     fn is_meant(&self, call: &Call, client_id: &str) -> bool {
         let means = |fault: &RequestFault| {
             matches!(fault.action, FaultAction::Reject(_))
@@ -272,21 +276,21 @@ impl RequestFaults {
     }
 }
 
-/// What the client of a request calls itself.
+/// The client id of a request.
 fn client_id(call: &Call) -> String {
     let header = RequestHeader::read(&mut Reader::new(&call.head));
     let id = header.ok().and_then(|header| header.client_id);
     id.map_or_else(String::new, |id| id.into_owned())
 }
 
-/// Whether a producer wants no answer (`acks=0`); it learns of trouble by the end of its connection, as from Kafka.
+/// Whether this is a produce with `acks=0`. As with Kafka, its errors close the connection.
 fn is_silent(call: &Call) -> bool {
     let reader = &mut Reader::of_request(&call.body);
     call.key == ApiKey::Produce
         && ProduceRequest::decode(reader, call.version).is_ok_and(|request| request.acks == 0)
 }
 
-/// Whether a fetch goes on with a session.
+/// Whether a fetch continues a session.
 fn is_incremental(call: &Call) -> bool {
     let request = FetchRequest::decode(&mut Reader::of_request(&call.body), call.version);
     request.is_ok_and(|request| request.session_epoch > 0)

@@ -3,10 +3,10 @@
 
 use ottla_machine::Ticket;
 
-/// In the number of a session.
+/// The bit that marks a session in a ticket's request number.
 const SESSION: u32 = 1 << 31;
 
-/// Who waits, by its index among its kind.
+/// A waiter, by its index among the waiters of its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
     /// A pending request.
@@ -16,7 +16,7 @@ pub(crate) enum Waiter {
 }
 
 impl Waiter {
-    /// Whose ticket this is.
+    /// The waiter to which a ticket belongs.
     pub fn of(ticket: Ticket) -> Waiter {
         match ticket.request & SESSION {
             0 => Waiter::Request(ticket.request),
@@ -24,7 +24,7 @@ impl Waiter {
         }
     }
 
-    /// What its tickets bear as their request.
+    /// The request number in this waiter's tickets.
     pub fn request(self) -> u32 {
         match self {
             Waiter::Request(index) => index,
@@ -32,7 +32,7 @@ impl Waiter {
         }
     }
 
-    /// Whether a fetch waits.
+    /// Whether the waiter is a fetch.
     pub fn is_fetch(self) -> bool {
         matches!(self, Waiter::Session(_))
     }

@@ -14,7 +14,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Reader, ResponseHeader, request};
 use crate::call::read_all;
 use crate::{Completed, ConnectionIds, Failure, OutboundRequest, Versions, limits};
 
-/// The version in which a node is asked for its versions, and that which every node has.
+/// The ApiVersions version that is tried first, and the fallback that every broker supports.
 const GREETINGS: [i16; 2] = [3, 0];
 
 /// The target node and the client's identity.
@@ -32,10 +32,10 @@ pub struct ChannelSettings {
 
 #[derive(Clone, Debug)]
 enum State {
-    /// Not before then.
+    /// Disconnected. No connection is attempted before this time.
     Resting(Time),
     Connecting(Conn, Time),
-    /// In which version it was asked.
+    /// Waiting for the ApiVersions response, with the deadline and the version of the request.
     Greeting(Conn, Time, i16),
     Open(Conn, Versions),
 }
@@ -59,15 +59,15 @@ pub struct Channel<C> {
     settings: ChannelSettings,
     state: State,
     rng: Rng,
-    /// Failures since the last answer.
+    /// The number of failures since the last response.
     failures: u32,
-    /// When the last call ended, and how.
+    /// When and how the last request ended.
     outcome: Option<(Time, Result<(), Failure>)>,
     waiting: VecDeque<Waiting<C>>,
     sent: VecDeque<Sent<C>>,
     correlation_id: i32,
     input: Bytes,
-    /// A `Receive` is outstanding.
+    /// Whether a `Receive` is outstanding.
     asked: bool,
 }
 
@@ -261,7 +261,7 @@ impl<C: OutboundRequest> Channel<C> {
         fx.send(conn, frame.bytes.into());
     }
 
-    /// `None`: it cannot be read.
+    /// Handles the ApiVersions response. Returns `None` if it is malformed.
     fn on_greeted<M: Machine>(
         &mut self,
         conn: Conn,
@@ -274,7 +274,7 @@ impl<C: OutboundRequest> Channel<C> {
         if header.correlation_id != 1 {
             return None;
         }
-        // A node that does not have the version says so in the oldest one.
+        // A broker that does not support the version reports that in a version 0 response.
         let refused = frame.get(4..6)? == ErrorCode::UnsupportedVersion.code().to_be_bytes();
         if refused && version != GREETINGS[1] {
             sometimes!(fx, "a node was asked for its versions in an older one");
@@ -339,7 +339,7 @@ impl<C: OutboundRequest> Channel<C> {
         }
     }
 
-    /// H2; `None`: it is no answer.
+    /// Completes the oldest in-flight request. Returns `None` if the frame is not its response.
     fn on_answer(&mut self, now: Now, frame: Bytes, ended: &mut Vec<Completed<C>>) -> Option<()> {
         let sent = self.sent.front()?;
         let key = sent.waiting.call.key();
@@ -364,14 +364,14 @@ impl<C: OutboundRequest> Channel<C> {
         prefix.map(|prefix| i32::from_be_bytes(*prefix))
     }
 
-    /// The next whole frame, without its length.
+    /// Takes the next complete frame, without its length prefix.
     fn next_frame(&mut self) -> Option<Bytes> {
         let length = self.announced().filter(|length| !is_absurd(*length))?;
         let whole = 4 + length as usize;
         (whole <= self.input.len()).then(|| self.input.split_to(whole).slice(4..))
     }
 
-    /// Asks for what comes next: H4.
+    /// Requests more input. The caller has already validated the frame's length.
     fn receive<M: Machine>(&mut self, fx: &mut Effects<M>) {
         let conn = match self.state {
             State::Greeting(conn, ..) | State::Open(conn, _) if !self.asked => conn,
@@ -384,7 +384,7 @@ impl<C: OutboundRequest> Channel<C> {
         self.asked = true;
     }
 
-    /// H3; and a node that does not accept, or greet, in time.
+    /// Fails the requests that have timed out, and a connection setup that takes too long.
     fn end_late<M: Machine>(
         &mut self,
         now: Now,
@@ -426,7 +426,7 @@ impl<C: OutboundRequest> Channel<C> {
         self.rest(now, failure, ended);
     }
 
-    /// H1: nothing of the old connection is waited for.
+    /// Fails all pending requests and starts the reconnect backoff.
     fn rest(&mut self, now: Now, failure: Failure, ended: &mut Vec<Completed<C>>) {
         if !self.is_empty() {
             self.outcome = Some((now.mono, Err(failure)));
@@ -436,8 +436,9 @@ impl<C: OutboundRequest> Channel<C> {
             let result = Err(failure);
             ended.push(Completed { call, result });
         }
-        // Half of the pause is drawn, so that those who lost a node together do not come back together. Who was there a moment ago is tried at once: that tells
-        // whether its process is gone.
+        // Half of the backoff is jitter, so that the peers of a failed node do not all reconnect
+        // together. An established connection is retried immediately, which shows whether the
+        // peer's process has ended.
         let was_there = self.failures == 0 && matches!(self.state, State::Open(..));
         let pause = match failure {
             Failure::Disconnected if was_there => 0,
@@ -453,10 +454,10 @@ impl<C: OutboundRequest> Channel<C> {
     }
 }
 
-/// Room for what comes with the bytes that are waited for.
+/// Extra buffer space for the bytes that follow the expected frame.
 const READ_AHEAD: usize = 64 << 10;
 
-/// Whether nobody sends an answer of this length.
+/// Whether a response cannot have this length.
 fn is_absurd(length: i32) -> bool {
     !(4..=limits::MAX_RESPONSE_BYTES).contains(&length)
 }

@@ -1,4 +1,4 @@
-//! A channel against a node that is made up here: what it sends is read as a broker reads it.
+//! Tests a channel against a fake node that decodes its requests like a broker.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::{ApiVersionsResponse, HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Reader, RequestHeader, Writer, response};
 
-/// Whose effects they are.
+/// The machine type of the effects.
 struct Nobody;
 
 impl Machine for Nobody {
@@ -31,7 +31,7 @@ impl Machine for Nobody {
     fn inspect(&self, _: &mut dyn Inspect) {}
 }
 
-/// A heartbeat of a generation, by which it is known again.
+/// A heartbeat that is identified by its generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Beat(i32, RangeInclusive<i16>);
 
@@ -58,7 +58,7 @@ impl OutboundRequest for Beat {
     }
 }
 
-/// The node at the other end, and the time.
+/// The fake node and the clock.
 struct World {
     channel: Channel<Beat>,
     names: ConnectionIds,
@@ -66,12 +66,12 @@ struct World {
     now: Now,
     conn: Option<Conn>,
     want: Option<Want>,
-    /// What the node has sent, and was not delivered.
+    /// Bytes that the node has sent and that were not delivered yet.
     coming: BytesMut,
-    /// The newest version of ApiVersions that it has, and its range of Heartbeat.
+    /// Its newest version of ApiVersions, and its version range of Heartbeat.
     greeting: i16,
     beats: (i16, i16),
-    /// What it was asked, and whether it answers by itself.
+    /// The requests that it has received, and whether it responds automatically.
     asked: VecDeque<(i16, i32, i32)>,
     answers: bool,
     listens: bool,
@@ -119,7 +119,7 @@ impl World {
         self.now.mono = self.now.mono.after_ms(ms);
     }
 
-    /// Turns until nobody has anything to do; at most so many bytes are delivered at once.
+    /// Runs turns until both sides are idle, and delivers a limited number of bytes at a time.
     fn run(&mut self, most: usize) {
         loop {
             let mut fx = Effects::new();
@@ -179,7 +179,7 @@ impl World {
         };
         let there = want.carry.len() + self.coming.len();
         if there < want.least.max(want.carry.len() + 1) {
-            // A kernel waits for all of it, the test's for what has come.
+            // A real driver waits for all requested bytes, but this one delivers what has arrived.
             self.want = Some(want);
             return false;
         }
@@ -230,7 +230,7 @@ impl World {
         }
     }
 
-    /// Answers the oldest; the generation comes back as the time to wait.
+    /// Responds to the oldest request, and returns its generation as the throttle time.
     fn answer(&mut self) {
         let (version, id, generation) = self.asked.pop_front().expect("it was asked");
         self.answer_as(version, id, generation);

@@ -6,16 +6,16 @@ use ottla_record::{Batch, Header, Malformed};
 
 use crate::limits;
 
-/// One batch.
+/// A complete batch with its offsets and epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedBatch {
-    /// Its first offset.
+    /// The first offset.
     pub base_offset: Offset,
-    /// The offset after its last.
+    /// The offset after the last record.
     pub next_offset: Offset,
     /// The epoch of the leader that appended it.
     pub epoch: LeaderEpoch,
-    /// Milliseconds.
+    /// The batch's maximum timestamp, in milliseconds.
     pub timestamp: i64,
     /// Whether this is a Raft control batch, which does not affect the metadata.
     pub control: bool,
@@ -37,7 +37,7 @@ impl CommittedBatch {
         })
     }
 
-    /// Its records: offset, key and value.
+    /// Decodes the records into offset, key and value.
     pub fn records(&self) -> Result<Vec<(Offset, Bytes, Bytes)>, Malformed> {
         let records = Batch::parse(&self.bytes)?.records(limits::BATCH_DECOMPRESSED_BYTES)?;
         records

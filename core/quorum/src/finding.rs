@@ -14,18 +14,18 @@ use crate::open::{DIR, Stage, name};
 use crate::snapshot::{DELETED, PART, RECEIVED, Reading};
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
-/// The snapshots of the directory.
+/// The snapshot files in the metadata log's directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshots {
-    /// The one that the log joins on to: it was read whole in this life, or made in it.
+    /// The snapshot that the log continues. This run has either validated or written it.
     pub(crate) newest: Option<SnapshotId>,
-    /// The others. Nobody counts on them, but on the one that was the newest before.
+    /// The other snapshots. Only the previous one is needed, as a fallback.
     pub(crate) others: BTreeSet<SnapshotId>,
-    /// What any of them claims to hold.
+    /// The highest end offset in any snapshot's file name.
     pub(crate) claimed: Offset,
-    /// One that came from the leader and has not taken the log's place yet.
+    /// A snapshot from the leader that has not replaced the log yet.
     pub(crate) received: Option<SnapshotId>,
-    /// Why one that was newer is not the newest.
+    /// The error of a newer snapshot that was skipped.
     pub(crate) damaged: Option<String>,
 }
 
@@ -86,7 +86,7 @@ impl Quorum {
         }
     }
 
-    /// The newest of those that were not looked at yet.
+    /// Reads the newest remaining candidate, or opens the log if there is none.
     fn next_snapshot(
         &mut self,
         now: Now,
@@ -121,7 +121,7 @@ impl Quorum {
         }
     }
 
-    /// Q5.
+    /// Logs that a snapshot is unusable, and tries the next older one.
     fn pass_over(
         &mut self,
         now: Now,
@@ -140,12 +140,12 @@ impl Quorum {
         self.next_snapshot(now, candidates, fx);
     }
 
-    /// Whether a snapshot is being read or told: `settle` does a slice.
+    /// Whether a snapshot is being validated or replayed, one slice per `settle`.
     pub(crate) fn is_reading(&self) -> bool {
         matches!(self.stage, Stage::Checking(..) | Stage::Telling(..))
     }
 
-    /// A slice of reading a snapshot, or of telling it.
+    /// Validates or replays one slice of a snapshot.
     pub(crate) fn settle_reading(
         &mut self,
         now: Now,
@@ -205,14 +205,14 @@ impl Quorum {
         self.open_log(now, fx);
     }
 
-    /// Removes a file that nobody counts on. Whether it works is of no importance.
+    /// Removes a file that is no longer needed. Nothing waits for the result.
     pub(crate) fn remove(&mut self, name: Name, fx: &mut impl Emit) {
         let dir = self.dir;
         let seq = self.disk(fx, DiskOp::Remove { dir, name });
         self.aside.insert(seq);
     }
 
-    /// Of something that nobody waits for.
+    /// Handles the result of an operation that nothing waits for.
     pub(crate) fn on_aside(
         &mut self,
         result: Result<DiskOutput, Fault>,
@@ -223,7 +223,7 @@ impl Quorum {
         }
     }
 
-    /// The file of a snapshot, as a name.
+    /// The file name of a snapshot.
     pub(crate) fn file_of(id: SnapshotId) -> Name {
         name(&id.file_name())
     }

@@ -18,7 +18,7 @@ use crate::{CommittedBatch, KRAFT_VERSION, Quorum, QuorumEvent, SnapshotId, limi
 pub enum AppendError {
     /// This node does not lead.
     NotLeader,
-    /// Records that must stand together do not fit one batch.
+    /// Atomic records do not fit into one batch.
     TooLarge,
     /// The disk is full.
     Full,
@@ -27,15 +27,15 @@ pub enum AppendError {
 /// One replica of the metadata log, as DescribeQuorum shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// The node.
+    /// The node id.
     pub id: NodeId,
-    /// Its directory.
+    /// The id of its metadata directory.
     pub directory_id: Uuid,
-    /// The end of its log, as far as it is known.
+    /// The log end offset, or -1 if it is unknown.
     pub log_end_offset: Offset,
     /// The wall time of the last fetch in milliseconds; -1 if unknown, and for this node.
     pub last_fetch_ms: i64,
-    /// When it last had everything, in the same way.
+    /// The wall time at which it was last caught up, in the same form.
     pub last_caught_up_ms: i64,
 }
 
@@ -46,7 +46,7 @@ pub struct View {
     pub leader: Option<NodeId>,
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// How far the log is committed.
+    /// The offset after the last committed record.
     pub high_watermark: Offset,
     /// The voters, with this node first if it is one. Only the leader lists the others.
     pub replicas: Vec<Replica>,
@@ -54,7 +54,7 @@ pub struct View {
     pub observers: Vec<Replica>,
     /// The voters' endpoints.
     pub voters: Vec<Voter>,
-    /// The raft protocol's version.
+    /// The finalized `kraft.version`.
     pub kraft_version: i16,
 }
 
@@ -89,7 +89,8 @@ impl Quorum {
                     Builder::new(self.settings(next)),
                 ));
             }
-            // One reading of the clock per batch: Kafka refuses a directory in which two records of a metadata batch differ.
+            // All records get the same timestamp: Kafka rejects a metadata batch in which they
+            // differ.
             builder.append(now.wall.0, None, Some(value), &[]);
         }
         built.push(builder);
@@ -125,7 +126,7 @@ impl Quorum {
         self.log.as_ref().map_or(Offset(0), |log| log.assigned())
     }
 
-    /// The quorum for people and tools.
+    /// The state of the quorum, for DescribeQuorum.
     pub fn view(&self) -> View {
         let own = Replica {
             id: self.identity.node,
@@ -151,7 +152,8 @@ impl Quorum {
         }
     }
 
-    /// Q2: the epoch's first batch. Voters are repeated in it when the log does not hold them yet or an endpoint has moved.
+    /// Appends the epoch's LEADER_CHANGE batch. It repeats the voters if the log does not contain
+    /// them yet or this node's endpoint has changed.
     pub(crate) fn open_epoch(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let epoch = self.state.epoch;
         let log = self.log.as_mut().expect("an elected leader has a log");
@@ -191,7 +193,7 @@ impl Quorum {
         }
     }
 
-    /// Q3, Q4: the high watermark follows what is flushed; what it passes is told.
+    /// Advances the high watermark as far as the log is durable, and reports the committed batches.
     pub(crate) fn advance(&mut self, _now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let reached = match &self.others.role {
             _ if !self.others.any => self.log().flushed(),
@@ -278,5 +280,5 @@ impl Quorum {
     }
 }
 
-/// More than a record's own framing: lengths, deltas, no key, no headers.
+/// An upper bound of a record's overhead: lengths and deltas, without key or headers.
 const RECORD_FRAME: usize = 32;

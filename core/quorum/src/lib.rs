@@ -80,33 +80,33 @@ use taking::Taking;
 /// This node's identity in the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The node.
+    /// The node id.
     pub node: NodeId,
-    /// Its metadata directory's id.
+    /// The id of its metadata directory.
     pub directory_id: Uuid,
-    /// Where its controller listens.
+    /// The endpoint of its controller listener.
     pub endpoint: VoterEndpoint,
 }
 
-/// Where the quorum keeps its files and by which names it is known to the driver.
+/// The location of the quorum's files, and the parts to which the driver reports completions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The log directory that holds `__cluster_metadata-0`.
     pub root: Dir,
     /// The part of the machine that gets the completions of the quorum's own files.
     pub part: u16,
-    /// The part that gets those of its log.
+    /// The part that gets the completions of the log.
     pub log_part: u16,
 }
 
-/// The settings of its log.
+/// The settings of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSettings {
     /// `metadata.log.segment.bytes`.
     pub segment_bytes: u64,
     /// `metadata.log.segment.ms`.
     pub segment_ms: i64,
-    /// No setting: whether the node's last stop was clean. Then all of the log was durable.
+    /// Not a setting: whether the last shutdown was clean, so that the entire log is durable.
     pub was_durable: bool,
     /// Not a setting: the last offset known to be durable in the previous run.
     pub durable: Offset,
@@ -129,11 +129,11 @@ impl Default for LogSettings {
 pub enum QuorumEvent {
     /// A slice of the snapshot records that form the initial state.
     SnapshotRecords(Vec<bytes::Bytes>),
-    /// Those were all of this snapshot; everything below `SnapshotId::end` is in them.
+    /// The end of the snapshot. Its records cover all offsets below `SnapshotId::end`.
     Snapshot(SnapshotId),
-    /// A snapshot that was begun here is durable.
+    /// A snapshot that this node started is durable.
     SnapshotTaken(SnapshotId),
-    /// A snapshot that was begun here will not be finished, and why. Another may be begun.
+    /// A snapshot that this node started was aborted for this reason. Another one may be started.
     SnapshotAborted(String),
     /// These records are committed.
     Committed(CommittedBatch),
@@ -148,11 +148,11 @@ pub enum QuorumEvent {
     /// The next record values of a snapshot that is being downloaded from the leader. The local log
     /// is still intact: an owner that finds them to be from another history stops the node.
     Offered {
-        /// The values in this piece.
+        /// The values in this chunk.
         values: Vec<bytes::Bytes>,
-        /// Whether a download starts with this piece.
+        /// Whether this is the first chunk of a download.
         first: bool,
-        /// Whether the snapshot ends with it.
+        /// Whether this is the last chunk.
         last: bool,
     },
     /// All delivered state is void, because this node was too far behind. The leader's snapshot
@@ -168,7 +168,7 @@ pub enum QuorumEvent {
     Offline(String),
 }
 
-/// A voter of the quorum.
+/// One node's part in the quorum, as a voter or an observer.
 #[derive(Clone, Debug)]
 pub struct Quorum {
     identity: Identity,
@@ -180,23 +180,23 @@ pub struct Quorum {
     stage: Stage,
     snapshots: Snapshots,
     taking: Option<Taking>,
-    /// Operations that nobody waits for.
+    /// Disk operations that nothing waits for.
     aside: BTreeSet<u64>,
-    /// The time of the newest batch that was told as committed, milliseconds.
+    /// The timestamp of the newest committed batch, in milliseconds.
     last_ms: i64,
-    /// Writing down who leads.
+    /// The write of `quorum-state` that is in progress.
     claim: Option<Rewrite>,
     state: QuorumState,
     voters: VoterSet,
     log: Option<Log>,
-    /// Recovered or appended, not yet told as committed.
+    /// Batches that were recovered or appended, but not yet reported as committed.
     pending: VecDeque<CommittedBatch>,
     high_watermark: Offset,
     /// The first offset of the epoch that this node leads.
     epoch_start: Option<Offset>,
-    /// What was written and is not covered by a sync in flight.
+    /// Written data that no in-flight sync covers.
     dirty: Option<Dirty>,
-    /// The sync in flight: its number and what it covers.
+    /// The in-flight sync: its sequence number and the offset that it covers.
     syncing: Option<(u64, Offset)>,
     others: Others,
 }
@@ -231,7 +231,7 @@ impl Quorum {
         }
     }
 
-    /// Takes a completion in: of the quorum's own files, or of its log.
+    /// Handles the completion of a disk operation on the quorum's files or its log.
     pub fn on_done(
         &mut self,
         now: Now,
@@ -297,7 +297,8 @@ impl Quorum {
     /// Closes the log. `Closed` is reported once all of it is durable.
     pub fn stop(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         if self.others.any && !self.is_member() && !self.is_over() {
-            // A clean stop says that the log is whole and durable: that is known when it is open.
+            // A clean shutdown asserts that the log is intact and durable, which is known only once
+            // the log is open.
             self.others.stopping = true;
             return;
         }
@@ -328,7 +329,8 @@ impl Quorum {
             plant!(self.others.switch, "follower-commits-unsynced-records" => let ahead = false);
             assert!(!ahead, "Q3: {} > {flushed}", self.high_watermark);
         }
-        // What was read of a log that does not go on where its snapshot ends is about to be forgotten.
+        // Batches recovered from a log that does not continue its snapshot are about to be
+        // discarded.
         let settled = !self.others.any || self.is_member();
         let first = self.pending.front().filter(|_| settled);
         let first = first.map(|batch| batch.base_offset);
@@ -339,7 +341,7 @@ impl Quorum {
         self.check_snapshots();
     }
 
-    /// Whether nothing more is to come.
+    /// Whether the quorum is shutting down or offline.
     pub(crate) fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Closing | Stage::Closed | Stage::Offline)
     }
@@ -352,7 +354,7 @@ impl Quorum {
         }
     }
 
-    /// Numbers for the next operations of a small file's reading or writing.
+    /// Reserves sequence numbers for reading or writing one small file.
     fn seqs(&mut self) -> u64 {
         self.next_seq += SEQS;
         self.next_seq
@@ -404,7 +406,7 @@ impl Quorum {
                 | LogEvent::Started(_)
                 | LogEvent::Cleaned
                 | LogEvent::Renamed(_) => {}
-                // Nobody is answered with ranges of the metadata log.
+                // No response refers to file ranges of the metadata log.
                 LogEvent::FileToClose(file) => {
                     if let Some(log) = &mut self.log {
                         log.close(file, fx);
@@ -415,7 +417,8 @@ impl Quorum {
                 }
                 LogEvent::Undone { .. } => {
                     sometimes!(fx, "the metadata log had no room");
-                    // The controller's state has been replayed to the tail; there is no way back from an append that did not happen.
+                    // The controller has already applied the records, and cannot undo an append
+                    // that failed.
                     self.offline("the metadata log has no room to grow: free space in the log directory and start again".to_owned(), out);
                 }
                 LogEvent::Corrupt(why) | LogEvent::Offline(_, why) => self.offline(why, out),
@@ -430,7 +433,8 @@ impl Quorum {
         }
     }
 
-    /// Group commit: at most one sync in flight; the next covers everything written meanwhile. Q6: none after one that failed.
+    /// Group commit: at most one sync is in flight, and the next covers everything written
+    /// meanwhile. No sync follows a failed one.
     fn sync(&mut self, fx: &mut impl Emit) {
         let waits = self.syncing.is_some() && self.dirty.is_some();
         sometimes!(fx, "metadata was written while its log was synced", if waits);
@@ -469,5 +473,5 @@ impl Quorum {
     }
 }
 
-/// A small file takes fewer operations than this.
+/// Reading or writing a small file takes fewer operations than this.
 const SEQS: u64 = 16;

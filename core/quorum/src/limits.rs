@@ -3,10 +3,11 @@
 use ottla_machine::Limit;
 use ottla_machine::limits::{STEP_BYTES, STEP_RECORDS};
 
-/// A metadata batch is at most this long, as Kafka's writer has it.
+/// The maximum size of a metadata batch, as in Kafka.
 pub const BATCH_BYTES: usize = 8 << 20;
 
-/// A metadata batch unpacks to at most this much: Kafka's own are not packed, foreign ones may be.
+/// The maximum decompressed size of a metadata batch. Kafka does not compress them, but other
+/// writers may.
 pub const BATCH_DECOMPRESSED_BYTES: usize = 40 << 20;
 
 /// The maximum snapshot size, ten times that of 100,000 partitions.
@@ -34,7 +35,7 @@ pub const FETCH_BYTES: Limit = Limit::new(
     256,
 );
 
-/// And a piece of a snapshot.
+/// The size limit of a FetchSnapshot response.
 pub const SNAPSHOT_CHUNK_BYTES: Limit =
     Limit::new("bytes of a piece of a metadata snapshot", BATCH_BYTES, 4096);
 

@@ -18,26 +18,26 @@ use crate::committed::Anchor;
 use crate::snapshot::{Reading, SnapshotId};
 use crate::{CommittedBatch, Quorum, QuorumEvent, QuorumState, limits};
 
-/// Where the quorum is on its way. The table is in the crate's header.
+/// The quorum's lifecycle stage. The crate documentation lists the transitions.
 #[derive(Clone, Debug)]
 pub(crate) enum Stage {
     Idle,
     Entering,
     State(Load),
     Listing,
-    /// Which, and which are older.
+    /// The snapshot that is being read, and the older candidates.
     Snapshot(Load, SnapshotId, VecDeque<SnapshotId>),
     Checking(Box<Reading>, SnapshotId, VecDeque<SnapshotId>),
     Telling(VecDeque<Bytes>, SnapshotId),
     Log,
-    /// The log is empty: are there partitions all the same?
+    /// The log is empty, so no partition directory may exist.
     Looking,
     Voting(Rewrite),
-    /// The log is open, and this node does not lead: what it does among the others says its role.
+    /// The log is open and this node is not the leader. Its role determines what it does.
     Member,
-    /// A leader's snapshot takes the log's place.
+    /// A snapshot from the leader is replacing the log.
     Replacing(Replacing),
-    /// Among others, the log is being closed, to be opened again.
+    /// The log of a multi-node quorum is being closed in order to be opened again.
     Reopening(Reopening),
     Leading,
     Closing,
@@ -45,32 +45,32 @@ pub(crate) enum Stage {
     Offline,
 }
 
-/// How far a snapshot is on its way to the log's place.
+/// The progress of replacing the log with a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replacing {
     pub(crate) id: SnapshotId,
     pub(crate) step: Step,
 }
 
-/// A step of that. The table is in `replacing`.
+/// A step of a snapshot installation. `raft::snapshot_install` lists the transitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Looking,
-    /// So many removals are outstanding.
+    /// The number of outstanding removals.
     Removing(usize),
     Clearing,
     Naming,
     Settling,
 }
 
-/// Why the log is closed for a while.
+/// The reason for closing and reopening the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reopening {
-    /// It ends here now.
+    /// The log is truncated to this offset.
     Cut(Offset),
-    /// There is none: it begins where the newest snapshot ends.
+    /// The log is empty, and must start at the end of the newest snapshot.
     Begin,
-    /// The leader's snapshot takes its place.
+    /// The leader's snapshot replaces the log.
     Replace(SnapshotId),
 }
 
@@ -78,7 +78,7 @@ pub(crate) const DIR: &str = "__cluster_metadata-0";
 const STATE: &str = QuorumState::FILE;
 
 impl Quorum {
-    /// Begins to read the directory.
+    /// Starts reading the directory.
     pub fn start(&mut self, fx: &mut impl Emit) {
         assert!(matches!(self.stage, Stage::Idle), "a quorum starts once");
         self.others.switch = fx.switch();
@@ -93,7 +93,7 @@ impl Quorum {
         self.stage = Stage::Entering;
     }
 
-    /// A completion of the quorum's own small files.
+    /// Handles a completion for the directory, `quorum-state` or a snapshot that is being loaded.
     pub(crate) fn on_file_done(
         &mut self,
         now: Now,
@@ -152,8 +152,9 @@ impl Quorum {
 
     pub(crate) fn open_log(&mut self, now: Now, fx: &mut impl Emit) {
         let (place, config) = self.log_parts();
-        // The metadata log is never believed: every batch's checksum is looked at in every start. But what a snapshot holds was durable, and
-        // need not be made so again. Among others, what is not committed may be cut off: it was never there.
+        // Every start verifies the checksum of every batch. Records that a snapshot covers were
+        // durable, and need no new sync. In a multi-node quorum, uncommitted records may be
+        // truncated, so they do not count as durable.
         let durable = match self.is_alone() {
             true => self.high_watermark.max(self.settings.durable),
             false => self.high_watermark,
@@ -166,7 +167,7 @@ impl Quorum {
         self.log = Some(Log::open(place, config, start, now, fx));
     }
 
-    /// The log that was closed, without what lies at `end` and behind it.
+    /// Reopens the closed log, truncated to `end`.
     pub(crate) fn open_log_cut(&mut self, now: Now, end: Offset, fx: &mut impl Emit) {
         let known = self.log.as_ref().map_or(Offset(0), Log::start_offset);
         let is_empty = self.log().assigned() == Offset(0);
@@ -208,7 +209,7 @@ impl Quorum {
         (place, Arc::new(config))
     }
 
-    /// A batch that the log found whole.
+    /// Handles an intact batch that log recovery has found.
     pub(crate) fn on_recovered(&mut self, bytes: Bytes, out: &mut Vec<QuorumEvent>) {
         let below = self.high_watermark;
         let read = CommittedBatch::new(bytes)
@@ -245,7 +246,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// The log is open. A partition's directory is made when its topic is durable here, so an empty log beside one has lost all of them.
+    /// Handles the opened log. A partition's directory is created only after its topic is durable
+    /// in this log, so an empty log next to a partition has lost records.
     pub(crate) fn on_log_opened(
         &mut self,
         now: Now,
@@ -274,12 +276,12 @@ impl Quorum {
         }
     }
 
-    /// Whether nobody else votes, as far as is known: then nobody else has what is lost here.
+    /// Whether this node is the only known voter, so that no other node can restore lost records.
     fn is_alone(&self) -> bool {
         !self.others.any || self.votes_alone()
     }
 
-    /// Nothing is missing from the log of the only voter.
+    /// Continues startup once the only voter's log is known to be complete.
     fn on_whole(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         if self.others.any {
             self.on_opened_among(now, fx, out);
@@ -333,7 +335,7 @@ impl Quorum {
         }
     }
 
-    /// An election, if this node is the one voter.
+    /// Runs the election of a single-node quorum.
     fn elect(&mut self, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let epoch = match self.judge_log().and_then(|last| {
             self.judge_voters()?;
@@ -353,7 +355,7 @@ impl Quorum {
         self.stage = Stage::Voting(self.persist(fx));
     }
 
-    /// That the log continues the snapshot without a hole; its last epoch.
+    /// Checks that the log continues the snapshot without a gap, and returns its last epoch.
     pub(crate) fn judge_log(&self) -> Result<LeaderEpoch, String> {
         let log = self.log.as_ref().expect("it has just been opened");
         let (start, end) = (log.start_offset(), log.assigned());
@@ -387,7 +389,7 @@ impl Quorum {
         let me = &self.identity;
         match self.voters.voters.as_slice() {
             [] => match &self.snapshots.damaged {
-                // It may have said who votes.
+                // The corrupt snapshot may have listed the voters.
                 Some(damaged) => Err(format!(
                     "{damaged}: restore that file from a backup; without it topics would be lost"
                 )),
@@ -408,8 +410,8 @@ impl Quorum {
         }
     }
 
-    /// Q1 holds here: the vote is durable. One voter's own vote is the majority. Who leads is written down as well, but nobody waits for
-    /// that: a leader that forgets it votes in the next epoch.
+    /// Handles the synced vote, which is a majority for the only voter. The leader is persisted
+    /// too, but nothing waits for that: a leader that forgets it votes in the next epoch.
     fn on_voted(
         &mut self,
         now: Now,

@@ -84,7 +84,7 @@ struct StaticVoter {
     voter_id: i32,
 }
 
-/// Of both versions, what is asked of a file; the rest is derived from the log.
+/// The fields that are read from either version. The rest is derived from the log.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AnyVersion {
@@ -181,7 +181,7 @@ impl QuorumState {
         self.print_configured(&[voter])
     }
 
-    /// The same for several.
+    /// The file's bytes for a static quorum with these voters.
     pub(crate) fn print_configured(&self, voters: &[NodeId]) -> Vec<u8> {
         json(&Version0 {
             cluster_id: String::new(),

@@ -18,14 +18,14 @@ use ottla_record::{
 use crate::limits;
 use crate::voter_set::{VoterSet, bytes};
 
-/// What the names of unfinished snapshots end with.
+/// The suffix of a snapshot that is being written.
 pub(crate) const PART: &str = ".part";
-/// Of one that came from the leader, and whose log is void (`replacing`).
+/// The suffix of a snapshot from the leader that has yet to replace the log.
 pub(crate) const RECEIVED: &str = ".received";
-/// And of those that Kafka was about to remove.
+/// The suffix of a snapshot that Kafka was about to delete.
 pub(crate) const DELETED: &str = ".deleted";
 
-/// Which snapshot: everything below `end` is in it.
+/// Identifies a snapshot, which covers all offsets below `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
     /// The first offset that is not in it.
@@ -41,7 +41,7 @@ impl SnapshotId {
         epoch: LeaderEpoch(0),
     };
 
-    /// The name under which it is written; it gets its own when it is durable.
+    /// The file name that the snapshot has until it is durable.
     pub(crate) fn part_name(self) -> String {
         format!("{}{PART}", self.file_name())
     }
@@ -51,7 +51,7 @@ impl SnapshotId {
         format!("{:020}-{:010}.checkpoint", self.end.0, self.epoch.0)
     }
 
-    /// Reads a file's name; `None` when it is not a snapshot's.
+    /// Parses a file name. Returns `None` if it is not a snapshot's.
     pub fn parse(name: &str) -> Option<SnapshotId> {
         let (end, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         let digits =
@@ -94,7 +94,7 @@ impl Snapshot {
     }
 }
 
-/// A file on its way to a [`Snapshot`].
+/// Parses and validates a snapshot file incrementally.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
     file: Bytes,
@@ -106,7 +106,7 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    /// All of a file.
+    /// Starts reading `file`.
     pub(crate) fn new(file: Bytes) -> Reading {
         Reading {
             file,
@@ -117,12 +117,13 @@ impl Reading {
         }
     }
 
-    /// So much of the file was read.
+    /// The number of bytes read so far.
     pub(crate) fn position(&self) -> usize {
         self.at
     }
 
-    /// Reads on, for `most` bytes and what is left of a batch. Whether that was all; Q5.
+    /// Reads `most` bytes and the rest of the current batch. Returns whether the snapshot is
+    /// complete.
     pub(crate) fn slice(&mut self, most: usize) -> Result<bool, String> {
         let from = self.at;
         while self.at < self.file.len() {
@@ -138,7 +139,7 @@ impl Reading {
         }
     }
 
-    /// Looks at the next piece of a file that comes bit by bit. Afterwards `is_whole` says whether that was all.
+    /// Reads the next chunk of a file that is being downloaded.
     pub(crate) fn feed(&mut self, piece: &[u8]) -> Result<(), String> {
         let mut rest = BytesMut::from(&self.file[self.at..]);
         rest.extend_from_slice(piece);
@@ -155,7 +156,7 @@ impl Reading {
         std::mem::take(&mut self.snapshot.values)
     }
 
-    /// Whether everything was read, up to the footer.
+    /// Whether the entire file was read, including the footer.
     pub(crate) fn is_whole(&self) -> bool {
         self.closed && self.at == self.file.len()
     }
@@ -210,20 +211,20 @@ impl Reading {
     }
 }
 
-/// What no control record is.
+/// Stands in for the control record type of a data record.
 const DATA: i16 = -1;
 
-/// The batches of a snapshot's file, one behind the other.
+/// Encodes the batches of a snapshot file in order.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     epoch: LeaderEpoch,
-    /// Stamps the batches, milliseconds.
+    /// The timestamp of all batches, in milliseconds.
     at: i64,
     next: i64,
 }
 
 impl Frame {
-    /// Of a snapshot of this epoch.
+    /// Starts a snapshot of this epoch.
     pub(crate) fn new(epoch: LeaderEpoch, at: i64) -> Frame {
         Frame { epoch, at, next: 0 }
     }
@@ -241,14 +242,14 @@ impl Frame {
         self.control(&records)
     }
 
-    /// A batch with these values; nothing for none.
+    /// A batch with these values, or no bytes if there are none.
     pub(crate) fn data(&mut self, values: &[Bytes]) -> Bytes {
         if values.is_empty() {
             return Bytes::new();
         }
         let mut builder = Builder::new(self.settings());
         for value in values {
-            // One time for all: Kafka refuses a batch in which two records differ.
+            // All records get the same timestamp: Kafka rejects a batch in which they differ.
             builder.append(self.at, None, Some(value), &[]);
         }
         self.next = builder.next_offset();

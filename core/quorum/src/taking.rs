@@ -39,20 +39,20 @@ enum Step {
     Removing,
 }
 
-/// A snapshot on its way to the disk.
+/// A snapshot that is being written.
 #[derive(Clone, Debug)]
 pub(crate) struct Taking {
     id: SnapshotId,
     file: File,
     frame: Frame,
     step: Step,
-    /// The operation that is outstanding.
+    /// The sequence number of the outstanding operation.
     seq: u64,
-    /// Where the next batch goes.
+    /// The file position of the next write.
     at: u64,
-    /// The footer is written, or being written.
+    /// Whether the footer has been handed to the disk.
     sealed: bool,
-    /// It comes from the leader, a piece at a time (`transfer`), and is looked at on its way.
+    /// Validates the chunks if the snapshot is being downloaded from the leader.
     received: Option<Reading>,
 }
 
@@ -73,7 +73,7 @@ impl Quorum {
         self.leading().is_some() || matches!(self.stage, Stage::Member)
     }
 
-    /// Begins a snapshot of everything below `id.end`. Returns `false` if nothing in it is new, it
+    /// Starts a snapshot of everything below `id.end`. Returns `false` if nothing in it is new, it
     /// is not committed, another one is in progress, or the log is not open.
     pub fn begin_snapshot(&mut self, now: Now, id: SnapshotId, fx: &mut impl Emit) -> bool {
         let news = self
@@ -89,7 +89,8 @@ impl Quorum {
         true
     }
 
-    /// A snapshot of the leader's is to be written here. `false`: another is under way.
+    /// Starts downloading a snapshot from the leader. Returns `false` if another one is in
+    /// progress.
     pub(crate) fn receive_snapshot(
         &mut self,
         now: Now,
@@ -103,7 +104,8 @@ impl Quorum {
         free
     }
 
-    /// Which snapshot is being received, and how much of it is here, when the next piece is wanted.
+    /// The snapshot that is being downloaded and the position of its next chunk, once the previous
+    /// chunk is written.
     pub(crate) fn received(&self) -> Option<(SnapshotId, u64)> {
         let taking = self
             .taking
@@ -113,14 +115,15 @@ impl Quorum {
         taking.map(|taking| (taking.id, taking.at))
     }
 
-    /// Whether a snapshot of the leader's is on its way here.
+    /// Whether a snapshot is being downloaded from the leader.
     pub(crate) fn is_receiving(&self) -> bool {
         self.taking
             .as_ref()
             .is_some_and(|taking| taking.received.is_some())
     }
 
-    /// The next piece; `over`: it was the last. Q5: whether it may be one of a whole snapshot; it is written then.
+    /// Validates and writes a downloaded chunk; `over` marks the last. Returns `false` if it is
+    /// corrupt.
     pub(crate) fn write_piece(
         &mut self,
         bytes: Bytes,
@@ -169,7 +172,7 @@ impl Quorum {
         });
     }
 
-    /// Whether the snapshot under way waits for its next records.
+    /// Whether the snapshot in progress is ready for its next records.
     pub fn wants_snapshot_records(&self) -> bool {
         let taking = self.taking.as_ref();
         taking.is_some_and(|taking| taking.step == Step::Ready && taking.received.is_none())
@@ -208,7 +211,7 @@ impl Quorum {
         }
     }
 
-    /// The end of the operation that was outstanding.
+    /// Handles the completion of the writer's outstanding operation.
     pub(crate) fn on_taking(
         &mut self,
         now: Now,
@@ -303,7 +306,7 @@ impl Quorum {
         if taking.has_file() {
             self.step_snapshot(Step::Dropping, DiskOp::Close(file), fx);
         } else if step == Step::Settling {
-            // It is whole and has its name, but a crash may take that.
+            // The file is complete and renamed, but a crash may undo the rename.
             self.snapshots.others.insert(id);
             self.taking = None;
         } else {
@@ -319,7 +322,8 @@ impl Quorum {
         self.step_snapshot(Step::Removing, op, fx);
     }
 
-    /// Q8: it is durable, and so is the one before it. What lies below that one goes.
+    /// Handles a snapshot that has become durable. The previous one stays as a fallback, and
+    /// everything older is deleted.
     fn on_placed(
         &mut self,
         now: Now,
@@ -345,7 +349,7 @@ impl Quorum {
         out.push(QuorumEvent::SnapshotTaken(id));
     }
 
-    /// The log needs not hold what lies below the end of `to`: its segments that lie wholly there go.
+    /// Advances the log start offset to the end of `to`, and deletes the segments below it.
     fn forget_log(
         &mut self,
         now: Now,
@@ -359,7 +363,7 @@ impl Quorum {
         self.retain(now, fx, out);
     }
 
-    /// What a segment that may go had to wait for may be over.
+    /// Deletes the segments that have become deletable.
     pub(crate) fn retain(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let Some(log) = &mut self.log else { return };
         let mut events = Vec::new();
@@ -367,7 +371,7 @@ impl Quorum {
         self.on_log_events(now, events, fx, out);
     }
 
-    /// A stop: what there is of it stays for the next start to remove.
+    /// Abandons the snapshot at shutdown. The next start removes the partial file.
     pub(crate) fn abandon_snapshot(&mut self, fx: &mut impl Emit) {
         sometimes!(fx, "a stop gave a snapshot up", if self.taking.is_some());
         if let Some(taking) = self.taking.take_if(|taking| taking.step == Step::Ready) {
@@ -375,7 +379,7 @@ impl Quorum {
         }
     }
 
-    /// The operation that was outstanding when the quorum stopped or went offline is over.
+    /// Handles an operation that was outstanding when the quorum stopped or went offline.
     fn let_snapshot_go(
         &mut self,
         result: Result<DiskOutput, Fault>,
@@ -396,7 +400,7 @@ impl Quorum {
         self.aside.insert(seq);
     }
 
-    /// Q8.
+    /// Panics if there is a gap between the newest snapshot and the log.
     pub(crate) fn check_snapshots(&self) {
         if let (Stage::Leading | Stage::Member, Some(log)) = (&self.stage, &self.log) {
             let end = self.snapshots.newest.map_or(Offset(0), |newest| newest.end);

@@ -11,26 +11,26 @@ use ottla_protocol::messages::{
 use ottla_protocol::{DecodeError, EncodeError, Reader, Uuid, Writer, data};
 use ottla_record as record;
 
-/// The raft protocol in which voters are in the log (KIP-853).
+/// The `kraft.version` that stores the voters in the log (KIP-853).
 pub const KRAFT_VERSION: i16 = 1;
 
-/// Where a voter can be reached.
+/// A listener of a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterEndpoint {
     /// The listener's name.
     pub name: String,
-    /// Name or address.
+    /// The host name or address.
     pub host: String,
     /// TCP port.
     pub port: u16,
 }
 
-/// One voter: a node and the directory in which it votes, so that a wiped disk is another voter.
+/// A voter: a node and its metadata directory, so that a wiped disk is a different voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// The node.
+    /// The node id.
     pub id: NodeId,
-    /// Its metadata directory's id.
+    /// The id of its metadata directory.
     pub directory_id: Uuid,
     /// Its endpoints.
     pub endpoints: Vec<VoterEndpoint>,
@@ -39,9 +39,9 @@ pub struct Voter {
 /// The voters according to the log or a snapshot; empty in a static quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
-    /// In the order of the record.
+    /// The voters, in the order of the record.
     pub voters: Vec<Voter>,
-    /// The raft protocol's version.
+    /// The finalized `kraft.version`.
     pub kraft_version: i16,
 }
 
@@ -62,7 +62,7 @@ impl VoterSet {
         Ok(())
     }
 
-    /// The control record that says who votes.
+    /// The KRAFT_VOTERS control record for this set.
     pub(crate) fn voters_record(&self) -> (i16, Vec<u8>) {
         let voters = VotersRecord {
             version: 0,
@@ -71,7 +71,7 @@ impl VoterSet {
         (record::KRAFT_VOTERS, bytes(|w| voters.encode(w, 0)))
     }
 
-    /// The control records that repeat this set.
+    /// The KRAFT_VERSION and KRAFT_VOTERS control records for this set.
     pub fn records(&self) -> Vec<(i16, Vec<u8>)> {
         let version = KRaftVersionRecord {
             version: 0,
@@ -146,7 +146,7 @@ pub(crate) fn leader_change(
     (record::LEADER_CHANGE, bytes(|w| message.encode(w, 0)))
 }
 
-/// A message of ours as bytes.
+/// Encodes a control record's value.
 pub(crate) fn bytes(encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
     data(encode)
         .expect("our own control records fit their version")

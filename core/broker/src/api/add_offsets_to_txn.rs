@@ -32,8 +32,9 @@ const FIRST_WITH_FENCED: i16 = 2;
 fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddOffsetsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
-    // Clients look for the group's coordinator afterwards, which creates `__consumer_offsets`. Some give up when they are refused here, so until the
-    // topic is there the configuration says how many partitions it will have.
+    // Clients look up the group coordinator only afterwards, which creates `__consumer_offsets`,
+    // and some give up on an error here. Until the topic exists, its partition count comes from the
+    // configuration.
     let partitions = match find_coordinator::topic(context, now, TOPIC, &call) {
         Some(topic) => topic.partitions.len() as i32,
         None => internal_topic(TOPIC, &context.config.statics).map_or(1, |it| it.partitions),

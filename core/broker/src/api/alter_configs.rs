@@ -29,7 +29,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// What is wanted, and whether it is only to be validated.
+/// Decodes the requested changes and the validate-only flag.
 pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
     let body = call.body.clone();
     let request = AlterConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;

@@ -97,7 +97,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-/// For whoever looks into the log of the node.
+/// Logs a reassignment, or counts its error.
 fn say(
     context: &mut RequestContext,
     call: &Call,

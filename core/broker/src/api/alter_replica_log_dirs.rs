@@ -29,7 +29,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// Where each partition is to be, in the order of the request: log directory, topic and index.
+/// The requested moves in request order: log directory, topic and partition index.
 fn wanted<'a>(
     request: &'a AlterReplicaLogDirsRequest<'_>,
 ) -> impl Iterator<Item = (&'a str, &'a str, i32)> {

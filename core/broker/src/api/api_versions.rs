@@ -33,7 +33,8 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-/// The features that this software knows, with their lowest and highest level. Those of offices that are not served are absent.
+/// The supported features with their lowest and highest levels. Features that Ottla does not
+/// implement are omitted.
 pub(super) const FEATURES: [(&str, i16, i16); 4] = [
     (METADATA_VERSION, *READABLE.start(), *READABLE.end()),
     ("kraft.version", 0, 1),
@@ -152,7 +153,8 @@ fn refuse(
     context.encode(call, |w, version| response.encode(w, version))
 }
 
-/// The refusal of a client that means another node. It names both the cluster and the node, or neither while it does not know them.
+/// The error for a client that expects another node. It must name both the cluster and the node, or
+/// neither.
 fn misrouted(context: &RequestContext, request: &ApiVersionsRequest<'_>) -> Option<ErrorCode> {
     match (request.cluster_id.as_deref(), request.node_id) {
         (None, -1) => None,
@@ -164,7 +166,7 @@ fn misrouted(context: &RequestContext, request: &ApiVersionsRequest<'_>) -> Opti
     }
 }
 
-/// Letters and digits, with `-` and `.` between them.
+/// Whether a name consists of letters and digits, with `-` and `.` between them.
 fn is_good(name: &str) -> bool {
     let inner = |c: u8| c.is_ascii_alphanumeric() || c == b'-' || c == b'.';
     let ends = [name.bytes().next(), name.bytes().last()];

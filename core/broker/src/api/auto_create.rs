@@ -27,7 +27,7 @@ pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], b
     create_topics(context, now, topics, by);
 }
 
-/// Has these topics created, unless that is under way.
+/// Requests the topics that are not being created yet.
 pub(crate) fn create_topics(
     context: &mut RequestContext,
     now: Now,
@@ -62,7 +62,7 @@ pub(crate) fn create_topics(
     context.requests.push_back((ticket, request));
 }
 
-/// The controller has answered, or has not in time.
+/// Handles the controller's response or a timeout.
 pub(super) fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer>) {
     let batch = context.creating.done(pending.call.correlation_id);
     if let Some(Some(Answer::Controller(response))) = pending.answers.into_iter().next() {
@@ -100,7 +100,7 @@ fn report(context: &mut RequestContext, now: Now, response: Response, client: &s
                     "topic {name}, which {client} asked for, was not created: {code}: {why}"
                 );
                 if code == ErrorCode::InvalidReplicationFactor {
-                    // Nobody but the operator can help: the client asks again and again.
+                    // Only the operator can fix this, and the client keeps retrying.
                     context.warn_sometimes(now, "replication factor", text);
                     continue;
                 }

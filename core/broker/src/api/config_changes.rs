@@ -12,21 +12,21 @@ use super::late;
 use crate::pending_request::{Call, PendingRequest};
 use crate::request_context::{Answer, RequestContext};
 
-/// A resource as a request names it, and the changes that it wants there, each a key's.
+/// A resource and its requested changes, by config key.
 pub(super) struct Wanted {
     pub(super) resource: Resource,
-    /// What is not named goes back to its default.
+    /// Whether omitted configs revert to their defaults.
     pub(super) replaces: bool,
     pub(super) changes: Vec<(String, Result<ConfigChange, ApiError>)>,
 }
 
-/// No value, where one is needed.
+/// The error for a missing value.
 pub(super) fn null(key: &str) -> ApiError {
     let why = format!("Null value not supported for : {key}");
     (ErrorCode::InvalidRequest, why)
 }
 
-/// Asks the controller about everything that is not refused here.
+/// Sends the resources that pass local validation to the controller.
 pub(super) fn ask(
     context: &mut RequestContext,
     call: Call,
@@ -47,7 +47,7 @@ pub(super) fn ask(
     pending
 }
 
-/// What became of each resource, in the order of the request; what was changed is told to the operator.
+/// Returns each resource's result in request order, and logs the changes.
 pub(super) fn results(
     context: &mut RequestContext,
     pending: PendingRequest<Answer>,
@@ -81,7 +81,7 @@ pub(super) fn results(
     results
 }
 
-/// The names only: a value may be a secret.
+/// Logs only the keys, because a value may be a secret.
 fn note(context: &mut RequestContext, call: &Call, alteration: &ConfigAlteration) {
     let keys: Vec<&str> = alteration.changes.iter().map(|(key, _)| &**key).collect();
     let of = match (alteration.resource.kind, alteration.resource.name.as_str()) {
@@ -105,13 +105,13 @@ fn note(context: &mut RequestContext, call: &Call, alteration: &ConfigAlteration
     context.note(Level::Info, text);
 }
 
-/// A broker's own configs are its own to judge; what another one has passed on is not.
+/// The broker id that the request must name. A forwarded request was already checked by its broker.
 fn asked_broker(context: &RequestContext, call: &Call) -> Option<NodeId> {
     let passed_on = context.config.is_controllers(call.listener);
     (!passed_on).then_some(context.config.node_id)
 }
 
-/// What is refused without the controller, in the order of the request.
+/// Validates each resource locally, in request order.
 pub(super) fn judge(
     wanted: Vec<Wanted>,
     node: Option<NodeId>,

@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// What is said of the protocol that a member speaks.
+/// The member types in the response.
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
@@ -87,7 +87,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         said.group_id = group_id;
         response.groups.push(said);
     }
-    // Kafka names first what it need not ask about.
+    // Kafka lists the groups with an invalid id first.
     response
         .groups
         .sort_by_key(|said| !said.group_id.is_empty());
@@ -133,7 +133,7 @@ fn member<'a>(image: &Image, member: ConsumerGroupMember) -> Member<'a> {
     }
 }
 
-/// Partitions by their topics' names; not those of topics that are no more.
+/// Groups partitions by topic name, and omits deleted topics.
 fn assignment<'a>(image: &Image, partitions: Vec<(Uuid, Vec<i32>)>) -> Assignment<'a> {
     let named = partitions.into_iter().filter_map(|(id, partitions)| {
         let topic = image.topic(id)?;

@@ -9,10 +9,10 @@ use ottla_shard::{PartitionId, ShardCommand};
 
 use crate::request_context::{Answer, RequestContext};
 
-/// The topic that has the groups.
+/// The topic that stores the groups.
 pub(super) const TOPIC: &str = "__consumer_offsets";
 
-/// Asks the coordinator of a group.
+/// Sends a request to a group's coordinator.
 pub(super) fn ask(context: &mut RequestContext, pending: Ticket, group: &str, request: Request) {
     let topic = context.image.topic_named(TOPIC);
     let partition = topic.map(|topic| PartitionId {
@@ -27,7 +27,7 @@ pub(super) fn ask(context: &mut RequestContext, pending: Ticket, group: &str, re
     }
 }
 
-/// Asks the coordinator that lives in a partition.
+/// Sends a request to the coordinator of a partition.
 pub(super) fn ask_partition(
     context: &mut RequestContext,
     pending: Ticket,
@@ -39,12 +39,13 @@ pub(super) fn ask_partition(
     context.asks.push_back(asked);
 }
 
-/// A refusal before any coordinator.
+/// An error that arises before any coordinator is involved.
 pub(super) fn refused(error: ErrorCode) -> Answer {
     Answer::Shard(ottla_shard::Answer::Group(Response::Refused(error)))
 }
 
-/// What a coordinator has said; of one that has said nothing in time, what Kafka says of it. `too_large` is said of what fits no batch.
+/// The coordinator's response, or Kafka's error for a timeout. `too_large` is the error for records
+/// that exceed the batch limit.
 pub(super) fn heard(answer: Option<Answer>, too_large: ErrorCode) -> Response {
     match answer {
         Some(Answer::Shard(ottla_shard::Answer::Group(response))) => match response {
@@ -55,13 +56,13 @@ pub(super) fn heard(answer: Option<Answer>, too_large: ErrorCode) -> Response {
     }
 }
 
-/// Until when a write of a coordinator is waited for: `offsets.commit.timeout.ms`.
+/// The deadline of a coordinator write: `offsets.commit.timeout.ms`.
 pub(super) fn patience(context: &RequestContext, now: Now) -> Time {
     now.mono
         .after_ms(context.config.statics.integer("offsets.commit.timeout.ms"))
 }
 
-/// Counts an error, and gives its number.
+/// Counts an error, and returns its code.
 pub(super) fn code(context: &mut RequestContext, key: ApiKey, error: ErrorCode) -> i16 {
     if error != ErrorCode::None {
         context.counters.error(key, error);
@@ -69,7 +70,7 @@ pub(super) fn code(context: &mut RequestContext, key: ApiKey, error: ErrorCode) 
     error.code()
 }
 
-/// Who a request says that it is from.
+/// The member identity in a request.
 pub(super) fn identity(
     group: &str,
     generation: i32,

@@ -20,7 +20,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-/// Apache Kafka's words.
+/// The same message as in Kafka.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
 fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {

@@ -165,7 +165,7 @@ fn say<'a>(
     }
 }
 
-/// All settings of the new topic: what was asked for, over what holds for every topic.
+/// All configs of the new topic: the requested ones over the defaults.
 fn configs(
     context: &RequestContext,
     topic: &CreatableTopic<'_>,

@@ -1,6 +1,6 @@
 //! DeleteGroups: key 42, versions 0 to 3.
 //!
-//! One question to a coordinator per group; answered when it is durably gone.
+//! Sends one coordinator request per group, and responds once the deletions are durable.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// A group that is named twice is asked for once: the second answer would be that it is not there.
+/// Removes duplicates, whose second deletion would report that the group does not exist.
 fn distinct<'a>(names: Vec<Cow<'a, str>>) -> Vec<Cow<'a, str>> {
     let mut seen = BTreeSet::new();
     let is_new = |name: &Cow<'a, str>| seen.insert(name.clone());

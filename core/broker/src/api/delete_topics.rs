@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// Topics by name or id.
+/// Decodes the topics, each with a name or an id.
 fn read(call: &Call) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
     let request = DeleteTopicsRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let topics = request
@@ -72,7 +72,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     say(context, &call, results)
 }
 
-/// Every topic of the request is refused.
+/// Rejects every topic of the request.
 fn all(call: &Call, refusal: &ApiError) -> Vec<DeletedTopic> {
     // It was read once before, so it can be read again.
     let topics = read(call).unwrap_or_default();

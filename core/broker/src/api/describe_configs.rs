@@ -42,7 +42,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut response = DescribeConfigsResponse::default();
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
-    // Each resource is described once: an answer must not be thousands of times its question.
+    // Describe each resource only once, so that a small request cannot cause a huge response.
     let mut described = BTreeSet::new();
     for resource in request.resources {
         if !described.insert((resource.resource_type, resource.resource_name.clone())) {

@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_NOT_FOUND: i16 = 6;
 const FIRST_WITH_OPERATIONS: i16 = 3;
 
-/// Read, Delete, Describe, DescribeConfigs, AlterConfigs: everybody may, without an authorizer.
+/// Read, Delete, Describe, DescribeConfigs and AlterConfigs: all are allowed without an authorizer.
 pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 pub(super) const NOT_ASKED: i32 = i32::MIN;
 
@@ -82,7 +82,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-/// Kafka's sentence about a group that is not described.
+/// Kafka's error message for a group that cannot be described.
 pub(super) fn why_not(group: &str, why: DescribeError, kind: &str) -> String {
     match why {
         DescribeError::NotFound => format!("Group {group} not found."),

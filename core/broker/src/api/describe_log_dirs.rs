@@ -48,7 +48,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// The partitions that are asked for and that this node has.
+/// The requested partitions that have a replica on this node.
 fn wanted(context: &RequestContext, request: &DescribeLogDirsRequest<'_>) -> BTreeSet<PartitionId> {
     let node = context.config.node_id;
     let image = &context.image;
@@ -98,7 +98,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             of_topic.or_default().push(DescribeLogDirsPartition {
                 partition_index: place.index,
                 partition_size: i64::try_from(size).unwrap_or(i64::MAX),
-                // What is copied is counted in bytes: nobody knows how many records are missing.
+                // A move tracks only bytes, so the exact number of missing records is unknown.
                 offset_lag: i64::from(is_future_key),
                 is_future_key,
             });

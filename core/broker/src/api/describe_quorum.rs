@@ -30,7 +30,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let body = call.body.clone();
     let request = DescribeQuorumRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut view = context.quorum.clone();
-    // The leader has everything that it has, now.
+    // The leader is always caught up with itself.
     for leader in view
         .voters
         .iter_mut()

@@ -35,7 +35,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
     let cursor = request.cursor.as_ref();
     let (from, first) = cursor.map_or(("", 0), |it| (&*it.topic_name, it.partition_index));
-    // A cursor of another request would skip some of what is asked for.
+    // A cursor from another request would skip some of the requested topics.
     let foreign = !named.is_empty() && cursor.is_some() && !named.contains(from);
     let most = context.config.max_request_partition_size_limit;
     let mut page = Page {
@@ -75,7 +75,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
 struct Page {
     /// The listener that received the request.
     listener: u16,
-    /// So many partitions have room on it.
+    /// The number of partitions that still fit on the page.
     left: i32,
     response: DescribeTopicPartitionsResponse<'static>,
 }
@@ -94,7 +94,8 @@ impl Page {
             });
     }
 
-    /// Adds the partitions of a topic from `first` on. `false`: the page is full, and the cursor says where to go on.
+    /// Adds a topic's partitions from `first` on. Returns `false` and sets the cursor if the page
+    /// is full.
     fn add(&mut self, context: &RequestContext, topic: &Topic, first: i32) -> bool {
         let end = topic.partitions.len() as i32;
         let next = |index: i32| {

@@ -1,6 +1,6 @@
 //! DescribeTransactions: key 65, version 0.
 //!
-//! One question to a coordinator per transactional id.
+//! Sends one coordinator query per transactional id.
 
 use ottla_coordinator::transaction::{Request, Response, Transaction};
 use ottla_machine::Now;

@@ -1,6 +1,6 @@
 //! ElectLeaders: key 43, versions 0 to 2.
 //!
-//! Passed on to the controller; answered when the records are committed.
+//! Forwarded to the controller, which responds once the records are committed.
 //!
 //! Version notes: 0: preferred leaders only (KIP-460 came with 1). 2: flexible.
 
@@ -49,7 +49,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// The partitions that are asked for; `None`: all.
+/// The requested partitions, or `None` for all.
 fn named(request: &ElectLeadersRequest<'_>) -> Option<Vec<(String, i32)>> {
     let topics = request.topic_partitions.as_ref()?;
     let named = topics.iter().flat_map(|topic| {
@@ -70,7 +70,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     }
 }
 
-/// Nothing was done. Version 0 can say so of each partition only.
+/// Rejects the entire request. Version 0 has only per-partition errors.
 fn refuse(context: &mut RequestContext, call: &Call, refusal: &ApiError) -> Reply {
     let body = call.body.clone();
     // It was read once before, so it can be read again.

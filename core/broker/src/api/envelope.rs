@@ -34,7 +34,8 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         Cow::Owned(data) => data.into(),
     };
     let done = match open(&call, &data) {
-        // What cannot be read is no fault of the broker's that has passed it on.
+        // A malformed inner request is not the forwarding broker's fault, so its connection stays
+        // open.
         Ok(inside) => super::start(context, now, inside).map_err(|_| ErrorCode::UnsupportedVersion),
         Err(code) => Err(code),
     };
@@ -48,7 +49,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     }))
 }
 
-/// The request inside, if it is one that brokers pass on.
+/// Decodes the inner request, if it is of an API that brokers forward.
 fn open(envelope: &Call, data: &Bytes) -> Result<Call, ErrorCode> {
     let mut reader = Reader::new(data);
     let header = RequestHeader::read(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;

@@ -43,10 +43,11 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-/// The selector that sends readers to a copy in their rack; Kafka's other one leaves them with the leader.
+/// The selector that sends consumers to a replica in their rack. Kafka's other one always picks the
+/// leader.
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// The reader has asked the wrong broker, or a leader of the past: it is told who leads now.
+/// The errors for which the response names the current leader.
 const MOVED: [ErrorCode; 2] = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
 
 fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
@@ -134,7 +135,7 @@ fn read(
     }
 }
 
-/// Whose copies may be read. A leader in the reader's own rack is as near as any.
+/// The replicas that may serve the fetch. A leader in the consumer's rack serves it itself.
 fn source(context: &RequestContext, request: &FetchRequest<'_>, version: i16) -> Source {
     if version < 11 || replica(request, version).is_some() {
         return Source::Leader;
@@ -148,7 +149,7 @@ fn source(context: &RequestContext, request: &FetchRequest<'_>, version: i16) ->
     Source::Nearest(near.map(|broker| broker.id))
 }
 
-/// The node that replicates what it fetches, if it is none that only reads.
+/// The follower that sent the fetch, or `None` for a consumer.
 fn replica(request: &FetchRequest<'_>, version: i16) -> Option<Follower> {
     let (id, epoch) = match version {
         15.. => (
@@ -165,7 +166,7 @@ fn size(wire: i32) -> usize {
     usize::try_from(wire).unwrap_or(0)
 }
 
-/// The answer to a whole fetch that was not taken.
+/// Builds a response with a top-level error.
 pub(crate) fn refuse(context: &mut RequestContext, call: &Call, code: ErrorCode) -> Reply {
     context.counters.error(ApiKey::Fetch, code);
     let response = FetchResponse {
@@ -175,7 +176,7 @@ pub(crate) fn refuse(context: &mut RequestContext, call: &Call, code: ErrorCode)
     context.encode(call, |w, version| response.encode(w, version))
 }
 
-/// Answers the fetch of a session that is done.
+/// Responds to a session's completed fetch.
 pub(crate) fn answer(context: &mut RequestContext, index: u32) {
     let Some((call, session_id, isolation, results)) = context.sessions.results(index) else {
         return;

@@ -34,7 +34,7 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_MANY: i16 = 4;
 
-/// The topic whose partitions have the coordinators of this type.
+/// The topic for a coordinator type.
 fn topic_of(kind: i8) -> Option<&'static str> {
     match kind {
         0 => Some(coordinate::TOPIC),
@@ -74,7 +74,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(Outcome::Now(reply))
 }
 
-/// Until when it is worth waiting for other coordinators of these keys.
+/// The deadline for electing new coordinators, if a current one appears to have failed.
 fn awaited(
     context: &RequestContext,
     now: Now,
@@ -124,7 +124,7 @@ fn find<'a>(
     }
 }
 
-/// What stands where there is no error: a name until there were many keys, then nothing.
+/// Kafka's error message on success: "NONE" before version 4, and empty from then on.
 fn no_error(version: i16) -> &'static str {
     if version < FIRST_WITH_MANY {
         "NONE"
@@ -133,7 +133,7 @@ fn no_error(version: i16) -> &'static str {
     }
 }
 
-/// The topic that coordinators live in; one that is not there yet is created.
+/// Finds a coordinator's topic, and starts creating it if it is missing.
 pub(super) fn topic(
     context: &mut RequestContext,
     now: Now,

@@ -18,7 +18,7 @@ use crate::forwarding::Forwarded;
 use crate::pending_request::Call;
 use crate::request_context::RequestContext;
 
-/// Whether a request is one of those.
+/// Whether only the controller can serve this API.
 pub(crate) fn is_controllers(key: ApiKey) -> bool {
     matches!(
         key,
@@ -44,7 +44,8 @@ pub(super) fn check_syntax(call: &Call) -> Result<(), DecodeError> {
     refusal(call.key, call.version, &call.body, 0, &mut Writer::new()).map(drop)
 }
 
-/// Decides what the controller gets of a request. `None`: nothing, and the client has its response.
+/// Validates a request before it is forwarded. Returns `None` if nothing remains to forward, and
+/// the client has its response.
 pub(crate) fn prepare(context: &mut RequestContext, call: Call) -> Option<Forwarded> {
     let validated = configs::validate(&call, context.config.node_id);
     plant!(context.switch, "broker-config-forwarded-unvalidated" => let validated = None);
@@ -90,7 +91,8 @@ pub(crate) fn relay(context: &mut RequestContext, call: &Call, body: &[u8]) -> R
     })
 }
 
-/// No controller was found in time. That there was none is this node's business, not the client's: it can only ask again.
+/// Responds with REQUEST_TIMED_OUT because no controller was found in time. Clients retry that
+/// error.
 pub(crate) fn refuse(context: &mut RequestContext, call: &Call) -> Reply {
     let error = ErrorCode::RequestTimedOut;
     context.counters.error(call.key, error);

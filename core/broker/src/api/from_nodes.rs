@@ -33,7 +33,7 @@ pub(super) const ALTER_PARTITION: Api = Api {
 };
 pub(super) const ASSIGN_REPLICAS_TO_DIRS: Api = api(ApiKey::AssignReplicasToDirs, 0);
 
-/// The code of a refusal, or 0 and what was granted.
+/// Splits a controller response into an error code, or 0 and its value.
 macro_rules! said {
     ($response:expr, $own:ident) => {
         match $response {
@@ -158,7 +158,7 @@ fn altered(state: IsrState) -> alter::TopicData {
     }
 }
 
-/// Every partition that was placed is named again.
+/// Builds the response, which lists every assigned partition.
 fn placed(call: &Call, error_code: i16, done: bool) -> AssignReplicasToDirsResponse {
     let mut response = AssignReplicasToDirsResponse {
         error_code,

@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// What is wanted, and whether it is only to be validated.
+/// Decodes the requested changes and the validate-only flag.
 pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);

@@ -100,7 +100,7 @@ fn say(
     context.encode(call, |w, version| response.encode(w, version))
 }
 
-/// Asks the controller for a block, if one will be needed soon.
+/// Requests a block from the controller if one will be needed soon.
 pub(super) fn lease(context: &mut RequestContext, now: Now) {
     if !context.producer_ids.wants_more() {
         return;
@@ -147,7 +147,7 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer
     say(context, &call, producer)
 }
 
-/// The controller has granted a block, or has not.
+/// Handles the controller's response to a lease request, or a timeout.
 fn on_lease(context: &mut RequestContext, now: Now, answer: Option<Answer>) {
     context.producer_ids.asked = false;
     let waiting = std::mem::take(&mut context.producer_ids.waiting);

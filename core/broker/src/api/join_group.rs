@@ -50,7 +50,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms,
         protocol_type: (*request.protocol_type).into(),
-        // What outlives the request is copied, so that it does not keep the buffer.
+        // Copy the data that outlives the request, so that it does not pin the receive buffer.
         protocols: protocols
             .map(|it| ((*it.name).into(), it.metadata.to_vec().into()))
             .collect(),
@@ -67,7 +67,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// `/address`, as Kafka has it.
+/// The client host in Kafka's format, `/address`.
 fn host(context: &RequestContext, call: &Call) -> String {
     let connection = call.home.conn().and_then(|it| context.connections.get(it));
     let peer = connection.map(|it| &*it.peer);

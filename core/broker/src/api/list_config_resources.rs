@@ -32,7 +32,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     let request = ListConfigResourcesRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let types = match (call.version, request.resource_types.as_slice()) {
         (0, _) => vec![CLIENT_METRICS],
-        // Nobody has loggers to be described here.
+        // Ottla has no broker loggers.
         (_, []) => vec![GROUP, CLIENT_METRICS, BROKER, TOPIC],
         (_, types) => types.to_vec(),
     };

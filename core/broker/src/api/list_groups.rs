@@ -69,7 +69,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
                 });
                 response.groups.extend(groups);
             }
-            // Another node's, or nobody's now.
+            // This node does not coordinate that partition.
             Response::Refused(ErrorCode::NotCoordinator) => {}
             Response::Refused(error) => {
                 response.error_code = code(context, call.key, error);

@@ -35,7 +35,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// The version that first knows each special timestamp, from -3 downwards.
+/// The special timestamps from -3 down, each with the first version that supports it.
 const SPECIAL: [(i64, i16); 4] = [(-3, 7), (-4, 8), (-5, 9), (-6, 11)];
 
 const CONSUMER_REPLICA_ID: i32 = -1;
@@ -80,7 +80,7 @@ fn repeated<'a>(request: &'a ListOffsetsRequest<'_>) -> BTreeSet<(&'a str, i32)>
     partitions.filter(|it| !named.insert(*it)).collect()
 }
 
-/// What the shard is asked; or what is refused before.
+/// Builds the shard query, or the error for an unsupported timestamp.
 fn question(
     request: &ListOffsetsRequest<'_>,
     partition: &ListOffsetsPartition,

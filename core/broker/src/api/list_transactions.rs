@@ -1,8 +1,8 @@
 //! ListTransactions: key 66, versions 0 to 2.
 //!
-//! One question to every coordinator that lives here.
+//! Queries every coordinator on this node.
 //!
-//! Version notes: 1: only those that go on for longer than. 2: only those whose id fits a pattern.
+//! Version notes: 1: a filter by duration. 2: a filter by a pattern for the transactional id.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// The pattern that a whole id must fit.
+/// Compiles the pattern, which must match the entire transactional id.
 fn pattern(request: &ListTransactionsRequest<'_>) -> Result<Option<regex_lite::Regex>, ()> {
     let pattern = request.transactional_id_pattern.as_deref();
     let Some(pattern) = pattern.filter(|it| !it.is_empty()) else {
@@ -92,7 +92,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
                 });
                 response.transaction_states.extend(all);
             }
-            // Another node's, or nobody's now.
+            // This node does not coordinate that partition.
             Response::Refused(ErrorCode::NotCoordinator) => {}
             Response::Refused(error) => {
                 response.error_code = code(context, call.key, error);

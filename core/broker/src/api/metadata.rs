@@ -73,7 +73,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(Outcome::Now(answer(context, &call, &request)))
 }
 
-/// The topics that a request names; nothing when it means all.
+/// The requested topics, or `None` for all.
 fn asked<'r, 'a>(
     request: &'r MetadataRequest<'a>,
     version: i16,
@@ -82,7 +82,7 @@ fn asked<'r, 'a>(
     topics.filter(|topics| version > 0 || !topics.is_empty())
 }
 
-/// Until when it is worth waiting for other leaders of these topics.
+/// The deadline for electing new leaders, if a leader of these topics appears to have failed.
 fn awaited(
     context: &RequestContext,
     now: Now,
@@ -109,7 +109,7 @@ fn awaited(
     }
 }
 
-/// The new topics are there, or do not come in time.
+/// Responds once the auto-created topics exist or the wait has timed out.
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let call = pending.call;
     let body = call.body.clone();
@@ -120,7 +120,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     answer(context, &call, &request)
 }
 
-/// The names that a topic may have and none has, each once.
+/// The distinct valid names of requested topics that do not exist.
 fn missing(context: &RequestContext, asked: &[MetadataRequestTopic<'_>]) -> Vec<String> {
     let names = asked.iter().filter(|topic| topic.topic_id.is_zero());
     let names = names.filter_map(|topic| topic.name.as_deref());
@@ -181,7 +181,8 @@ fn response(
     }
 }
 
-/// The answer that has this error for each topic that was asked for. It names the brokers: without any, clients look no further.
+/// Builds a response with this error for each requested topic. It lists the brokers, because
+/// clients stop retrying if there are none.
 pub(crate) fn refuse(
     context: &mut RequestContext,
     call: &Call,
@@ -201,7 +202,7 @@ pub(crate) fn refuse(
         _ => all(),
     };
     let topics = asked.into_iter().map(|(name, topic_id)| {
-        // Old versions have no null for a name.
+        // Older versions do not allow a null name.
         let name = name.or((call.version < 12).then(String::new));
         MetadataResponseTopic {
             name: name.map(Into::into),
@@ -244,7 +245,7 @@ fn error(code: ErrorCode) -> MetadataResponseTopic<'static> {
     }
 }
 
-/// The topics that were asked for, each once.
+/// Describes each requested topic once.
 fn look_up(
     context: &mut RequestContext,
     call: &Call,

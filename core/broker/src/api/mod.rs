@@ -75,34 +75,34 @@ use crate::pending_request::{Call, PendingRequest};
 use crate::request_context::{Answer, RequestContext};
 use crate::waiter::Waiter;
 
-/// What came of a request.
+/// The outcome of starting a request.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// It is answered.
+    /// The request is complete.
     Now(Reply),
-    /// It waits.
+    /// The request waits for results.
     Later(Waiter),
-    /// It waits where its API keeps it; nothing is to be ended when its connection ends.
+    /// The API has queued the request itself, so nothing is cancelled if the connection closes.
     Parked,
 }
 
 /// One API.
 pub(crate) struct Api {
-    /// Its key.
+    /// The API key.
     key: ApiKey,
     /// The first version that is advertised.
     advertised: i16,
     /// The first version that is served.
     first: i16,
-    /// The last version of both.
+    /// The last version that is advertised and served.
     last: i16,
-    /// Takes a request.
+    /// Starts a request.
     start: fn(&mut RequestContext, Now, Call) -> Result<Outcome, DecodeError>,
-    /// Answers a pending request that is complete, or whose time is up.
+    /// Builds the response to a pending request that has completed or timed out.
     finish: fn(&mut RequestContext, Now, PendingRequest<Answer>) -> Reply,
 }
 
-/// Every API that clients are served.
+/// The APIs of the client listeners.
 static TABLE: &[Api] = &[
     produce::API,
     fetch::API,
@@ -159,7 +159,7 @@ static TABLE: &[Api] = &[
     raft::REMOVE_RAFT_VOTER,
 ];
 
-/// What the controller's listener serves: the quorum, the other nodes, and what administrators change.
+/// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
 static OF_CONTROLLER: &[Api] = &[
     raft::FETCH,
     api_versions::API,
@@ -194,7 +194,7 @@ static OF_CONTROLLER: &[Api] = &[
     raft::UPDATE_RAFT_VOTER,
 ];
 
-/// What a listener serves.
+/// The APIs of a listener.
 fn table(of_controller: bool) -> &'static [Api] {
     if of_controller { OF_CONTROLLER } else { TABLE }
 }
@@ -203,26 +203,28 @@ fn find(key: ApiKey, of_controller: bool) -> Option<&'static Api> {
     table(of_controller).iter().find(|api| api.key == key)
 }
 
-/// The versions of an API that clients are told of, first and last.
+/// The first and last advertised version of an API.
 fn advertised(api: &Api) -> (i16, i16) {
     (api.advertised, api.last)
 }
 
-/// Whether this version of an API gets an answer. Of ApiVersions every version does, if only that it is not supported.
+/// Whether this version of an API is served. ApiVersions responds to every version, if only with an
+/// error.
 pub(crate) fn serves(key: ApiKey, version: i16, of_controller: bool) -> bool {
     let known = |api: &Api| (api.first..=api.last).contains(&version);
     key == ApiKey::ApiVersions || find(key, of_controller).is_some_and(known)
 }
 
-/// Which kind a request is of, if it may run beside earlier ones of its kind on its connection: produces and commits may. One after the other,
-/// each would wait for a sync of its own, and the heartbeats of who commits every record behind them all.
+/// The API key of a request that may run concurrently with earlier ones of that key on its
+/// connection: Produce and OffsetCommit. Run one at a time, each would wait for its own sync, and a
+/// consumer that commits every record would delay its heartbeats.
 pub(crate) fn overlaps(frame: &[u8]) -> Option<i16> {
     let kind = i16::from_be_bytes(*frame.first_chunk()?);
     let may = [ApiKey::Produce, ApiKey::OffsetCommit].map(ApiKey::code);
     may.contains(&kind).then_some(kind)
 }
 
-/// Takes a request whose API is served.
+/// Starts a request of a served API.
 pub(crate) fn start(
     context: &mut RequestContext,
     now: Now,
@@ -239,7 +241,7 @@ pub(crate) fn start(
     (api.start)(context, now, call)
 }
 
-/// Answers a pending request.
+/// Builds the response to a pending request.
 pub(crate) fn finish(
     context: &mut RequestContext,
     now: Now,
@@ -250,7 +252,7 @@ pub(crate) fn finish(
     (api.finish)(context, now, pending)
 }
 
-/// Whether a pending request that was just opened waits, or can be answered already.
+/// Responds to a newly opened request if it is already complete, and otherwise lets it wait.
 fn when_complete(context: &mut RequestContext, now: Now, ticket: Ticket) -> Outcome {
     match context.pending.complete(ticket) {
         Some(pending) => Outcome::Now(finish(context, now, pending)),
@@ -258,12 +260,12 @@ fn when_complete(context: &mut RequestContext, now: Now, ticket: Ticket) -> Outc
     }
 }
 
-/// For APIs that answer at once.
+/// The `finish` of APIs that never open a pending request.
 fn never(_: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     unreachable!("{} opens no pending request", pending.call.key)
 }
 
-/// Asks the shard about a partition, if there is one and if it must be asked at all.
+/// Queries the shard about a partition, unless the lookup or the validation has failed.
 fn ask(
     context: &mut RequestContext,
     pending: Ticket,
@@ -281,7 +283,7 @@ fn ask(
     }
 }
 
-/// A refusal before the shard.
+/// An error that arises before the shard is involved.
 fn refused(error: ErrorCode, message: Option<&str>) -> Answer {
     Answer::Shard(ottla_shard::Answer::Refused(Refused {
         error,
@@ -291,13 +293,13 @@ fn refused(error: ErrorCode, message: Option<&str>) -> Answer {
     }))
 }
 
-/// The controller has said nothing in time.
+/// The error when the controller has not responded in time.
 fn late() -> ApiError {
     let why = "The controller has not answered in time.";
     (ErrorCode::RequestTimedOut, why.to_owned())
 }
 
-/// A leader epoch as the wire has it: negative is none.
+/// Converts a leader epoch from the wire, where negative values mean none.
 fn epoch(wire: i32) -> LeaderEpoch {
     if wire < 0 {
         LeaderEpoch::NONE
@@ -306,7 +308,7 @@ fn epoch(wire: i32) -> LeaderEpoch {
     }
 }
 
-/// What a reader may see, as the wire has it.
+/// Converts an isolation level from the wire.
 fn isolation(wire: i8) -> Isolation {
     match wire {
         0 => Isolation::ReadUncommitted,

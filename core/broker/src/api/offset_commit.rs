@@ -47,7 +47,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         version >= FIRST_WITH_TOPIC_IDS,
     );
     if commits.is_empty() {
-        // Nothing is left to be committed, so nobody is asked; the answer says why of each.
+        // No partition exists, so the coordinator is not called. Each partition gets its own error.
         context.pending.settle(pending, refused(ErrorCode::None));
         return Ok(when_complete(context, now, pending));
     }
@@ -70,7 +70,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// What is to be committed, of topics that are there.
+/// The commits for partitions that exist.
 pub(super) fn known_commits(
     image: &Image,
     topics: &[OffsetCommitRequestTopic<'_>],
@@ -138,7 +138,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     }
 }
 
-/// What became of each partition: of `answers` the first is the coordinator's, the second what was known when it was asked.
+/// Builds each partition's result. `results` holds the coordinator's response, then the image at
+/// the time of the request.
 pub(super) fn results<'a>(
     context: &mut RequestContext,
     key: ApiKey,
@@ -148,7 +149,8 @@ pub(super) fn results<'a>(
 ) -> Option<Vec<OffsetCommitResponseTopic<'a>>> {
     let mut answers = answers.into_iter();
     let answer = answers.next().flatten();
-    // A topic that has gone since was passed on: what is said of all is said of it, too.
+    // A topic that was deleted meanwhile did reach the coordinator, so a group-level error applies
+    // to it too.
     let image = match answers.next() {
         Some(Some(Answer::Known(image))) => image,
         _ => Arc::clone(&context.image),
@@ -165,7 +167,8 @@ pub(super) fn results<'a>(
     let mut each = each.into_iter().peekable();
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
-        // What was not known when it was asked was not passed on, whatever is known by now.
+        // A partition that was unknown at the time of the request was not committed, even if it
+        // exists now.
         let unknown = match find(&image, &topic, by_id) {
             Ok(_) => ErrorCode::UnknownTopicOrPartition,
             Err(error) => error,

@@ -1,6 +1,7 @@
 //! OffsetDelete: key 47, version 0.
 //!
-//! Which topics there are is judged here; that nobody in the group reads them, by its coordinator.
+//! This module checks that the topics exist, and the coordinator checks that the group is not
+//! subscribed to them.
 
 use std::sync::Arc;
 
@@ -73,7 +74,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         let mut answer = OffsetDeleteResponseTopic::default();
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            // What was not known when it was asked was not passed on, whatever is known by now.
+            // A partition that was unknown at the time of the request was left out, even if it
+            // exists now.
             let is_it = |said: &OffsetResult| *said.topic == *topic.name && said.partition == index;
             let said = said.next_if(is_it);
             let error = said.map_or(ErrorCode::UnknownTopicOrPartition, |said| said.error);

@@ -36,10 +36,10 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_GROUP_ERROR: i16 = 2;
 const FIRST_WITH_GROUPS: i16 = 8;
 
-/// What is asked about one group, whatever the version.
+/// The request for one group, independent of the version.
 struct Asked {
     group: Arc<str>,
-    /// `None`: all there are.
+    /// The requested topics, or `None` for all.
     topics: Option<Vec<AskedTopic>>,
 }
 
@@ -100,7 +100,7 @@ fn asked(request: OffsetFetchRequest<'_>, version: i16) -> Vec<Asked> {
     groups.collect()
 }
 
-/// What a topic is called that is asked for; `None`: by an id that nobody has.
+/// The name of a requested topic, or `None` for an unknown id.
 fn name_of(image: &Image, topic: &AskedTopic) -> Option<Arc<str>> {
     if topic.id.is_zero() && !topic.name.is_empty() {
         return Some(Arc::clone(&topic.name));
@@ -108,7 +108,7 @@ fn name_of(image: &Image, topic: &AskedTopic) -> Option<Arc<str>> {
     image.topic(topic.id).map(|it| Arc::clone(&it.name))
 }
 
-/// What is said of a topic, whatever the version.
+/// The result for one topic, independent of the version.
 struct Said {
     name: Arc<str>,
     id: Uuid,
@@ -142,7 +142,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-/// What was fetched, with what nobody could be asked about in its place.
+/// Merges the fetched offsets with errors for unknown topic ids, in request order.
 fn say(
     image: &Image,
     asked: &Asked,
@@ -157,7 +157,7 @@ fn say(
         return all.collect();
     };
     let said = topics.iter().map(|topic| {
-        // A topic that was there when it was asked for may be gone by now.
+        // The topic may have been deleted since the request arrived.
         let fetched = name_of(image, topic).and_then(|name| {
             let at = offsets.iter().position(|(of, _)| *of == name)?;
             Some(offsets.remove(at))
@@ -176,7 +176,8 @@ fn say(
     said.collect()
 }
 
-/// Before version 8: one group, and before version 2 an error in every partition.
+/// Builds the single-group response of versions below 8. Version 1 reports an error in every
+/// partition.
 fn alone<'a>(
     context: &mut RequestContext,
     asked: &Asked,
@@ -256,7 +257,7 @@ fn among_many<'a>(
     group
 }
 
-/// What is said of a partition. The versions before 8 have a type of their own for the same.
+/// Builds the result for one partition. Versions below 8 have an equivalent type of their own.
 fn of_partition<'a>(
     context: &mut RequestContext,
     (partition_index, fetched): (i32, Result<FetchedOffset, ErrorCode>),

@@ -23,7 +23,8 @@ pub(crate) fn on_call(context: &mut RequestContext, now: Now, id: CallId, call: 
     }
 }
 
-/// Asks the transaction coordinator about a partition. There is no retry here: the producer retries.
+/// Queries the transaction coordinator about a partition. There is no retry here: the producer
+/// retries.
 fn verify(context: &mut RequestContext, now: Now, id: CallId, add: AddPartition) {
     let Some(coordinator) = transact::coordinator(&context.image, &add.transactional_id) else {
         let result = Err(ErrorCode::CoordinatorNotAvailable);

@@ -39,9 +39,9 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-/// From here on a partition joins the transaction by itself (KIP-890).
+/// The first version in which a partition joins the transaction implicitly (KIP-890).
 const FIRST_THAT_JOINS: i16 = 12;
-/// Older clients know no transaction that can only be aborted.
+/// The first version with TRANSACTION_ABORTABLE.
 const FIRST_WITH_ABORTABLE: i16 = 11;
 
 fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
@@ -85,7 +85,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// Whether another replica must have one of the batches before acks=all is answered.
+/// Whether acks=all has to wait for another replica of any partition.
 fn has_followers(context: &RequestContext, request: &ProduceRequest<'_>) -> bool {
     request.topic_data.iter().any(|topic| {
         let found = cluster::topic(&context.image, &topic.name, topic.topic_id);
@@ -207,7 +207,7 @@ pub(super) fn producer_error(error: ErrorCode, version: i16) -> ErrorCode {
     }
 }
 
-/// One partition's answer; without one its time is up.
+/// Builds one partition's response. A missing result means that the request timed out.
 fn say(version: i16, index: i32, answer: Option<Answer>) -> PartitionProduceResponse<'static> {
     let none = PartitionProduceResponse {
         index,

@@ -42,7 +42,7 @@ const fn api(key: ApiKey, first: i16, last: i16) -> Api {
 fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
     let asked = raft::read_request(call.key, call.version, &call.body)?;
     let pending = context.pending.open(call, None);
-    // Whoever does not know yet to which cluster it belongs is no other one's.
+    // A node that does not know its cluster id yet cannot report a mismatch.
     let same = |id: &String| context.cluster_id.is_empty() || **id == *context.cluster_id;
     let refused = if !asked.cluster_id.as_ref().is_none_or(same) {
         Some(ErrorCode::InconsistentClusterId)

@@ -13,10 +13,10 @@ use ottla_shard::{PartitionId, ShardCommand};
 use crate::limits;
 use crate::request_context::{Answer, RequestContext};
 
-/// The topic that has the transactions.
+/// The topic that stores the transactions.
 pub(super) const TOPIC: &str = "__transaction_state";
 
-/// The partition that has a transactional id.
+/// The partition that stores a transactional id.
 fn home(image: &Image, id: &str) -> Option<PartitionId> {
     let topic = image.topic_named(TOPIC)?;
     Some(PartitionId {
@@ -38,7 +38,7 @@ pub(super) fn coordinator_epoch(image: &Image, id: &str) -> Option<LeaderEpoch> 
     Some(image.partition(home.topic_id, home.index)?.leader_epoch)
 }
 
-/// Asks the coordinator of a transactional id.
+/// Sends a request to a transactional id's coordinator.
 pub(super) fn ask(context: &mut RequestContext, pending: Ticket, id: &str, request: Request) {
     match home(&context.image, id) {
         Some(partition) => ask_partition(context, pending, partition, request),
@@ -48,7 +48,7 @@ pub(super) fn ask(context: &mut RequestContext, pending: Ticket, id: &str, reque
     }
 }
 
-/// Asks the coordinator that lives in a partition.
+/// Sends a request to the coordinator of a partition.
 pub(super) fn ask_partition(
     context: &mut RequestContext,
     pending: Ticket,
@@ -60,12 +60,12 @@ pub(super) fn ask_partition(
     context.asks.push_back(asked);
 }
 
-/// A refusal before any coordinator.
+/// An error that arises before any coordinator is involved.
 pub(super) fn refused(error: ErrorCode) -> Answer {
     Answer::Shard(ottla_shard::Answer::Transaction(Response::Refused(error)))
 }
 
-/// What a coordinator has said; of one that has said nothing in time, what Kafka says of it.
+/// The coordinator's response, or Kafka's error for a timeout.
 pub(super) fn heard(answer: Option<Answer>) -> Response {
     match answer {
         Some(Answer::Shard(ottla_shard::Answer::Transaction(response))) => match response {
@@ -79,12 +79,12 @@ pub(super) fn heard(answer: Option<Answer>) -> Response {
     }
 }
 
-/// Until when a write of a coordinator is waited for.
+/// The deadline of a coordinator write.
 pub(super) fn patience(now: Now) -> Time {
     now.mono.after_ms(limits::INTERNAL_TIMEOUT_MS)
 }
 
-/// A fenced producer, as a client knows it: until there was a word for it, it was an epoch that is not valid.
+/// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for clients that do not know it.
 pub(super) fn fenced(error: ErrorCode, knows: bool) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced if !knows => ErrorCode::InvalidProducerEpoch,
@@ -92,7 +92,7 @@ pub(super) fn fenced(error: ErrorCode, knows: bool) -> ErrorCode {
     }
 }
 
-/// By which `transaction.version` a client works that has sent this version of a request, which says so from `first` on.
+/// The `transaction.version` for a request. Request versions below `first` support at most level 1.
 pub(super) fn transaction_version(context: &RequestContext, version: i16, first: i16) -> i16 {
     let cluster = context.image.feature(TRANSACTION_VERSION);
     if version >= first {
@@ -102,7 +102,7 @@ pub(super) fn transaction_version(context: &RequestContext, version: i16, first:
     }
 }
 
-/// One partition as the partitions of a transaction.
+/// A set with a single partition.
 pub(super) fn only(topic: &str, partition: i32) -> Partitions {
     [(Arc::from(topic), [partition].into())].into()
 }

@@ -48,7 +48,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let topics: Vec<_> = request.topics.into_iter().map(plain).collect();
     let commits = known_commits(&context.image, &topics, version >= FIRST_WITH_TOPIC_IDS);
     if commits.is_empty() {
-        // Nothing is left to be committed, so nobody is asked; the answer says why of each.
+        // No partition exists, so the coordinator is not called. Each partition gets its own error.
         context.pending.settle(pending, refused(ErrorCode::None));
         return Ok(when_complete(context, now, pending));
     }
@@ -76,7 +76,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-/// The same commits without a transaction.
+/// Converts a topic to its OffsetCommit form.
 fn plain(topic: TxnOffsetCommitRequestTopic<'_>) -> OffsetCommitRequestTopic<'_> {
     let partitions = topic.partitions.into_iter();
     OffsetCommitRequestTopic {

@@ -105,7 +105,8 @@ fn broker_of(client_id: &str) -> Option<NodeId> {
     id.parse().ok().map(NodeId)
 }
 
-/// What a coordinator of transactions waits for. Apache Kafka's gives up at an error that only clients of groups are told, and the transaction never ends.
+/// Maps an error to one that a transaction coordinator retries. Kafka's coordinator gives up on a
+/// group coordinator's errors, and the transaction would never complete.
 fn told(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress

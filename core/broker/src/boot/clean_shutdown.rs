@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// The file's name.
 pub const FILE: &str = ".kafka_cleanshutdown";
 
-/// A file that says the same of a life that ended anyhow: nothing that was promised under this broker epoch is missing (`node::keeping`).
+/// A file in the same format that survives a crash. It asserts that everything acknowledged under
+/// this broker epoch is durable.
 pub const DURABLE_EPOCH_FILE: &str = ".ottla_kept_epoch";
 
 #[derive(Deserialize, Serialize)]
@@ -17,7 +18,8 @@ struct Marker {
     broker_epoch: i64,
 }
 
-/// The broker epoch that the marker names; `None` when it cannot be read (the stop was clean all the same, as Kafka has it).
+/// The broker epoch in the marker, or `None` if it is malformed. As in Kafka, the shutdown still
+/// counts as clean then.
 pub fn parse(bytes: &[u8]) -> Option<i64> {
     serde_json::from_slice::<Marker>(bytes)
         .ok()

@@ -8,10 +8,10 @@ use ottla_quorum::{QuorumState, Snapshot, SnapshotId, Voter, VoterEndpoint, Vote
 
 use super::meta_properties::MetaProperties;
 
-/// One file to be written whole.
+/// A file that formatting writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FreshFile {
-    /// Whether it lies in the metadata log's directory and not at the top.
+    /// Whether it belongs in the metadata log's directory instead of the log directory itself.
     pub in_metadata_dir: bool,
     /// Its name.
     pub name: String,

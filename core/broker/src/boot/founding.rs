@@ -17,25 +17,25 @@ use ottla_machine::{Endpoint, NodeId, Now, Time};
 /// milliseconds. Nodes that start together should not wait long for each other.
 const PAUSE_MS: (i64, i64) = (10, 200);
 
-/// What a node says of itself.
+/// A node's report of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Belongs {
-    /// To this cluster.
+    /// It belongs to this cluster.
     To(String),
-    /// To none yet; it is this node.
+    /// It is unformatted, and has this node id.
     Nowhere(NodeId),
 }
 
-/// What is known now.
+/// The decision that the responses so far allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Not enough.
+    /// More responses are needed.
     Waits,
-    /// The directory is this cluster's.
+    /// The node joins this cluster.
     Joins(String),
-    /// It is the first of a new one.
+    /// The node founds a new cluster.
     Founds,
-    /// It cannot be known, in a sentence.
+    /// The configuration is contradictory, with an error message.
     Refused(String),
 }
 
@@ -99,7 +99,7 @@ impl Founding {
         }
     }
 
-    /// Who is asked now.
+    /// Takes the servers that are due to be queried.
     pub fn due(&mut self, now: Now) -> Vec<Endpoint> {
         let servers = self.servers.iter_mut();
         let due = servers.filter(|it| it.ask_at.is_some_and(|at| at <= now.mono));
@@ -110,12 +110,12 @@ impl Founding {
         asked.collect()
     }
 
-    /// When somebody is to be asked next.
+    /// When the next query is due.
     pub fn deadline(&self) -> Option<Time> {
         self.servers.iter().filter_map(|server| server.ask_at).min()
     }
 
-    /// Somebody has answered, or not.
+    /// Handles a server's response, or `None` if the query failed.
     pub fn on_answer(&mut self, now: Now, from: &Endpoint, answer: Option<Belongs>) -> Verdict {
         for server in self.servers.iter_mut().filter(|server| server.at == *from) {
             (server.tried, server.belongs) = (true, answer.clone());
@@ -149,7 +149,7 @@ impl Founding {
         })
     }
 
-    /// G1.
+    /// Decides whether to found a cluster, which requires every controller to be unformatted.
     fn judge(&self) -> Verdict {
         let fresh = self.servers.iter().map(|server| match server.belongs {
             Some(Belongs::Nowhere(node)) => Some(node),

@@ -10,16 +10,16 @@ use ottla_protocol::Uuid;
 /// The contents of `meta.properties`, version 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// The cluster. Any text; ours are ids.
+    /// The cluster id. Kafka accepts any string, and Ottla generates UUIDs.
     pub cluster_id: String,
     /// The node that owns the directory.
     pub node_id: NodeId,
-    /// The directory's own id: in the quorum it is the voter's other half.
+    /// The directory id. Together with the node id it identifies a voter.
     pub directory_id: Uuid,
 }
 
 impl MetaProperties {
-    /// Reads the file; a sentence when it does not say whose directory it is.
+    /// Parses the file, or returns an error message.
     pub fn parse(bytes: &[u8]) -> Result<MetaProperties, String> {
         let text =
             std::str::from_utf8(bytes).map_err(|_| "meta.properties is not text".to_owned())?;

@@ -49,7 +49,7 @@ const META: &str = "meta.properties";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The root of a new ext4 volume holds this directory.
 const LOST_AND_FOUND: &str = "lost+found";
-/// What a crash while formatting may have left, and what is always there.
+/// The entries that an unformatted directory may contain, including those of an interrupted format.
 const HALF_MADE: [&str; 6] = [
     LOST_AND_FOUND,
     ".lock",
@@ -60,67 +60,70 @@ const HALF_MADE: [&str; 6] = [
 ];
 const LIST: u32 = 64;
 const SMALL_FILE: u32 = 64 << 10;
-/// There may be many users in it.
+/// The size limit of the bootstrap file, which may contain many SCRAM credentials.
 const BOOTSTRAP_BYTES: u32 = 16 << 20;
 const SEQS: u64 = 16;
 
-/// What formatting needs, and what an existing directory is compared with.
+/// The settings for formatting a directory and for validating an existing one.
 #[derive(Clone, Debug)]
 pub struct BootSettings {
     /// This node.
     pub node: NodeId,
     /// `cluster.id`: the id of a cluster that this node founds. Without it the id is random.
     pub cluster_id: Option<String>,
-    /// Where its controller is recorded to listen, if this node may found a cluster as its first voter; others are named by the configuration.
+    /// The controller's endpoint, if this node may found a cluster as its first voter. `None` in a
+    /// static quorum.
     pub endpoint: Option<VoterEndpoint>,
-    /// Whether a fresh directory may be another cluster's: other nodes know.
+    /// Whether an empty directory's cluster id must be requested from other nodes.
     pub asks: bool,
-    /// Whether there are other nodes: they are told what a crash has left of this one's promises.
+    /// Whether this is a multi-node cluster, whose controller needs to know what survived a crash.
     pub is_multi_node: bool,
     /// The values of the bootstrap feature records.
     pub features: Vec<Bytes>,
 }
 
-/// A directory that may start.
+/// The state of the log directories after a successful boot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Booted {
-    /// Whose it is.
+    /// The identity of the metadata directory.
     pub meta: MetaProperties,
-    /// Whether the last stop was clean, or there was none.
+    /// Whether the last shutdown was clean, or the directory is new.
     pub clean: bool,
-    /// The broker epoch under which the node was stopped cleanly, when the markers of all directories name it; or under which it kept all promises.
+    /// The broker epoch of a clean shutdown, if the markers of all directories agree. After a
+    /// crash, the epoch under which everything acknowledged was durable.
     pub stopped_epoch: Option<i64>,
-    /// After an unclean stop: everything below was durable in the metadata log when the node was last heard of.
+    /// After an unclean shutdown, the metadata log's last recovery point.
     pub durable: Offset,
-    /// The values of the records with which its cluster begins, should its metadata log be empty; or why they are not known.
+    /// The bootstrap records for an empty metadata log, or the reason why they cannot be read.
     pub bootstrap: Result<Vec<Bytes>, String>,
-    /// The further log directories.
+    /// The additional log directories.
     pub others: Vec<OtherDir>,
 }
 
 impl Booted {
-    /// The ids of the log directories that can be used, the first one's first.
+    /// The ids of the usable log directories, starting with the metadata directory.
     pub fn directories(&self) -> impl Iterator<Item = Uuid> {
         let others = self.others.iter().filter_map(|other| other.id.clone().ok());
         std::iter::once(self.meta.directory_id).chain(others)
     }
 
-    /// Whether the last stop has left all of them cleanly: logs may be believed.
+    /// Whether all directories were shut down cleanly, so that their logs need no recovery.
     pub fn all_clean(&self) -> bool {
         self.clean && self.others.iter().all(|other| other.clean)
     }
 }
 
-/// How far booting is.
+/// The progress of a boot.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Booting {
     /// More completions are needed.
     Going,
-    /// Done.
+    /// The boot has succeeded.
     Ready(Booted),
-    /// The directory is fresh, and others may know whose it is: goes on with [`Boot::belongs`].
+    /// The directory is empty, and other nodes may know its cluster. The caller queries them and
+    /// continues with [`Boot::on_discovered`].
     Asking,
-    /// Not with this directory; a sentence.
+    /// The directory is unusable, with an error message.
     Refused(String),
 }
 
@@ -144,12 +147,12 @@ enum Stage {
         clean: bool,
         durable: Offset,
     },
-    /// At the first of `others`.
+    /// Checking the first of `others`.
     Other(Looking),
     Ended,
 }
 
-/// Booting a node's log directories.
+/// The startup check of a node's log directories.
 #[derive(Clone, Debug)]
 pub struct Boot {
     settings: BootSettings,
@@ -162,14 +165,14 @@ pub struct Boot {
     meta: Option<MetaProperties>,
     stopped_epoch: Option<i64>,
     fresh: VecDeque<FreshFile>,
-    /// The further directories that were not looked at yet, each with its name for people.
+    /// The additional directories that remain to be checked, with their display names.
     others: VecDeque<(Dir, String)>,
-    /// What is known, once the first directory is done with.
+    /// The result so far, once the first directory is done.
     booted: Option<Booted>,
 }
 
 impl Boot {
-    /// Begins to read `root`, which keeps the metadata, and then the others.
+    /// Starts checking `root`, which holds the metadata log, and then the other directories.
     pub fn begin(
         settings: BootSettings,
         root: Dir,
@@ -196,7 +199,7 @@ impl Boot {
         }
     }
 
-    /// Takes a completion in.
+    /// Handles a disk completion.
     pub fn on_done(
         &mut self,
         now: Now,
@@ -278,7 +281,8 @@ impl Boot {
                 plant!(fx, "clean-marker-deleted-too-late" => return self.read_bootstrap(true, Offset(0), fx));
                 let (dir, marker) = (self.root, name(clean_shutdown::FILE));
                 let marker = match self.settings.is_multi_node {
-                    // Should this life end before it is registered, nothing was promised since.
+                    // If this run ends before it registers, it has acknowledged nothing, so the
+                    // epoch stays valid.
                     true => DiskOp::Rename {
                         from: (dir, marker),
                         to: (dir, name(clean_shutdown::DURABLE_EPOCH_FILE)),
@@ -300,7 +304,7 @@ impl Boot {
         self.go(Stage::Kept(load))
     }
 
-    /// Where nothing can be read, a crash may have cost anything.
+    /// Without a readable epoch, the controller assumes that the crash lost data.
     fn on_kept(&mut self, loaded: Loading, fx: &mut impl Emit) -> Booting {
         if let Loading::Done(bytes) = loaded {
             self.stopped_epoch = clean_shutdown::parse(&bytes);
@@ -309,7 +313,7 @@ impl Boot {
         self.go(Stage::Durable(load))
     }
 
-    /// A file that cannot be read says nothing.
+    /// An unreadable checkpoint only means that no offset is known to be durable.
     fn on_recovery_points(&mut self, loaded: Loading, fx: &mut impl Emit) -> Booting {
         let points = match loaded {
             Loading::Done(bytes) => parse_offsets(&bytes).unwrap_or_default(),
@@ -335,7 +339,8 @@ impl Boot {
         })
     }
 
-    /// What `kafka-storage format` was told, users and feature levels; where the file is gone, what a fresh directory is given here.
+    /// The users and feature levels that `kafka-storage format` stored, or Ottla's defaults if the
+    /// file is missing.
     fn bootstrap(&self, loaded: Loading) -> Result<Vec<Bytes>, String> {
         match loaded {
             Loading::Done(bytes) => match Snapshot::parse(&bytes) {
@@ -362,7 +367,7 @@ impl Boot {
         }
     }
 
-    /// B3: at the top.
+    /// Checks that the log directory contains at most a partial format.
     fn on_listed(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Booting {
         let Ok(DiskOutput::Listed(entries)) = result else {
             return refused(format!("the directory cannot be listed ({result:?})"));
@@ -404,7 +409,7 @@ impl Boot {
         self.go(Stage::JudgingMetadata)
     }
 
-    /// B3: in the metadata log's directory.
+    /// Checks the same for the metadata log's directory.
     fn on_metadata_listed(
         &mut self,
         now: Now,
@@ -436,7 +441,8 @@ impl Boot {
         self.format(now, None, fx)
     }
 
-    /// Who was asked has said whose a fresh directory is: this cluster's, or nobody's, and then this node founds one.
+    /// Formats the directory for the cluster that discovery has found, or founds a new one if
+    /// `cluster_id` is `None`.
     pub fn belongs(&mut self, now: Now, cluster_id: Option<String>, fx: &mut impl Emit) -> Booting {
         assert!(matches!(self.stage, Stage::Asking), "it was asked for");
         self.format(now, cluster_id, fx)
@@ -486,7 +492,8 @@ impl Boot {
         self.go(Stage::Formatting(rewrite))
     }
 
-    /// B2: also when there is no marker, for the removal may be another life's that was killed before it had synced.
+    /// Syncs the directory, even without a marker: an earlier run may have removed it and been
+    /// killed before its sync.
     fn sync(&mut self, clean: bool, fx: &mut impl Emit) -> Booting {
         self.disk(fx, DiskOp::SyncDir(self.root));
         self.go(Stage::Syncing { clean })

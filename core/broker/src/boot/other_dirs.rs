@@ -20,21 +20,21 @@ use super::{
     format, name, owner, refused,
 };
 
-/// What may lie in a directory that is about to be formatted.
+/// The entries that an unformatted directory may contain.
 const UNFORMATTED: [&str; 3] = [LOST_AND_FOUND, ".lock", "meta.properties.tmp"];
 
-/// What is known of a further log directory.
+/// The state of an additional log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherDir {
     /// The directory.
     pub dir: Dir,
-    /// Its own id; or why it cannot be used.
+    /// Its directory id, or the reason why it is unusable.
     pub id: Result<Uuid, String>,
-    /// Whether the last stop had left it cleanly, or it is new.
+    /// Whether it was shut down cleanly or is new.
     pub clean: bool,
 }
 
-/// How far looking at one of them is.
+/// The stage of checking one directory.
 #[derive(Clone, Debug)]
 pub(super) enum Looking {
     Identity(Load),
@@ -46,7 +46,7 @@ pub(super) enum Looking {
 }
 
 impl Boot {
-    /// Goes on with the next of them; when there is none, all is known.
+    /// Starts checking the next directory, or finishes the boot.
     pub(super) fn next_other(&mut self, fx: &mut impl Emit) -> Booting {
         if self.others.is_empty() {
             let booted = self.booted.take();
@@ -102,7 +102,8 @@ impl Boot {
                 Loading::Done(bytes) => {
                     let booted = self.booted.as_mut().expect("the first directory is known");
                     if clean_shutdown::parse(&bytes) != booted.stopped_epoch {
-                        // One of them is older than the others: what it had promised since is not in it.
+                        // One directory is older than the others, and lacks what was acknowledged
+                        // since.
                         booted.stopped_epoch = None;
                     }
                     let name = name(clean_shutdown::FILE);
@@ -192,7 +193,7 @@ impl Boot {
         self.go(Stage::Other(looking))
     }
 
-    /// The one that is looked at.
+    /// The directory that is being checked.
     fn other(&self) -> Dir {
         self.others.front().expect("one is looked at").0
     }

@@ -1,5 +1,5 @@
-//! Booting over a disk that uses every freedom the contract leaves: the power goes after every operation, operations fail, files are not
-//! what they should be.
+//! Boots on a simulated disk with power loss after every operation, failing operations and
+//! malformed files.
 
 use ottla_machine::{DiskOp, Emit, Level, Now, Op, Spend, Time, WallMs};
 use ottla_media::Media;
@@ -48,7 +48,7 @@ fn settings() -> BootSettings {
     }
 }
 
-/// Boots; every state of the disk on the way is shown.
+/// Boots, and reports every intermediate state of the disk.
 fn boot(
     disk: &mut Disk,
     settings: BootSettings,
@@ -104,7 +104,7 @@ fn formatted() -> (Disk, Booted) {
     (again(&disk), booted)
 }
 
-/// Another process over the same disk.
+/// Starts another process on the same disk.
 fn again(disk: &Disk) -> Disk {
     let mut media = disk.media.clone();
     media.kill();
@@ -117,7 +117,7 @@ fn cut(media: &Media, subset: u64, rng: &mut Rng) -> Disk {
     Disk::over(media)
 }
 
-/// B1: a directory with an identity has everything that belongs to it.
+/// Checks that a directory with `meta.properties` is completely formatted.
 fn judge(disk: &Disk) -> Option<MetaProperties> {
     let meta = MetaProperties::parse(&disk.bytes(META)?).expect("B1: whole");
     let snapshot =
@@ -143,7 +143,7 @@ fn formatting_cut_short_at_any_operation_is_done_again_or_was_complete() {
             for subset in 0..6 {
                 let mut disk = cut(&media, subset, &mut rng);
                 let before = judge(&disk);
-                // Cut short once more while it is done again.
+                // The repeated format is interrupted too.
                 let mut second = Vec::new();
                 let booted = ready(boot(&mut disk, settings(), seed + 50, |disk| {
                     second.push(disk.media.clone());
@@ -203,7 +203,8 @@ fn the_marker_is_gone_for_good_before_anybody_hears_of_it() {
             "B2"
         );
         for media in moments {
-            // Killed between the removal and its sync: what the next life does not see is not gone yet.
+            // The process is killed between the removal and its sync, so the removal is not durable
+            // yet.
             let mut killed = Disk::over(media.clone());
             killed.media.kill();
             ready(boot(&mut killed, settings(), seed, |_| {}));
@@ -230,7 +231,7 @@ fn a_life_that_kept_its_promises_is_known_by_its_epoch_after_a_crash() {
     let mut crashed = disk.clone();
     let booted = ready(boot(&mut crashed, settings(), 1, |_| {}));
     assert_eq!((booted.clean, booted.stopped_epoch), (false, Some(77)));
-    // A clean stop knows better, also when the next life ends before it is registered.
+    // A clean shutdown takes precedence, even if the next run ends before it registers.
     disk.put("", clean_shutdown::FILE, &clean_shutdown::print(78));
     let settings = BootSettings {
         is_multi_node: true,
@@ -262,7 +263,7 @@ fn what_the_directory_was_formatted_with_is_known_at_every_start() {
         after(&|disk| disk.put("", BOOTSTRAP, &file)),
         Ok(with_users)
     );
-    // Only an empty metadata log needs it: that it is damaged is nobody's concern here.
+    // Only an empty metadata log needs the file, so its corruption does not fail the boot.
     let damaged = after(&|disk| disk.put("", BOOTSTRAP, &file[..60]));
     assert!(damaged.unwrap_err().contains(BOOTSTRAP));
 }
@@ -275,7 +276,7 @@ fn a_marker_that_says_nothing_is_still_a_clean_stop() {
     assert_eq!((booted.clean, booted.stopped_epoch), (true, None));
 }
 
-/// Whatever is refused is left as it was.
+/// Checks that a rejected directory is left unchanged.
 fn untouched(mut disk: Disk, settings: BootSettings, words: &[&str]) {
     let before = disk.clone();
     refusal(boot(&mut disk, settings, 1, |_| {}), words);
@@ -296,7 +297,7 @@ fn a_directory_of_something_else_is_never_formatted() {
         let mut disk = empty();
         disk.put("", name, b"words");
         untouched(disk.clone(), settings(), &[META, name, "empty one"]);
-        // Nor behind what a half-made format looks like, nor behind many others.
+        // A foreign file is also found next to a partial format, and after many other entries.
         disk.put("", "bootstrap.checkpoint", b"");
         disk.put(
             "__cluster_metadata-0",
@@ -315,7 +316,7 @@ fn a_directory_of_something_else_is_never_formatted() {
         disk.put("__cluster_metadata-0", name, b"");
         untouched(disk, settings(), &[META, METADATA_DIR, name, "backup"]);
     }
-    // The identity was lost after a life.
+    // `meta.properties` was lost after the node had run.
     for which in EXPECTED {
         let mut disk = disk_of(&recorded(which));
         disk.media.unlink(META).expect("a file");

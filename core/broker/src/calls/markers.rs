@@ -38,7 +38,7 @@ struct Unwritten {
     callers: Vec<CallId>,
     /// Parts of the current attempt that are queued or in flight.
     open_parts: usize,
-    /// The pause after the current attempt.
+    /// The backoff after the current attempt.
     backoff_ms: i64,
 }
 

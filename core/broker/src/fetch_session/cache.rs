@@ -31,7 +31,7 @@ impl Session {
         session
     }
 
-    /// Takes in what a request adds or changes.
+    /// Adds or updates the partitions that a request lists.
     pub(super) fn watch_for(&mut self, fetch: &Fetch) {
         for wanted in &fetch.wanted {
             let key = (wanted.topic.clone(), wanted.partition);
@@ -50,7 +50,7 @@ impl Session {
         }
     }
 
-    /// Every partition is read again.
+    /// Queues every partition for reading.
     pub(super) fn queue_all(&mut self) {
         let all: Vec<u32> = self.slots.values().copied().collect();
         all.into_iter().for_each(|slot| self.queue(slot));
@@ -71,7 +71,7 @@ impl Session {
         slot
     }
 
-    /// Forgets partitions. Answers the watches that are to be given up.
+    /// Removes partitions, and returns the watches to cancel.
     pub(super) fn forget(&mut self, forgotten: &[(TopicKey, i32)]) -> Vec<(u32, PartitionId)> {
         let mut given_up = Vec::new();
         for key in forgotten {
@@ -86,7 +86,7 @@ impl Session {
         given_up
     }
 
-    /// At the back of the ready queue, once.
+    /// Appends a slot to the ready queue, unless it is already queued.
     pub(super) fn queue(&mut self, slot: u32) {
         if let Some(Some(interest)) = self.interests.get_mut(slot as usize)
             && !interest.queued
@@ -109,7 +109,7 @@ impl Session {
 }
 
 impl Sessions {
-    /// Whether a new session may be cached, after evicting one for it if need be.
+    /// Whether a new session can be cached. This may evict another one.
     pub(super) fn has_room(&mut self, now: Time, new: &Session, cut_off: &mut Vec<Call>) -> bool {
         let size = new.slots.len();
         if new.follower().is_some() {
@@ -179,7 +179,7 @@ impl Sessions {
         index
     }
 
-    /// Ends a session. Answers the call that it was working on.
+    /// Removes a session, and returns its fetch if one was in progress.
     pub(super) fn remove(&mut self, index: u32) -> Option<Call> {
         let life = self.lives.get_mut(index as usize)?;
         let session = life.session.take()?;

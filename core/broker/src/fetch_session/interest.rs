@@ -7,7 +7,7 @@ use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::{Isolation, PartitionId, Read, ReadAnswer, Source, WatchKey};
 
-/// A topic as a fetch names it.
+/// Identifies a topic in a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TopicKey {
     /// Up to version 12.
@@ -16,42 +16,42 @@ pub(crate) enum TopicKey {
     Id(Uuid),
 }
 
-/// What a fetch wants of a partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
-    /// Its topic.
+    /// The topic.
     pub topic: TopicKey,
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
-    /// Where to read from.
+    /// The fetch offset.
     pub offset: Offset,
     /// The leader epoch the client knows.
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the record before `offset`.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Where the log of a replica begins that fetches; -1 of others.
+    /// The follower's log start offset, or -1 for a consumer.
     pub log_start: Offset,
-    /// Whose copy it may be.
+    /// The replicas that may serve the read.
     pub source: Source,
-    /// The most to answer for this partition.
+    /// The size limit for this partition.
     pub max_bytes: usize,
 }
 
-/// Where a partition stood when it was last read.
+/// A partition's offsets at its last read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seen {
     /// The high watermark.
     pub high_watermark: i64,
     /// The last stable offset.
     pub last_stable_offset: i64,
-    /// The log's start.
+    /// The log start offset.
     pub log_start_offset: i64,
-    /// The replica that read has nothing more to fetch or to hear.
+    /// Whether the follower has all records and knows the high watermark.
     pub caught_up: bool,
 }
 
 impl Seen {
-    /// A partition of which nothing is known.
+    /// The offsets of a partition that could not be read.
     pub const NOTHING: Seen = Seen {
         high_watermark: -1,
         last_stable_offset: -1,
@@ -60,14 +60,14 @@ impl Seen {
     };
 }
 
-/// What the current fetch has found.
+/// The result of the current fetch for one partition.
 #[derive(Clone, Debug)]
 pub(crate) enum Found {
     /// Not read in this fetch.
     Unread,
-    /// Read. `records` may have been held back because there was no room.
+    /// The partition was read. `records` is empty if they did not fit into the response.
     Read {
-        /// Batches.
+        /// The record batches.
         records: Parts,
         /// The offset after the last record that was read.
         next: Offset,
@@ -75,10 +75,10 @@ pub(crate) enum Found {
         aborted: Option<Vec<(i64, i64)>>,
         /// Where the reader's log has diverged.
         diverging: Option<(LeaderEpoch, Offset)>,
-        /// The node with a nearer copy.
+        /// The preferred read replica.
         preferred: Option<NodeId>,
     },
-    /// Refused by the shard.
+    /// The shard returned an error.
     Refused(ErrorCode),
     /// There is no such topic or partition here.
     Unknown(ErrorCode),
@@ -87,26 +87,26 @@ pub(crate) enum Found {
 /// One partition of a session.
 #[derive(Clone, Debug)]
 pub(crate) struct Interest {
-    /// What the client wants.
+    /// The client's fetch parameters.
     pub wanted: Wanted,
-    /// What this fetch has found.
+    /// The result of the current fetch.
     pub found: Found,
-    /// What the last read saw.
+    /// The offsets at the last read.
     pub seen: Seen,
-    /// What the client was last told: high watermark and log start.
+    /// The high watermark and log start offset that were last sent to the client.
     pub told: (i64, i64),
-    /// Its place in the ready queue is taken.
+    /// Whether it is in the ready queue.
     pub queued: bool,
-    /// A watch lies with the shard for this partition.
+    /// The partition on which the shard holds a watch.
     pub watched: Option<PartitionId>,
-    /// A read is under way for which this much room is set aside.
+    /// The response bytes reserved for an in-flight read.
     pub reading: Option<usize>,
-    /// It found the end in an earlier round of this fetch.
+    /// Whether an earlier round of this fetch reached the end of the partition.
     pub passed: bool,
 }
 
 impl Interest {
-    /// An interest that was never read.
+    /// Creates a partition that has not been read yet.
     pub fn new(wanted: Wanted) -> Interest {
         Interest {
             wanted,
@@ -120,7 +120,7 @@ impl Interest {
         }
     }
 
-    /// Bytes found.
+    /// The size of the records that were read.
     pub fn bytes(&self) -> usize {
         match &self.found {
             Found::Read { records, .. } => records.len(),
@@ -128,7 +128,7 @@ impl Interest {
         }
     }
 
-    /// The read to be asked of the shard, for which room is set aside.
+    /// Builds the shard read, and reserves response bytes for it.
     pub fn read(
         &mut self,
         partition: PartitionId,
@@ -154,7 +154,8 @@ impl Interest {
         }
     }
 
-    /// Takes a read's answer, of which at most `room` bytes fit. Answers whether it wants to be answered at once.
+    /// Stores a read's result, of which at most `room` bytes fit. Returns whether the fetch must
+    /// complete immediately.
     pub fn on_read(&mut self, answer: ReadAnswer, room: Option<usize>) -> bool {
         self.seen = Seen {
             high_watermark: answer.high_watermark.0,
@@ -179,7 +180,8 @@ impl Interest {
         at_once
     }
 
-    /// Whether the last read found nothing because there is nothing: then only a watch brings news.
+    /// Whether the last read reached the end of the partition, so that only its watch makes it
+    /// ready again.
     pub fn is_at_end(&self, isolation: Isolation) -> bool {
         let has_all = match isolation {
             Isolation::ReadUncommitted => self.wanted.offset.0 >= self.seen.high_watermark,
@@ -203,7 +205,7 @@ impl Interest {
         }
     }
 
-    /// Whether an incremental answer must name it.
+    /// Whether an incremental response must list the partition.
     pub fn has_news(&self) -> bool {
         let moved = self.told != (self.seen.high_watermark, self.seen.log_start_offset);
         match &self.found {

@@ -51,37 +51,37 @@ pub(crate) use round::Verdict;
 /// A fetch request, decoded.
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
-    /// The request's home and header.
+    /// The request's header and reply target.
     pub call: Call,
-    /// The session's id; 0 is none.
+    /// The session id, or 0 for none.
     pub session_id: i32,
-    /// 0 opens a session, -1 wants none, else the request's number in its session.
+    /// The session epoch: 0 opens a session, and -1 requests none.
     pub session_epoch: i32,
-    /// When it is answered with whatever there is.
+    /// When `max_wait_ms` expires.
     pub until: Time,
-    /// When there is this much it is answered at once.
+    /// The fetch completes as soon as this many bytes are available.
     pub min_bytes: usize,
-    /// The most that is answered, but for the first batch.
+    /// The size limit of the response. The first batch may exceed it.
     pub max_bytes: usize,
-    /// What may be seen.
+    /// The isolation level.
     pub isolation: Isolation,
     /// Partitions new to the session or changed.
     pub wanted: Vec<Wanted>,
-    /// Partitions to be forgotten.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<(TopicKey, i32)>,
 }
 
 #[derive(Clone, Debug)]
 struct Session {
-    /// 0: of one request.
+    /// The session id, or 0 for a single-request session.
     id: i32,
-    /// The number that the next incremental fetch must bear.
+    /// The epoch that the next incremental fetch must have.
     epoch: i32,
     /// Whether its topics are named by id.
     by_id: bool,
     created: Time,
     used: Time,
-    /// When all of its partitions were last read (F5).
+    /// When all partitions were last read, to confirm a follower's liveness.
     swept: Time,
     isolation: Isolation,
     interests: Vec<Option<Interest>>,
@@ -115,17 +115,17 @@ pub(crate) struct Sessions {
     switch: Switch,
 }
 
-/// How a fetch request was taken.
+/// The result of submitting a fetch.
 #[derive(Debug)]
 pub(crate) enum Taken {
-    /// This session works on it.
+    /// The session with this index is processing it.
     Session(u32),
-    /// It is refused at the top level.
+    /// It is rejected with a top-level error.
     Refused(Call, ErrorCode),
 }
 
 impl Sessions {
-    /// None yet.
+    /// Creates an empty cache.
     pub fn new(config: &BrokerConfig, rng: Rng, switch: Switch) -> Sessions {
         Sessions {
             lives: Vec::new(),
@@ -143,7 +143,8 @@ impl Sessions {
         }
     }
 
-    /// Takes a fetch in. Fetches that were cut off by it (their session was closed) are answered with an error.
+    /// Starts a fetch. The caller must fail the fetches in `evicted`, whose sessions this one has
+    /// closed.
     pub fn on_fetch(&mut self, now: Time, fetch: Fetch, cut_off: &mut Vec<Call>) -> Taken {
         let taken = if fetch.session_epoch == 0 || fetch.session_epoch == -1 {
             Ok(self.full(now, &fetch, cut_off))
@@ -227,7 +228,8 @@ impl Sessions {
             )
         }));
         if emptied {
-            // A session without partitions ends; this last request of it is answered like one without a session.
+            // A session without partitions ends. Its last request is served like a sessionless
+            // fetch.
             self.ids.remove(&fetch.session_id);
             if let Some(session) = self.session(index) {
                 session.id = 0;
@@ -245,7 +247,7 @@ impl Sessions {
         life.is_some_and(|life| life.generation == generation)
     }
 
-    /// The shard has answered a read.
+    /// Handles the result of a read.
     pub fn on_answer(&mut self, index: u32, ticket: Ticket, answer: Answer) {
         if !self.lives(index, ticket.generation) {
             return;
@@ -256,7 +258,7 @@ impl Sessions {
         }
     }
 
-    /// The shard says that there is more to see.
+    /// Handles a watch that has fired.
     pub fn on_ready(&mut self, key: WatchKey) {
         if !self.lives(key.session, key.generation) {
             return;
@@ -268,29 +270,30 @@ impl Sessions {
         }
     }
 
-    /// Parked fetches whose time is up are to be moved on.
+    /// Activates the parked fetches whose wait has expired.
     pub fn on_time(&mut self, now: Time) {
         while let Some(index) = self.deadlines.due(now) {
             self.active.push_back(index);
         }
     }
 
-    /// How many sessions have something to do (a session may be counted twice).
+    /// The number of sessions with work to do. A session may be counted twice.
     pub fn active(&self) -> usize {
         self.active.len()
     }
 
-    /// The next session with something to do: reads to issue, a round to judge.
+    /// The next session that has reads to issue or a round to evaluate.
     pub fn next_active(&mut self) -> Option<u32> {
         self.active.pop_front()
     }
 
-    /// It has had its share for now but is not done.
+    /// Requeues a session that has used up its share of this step.
     pub fn go_on_later(&mut self, index: u32) {
         self.active.push_back(index);
     }
 
-    /// Moves a session's fetch on: issues at most `most` reads, and judges the round when it is answered.
+    /// Issues at most `most` reads for a session's fetch, and evaluates the round once all have
+    /// completed.
     pub fn advance(
         &mut self,
         now: Time,
@@ -319,7 +322,7 @@ impl Sessions {
         verdict
     }
 
-    /// The fetch of this session is answered: a session of one request ends.
+    /// Ends the session's fetch, and removes a single-request session.
     pub fn answered(&mut self, index: u32) {
         let Some(session) = self.session(index) else {
             return;
@@ -332,7 +335,8 @@ impl Sessions {
         }
     }
 
-    /// What this session's fetch is answered with: its id, and its partitions in the order of the answer.
+    /// The data for a fetch response: the request, session id, isolation level and partitions in
+    /// response order.
     pub fn results(&self, index: u32) -> Option<(&Call, i32, Isolation, Vec<&Interest>)> {
         let session = self.lives.get(index as usize)?.session.as_ref()?;
         let round = session.round.as_ref()?;
@@ -344,12 +348,12 @@ impl Sessions {
         ))
     }
 
-    /// The connection that waited for this session's fetch is no more.
+    /// Removes the session because the connection of its fetch has closed.
     pub fn on_closed(&mut self, index: u32) {
         self.remove(index);
     }
 
-    /// Watches to be given up, at most `most` at once.
+    /// Cancels at most `most` watches that are no longer needed.
     pub fn give_up(&mut self, most: usize, asks: &mut VecDeque<ShardCommand>) {
         for _ in 0..most {
             let Some((key, partition)) = self.given_up.pop_front() else {
@@ -359,7 +363,7 @@ impl Sessions {
         }
     }
 
-    /// When something is to be done.
+    /// When there is work to do next.
     pub fn deadline(&self) -> Option<Time> {
         if !self.active.is_empty() || !self.given_up.is_empty() {
             return Some(Time::ZERO);
@@ -367,7 +371,7 @@ impl Sessions {
         self.deadlines.next()
     }
 
-    /// F1, and that what is counted is what there is.
+    /// Panics if a partition is neither ready nor watched, or the counts are wrong.
     pub fn check(&self) {
         let cached = self.ids.values().filter_map(|index| {
             let session = self.lives[*index as usize].session.as_ref();
@@ -383,14 +387,14 @@ impl Sessions {
         sessions.for_each(Session::check);
     }
 
-    /// Since when the oldest read is part of an answer in work.
+    /// The start time of the oldest read that may become part of a response.
     pub fn reads_since(&self) -> Time {
         let sessions = self.lives.iter().filter_map(|life| life.session.as_ref());
         let oldest = sessions.filter_map(Session::reads_since).min();
         oldest.unwrap_or(Time::NEVER)
     }
 
-    /// Each partition of each fetch that has not been answered yet.
+    /// The partitions of all fetches in progress.
     pub fn waiting(&self) -> impl Iterator<Item = (&Call, &Wanted)> {
         let sessions = self.lives.iter().filter_map(|life| life.session.as_ref());
         sessions.flat_map(|session| {

@@ -16,7 +16,7 @@ use crate::limits;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replicas {
     sweep_ms: i64,
-    /// Until then their fetches wait [`limits::BRIEF_WAIT_MS`] at most.
+    /// Until this time, their fetches wait at most [`limits::BRIEF_WAIT_MS`].
     brief_until: Time,
 }
 
@@ -30,7 +30,7 @@ impl Replicas {
 }
 
 impl Session {
-    /// Whose it is, if not a consumer's.
+    /// The follower that owns the session, or `None` for a consumer.
     pub(super) fn follower(&self) -> Option<Follower> {
         match self.isolation {
             Isolation::Replica(follower) => Some(follower),
@@ -46,7 +46,7 @@ impl Session {
 }
 
 impl Sessions {
-    /// This session of a follower's has taken a fetch.
+    /// Handles the start of a fetch in a follower's session.
     pub(super) fn on_replica_fetch(&mut self, now: Time, index: u32) {
         let replicas = self.replicas;
         let Some(session) = self.session(index) else {
@@ -61,7 +61,7 @@ impl Sessions {
         }
     }
 
-    /// This node has begun to lead a partition that has other replicas.
+    /// Handles this node's election as leader of a partition that has other replicas.
     pub fn on_elected(&mut self, now: Time) {
         let until = now.after_ms(limits::AFTER_ELECTION_MS);
         if now < std::mem::replace(&mut self.replicas.brief_until, until) {

@@ -12,11 +12,11 @@ use super::interest::{Found, Interest, Seen, TopicKey};
 use super::{Fetch, Session};
 use crate::waiter::Waiter;
 
-/// One fetch at work.
+/// A fetch in progress.
 #[derive(Clone, Debug)]
 pub(super) struct Round {
     pub(super) fetch: Fetch,
-    /// Every partition is answered for, not only those with news.
+    /// Whether the response lists every partition instead of only the changed ones.
     whole: bool,
     /// The slots this round visits, in order.
     order: Vec<u32>,
@@ -24,35 +24,35 @@ pub(super) struct Round {
     answered: usize,
     reserved: usize,
     taken: usize,
-    /// Something must be answered at once.
+    /// Whether a result requires an immediate response.
     at_once: bool,
-    /// Partitions that exist here.
+    /// The number of visited partitions that exist.
     known: usize,
-    /// Slots that found their end in an earlier round.
+    /// The slots that reached their end in an earlier round.
     passed: Vec<u32>,
-    /// When this round's first read was asked.
+    /// When this round started.
     began: Time,
     state: State,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// The next thing to do is to draw up the order.
+    /// The round has not selected its partitions yet.
     Fresh,
     /// Reads are issued or awaited. `woken`: something became ready meanwhile.
     Reading { woken: bool },
-    /// Too little was found; waits.
+    /// Too little data was found, and the fetch waits.
     Parked { woken: bool },
 }
 
-/// What became of a fetch.
+/// The status of a fetch after it was advanced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It waits for answers or for readiness.
+    /// It waits for read results or for a partition to become ready.
     Waits,
-    /// It could go on but has had its share.
+    /// It has more work, but has used up its share of this step.
     GoesOn,
-    /// It is to be answered now.
+    /// The response is due.
     Done,
 }
 
@@ -74,7 +74,8 @@ impl Round {
         }
     }
 
-    /// Room for the next read; `None`: it must wait until the reads under way have shown how much they took.
+    /// The response bytes left for the next read. `None` means that it must wait for the results of
+    /// in-flight reads.
     fn room(&self) -> Option<usize> {
         let room = self
             .fetch
@@ -100,13 +101,14 @@ impl Session {
         matches!(round.state, State::Parked { .. }).then_some(round.fetch.until)
     }
 
-    /// Since when it reads, if it does: what it has found may be part of its answer.
+    /// When the current reads started, if there are any. Their results may become part of the
+    /// response.
     pub(super) fn reads_since(&self) -> Option<Time> {
         let round = self.round.as_ref()?;
         matches!(round.state, State::Reading { .. }).then_some(round.began)
     }
 
-    /// A watch has fired. Answers whether a fetch is to be moved on for it.
+    /// Handles a watch that has fired. Returns whether the fetch must be advanced.
     pub(super) fn on_ready(&mut self, slot: u32) -> bool {
         let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
             return false;
@@ -126,7 +128,7 @@ impl Session {
         }
     }
 
-    /// A read is answered.
+    /// Handles the result of a read.
     pub(super) fn on_answer(&mut self, slot: u32, answer: Answer) {
         let Some(round) = &mut self.round else { return };
         let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
@@ -149,7 +151,7 @@ impl Session {
                 interest.seen = Seen::NOTHING;
                 round.at_once = true;
             }
-            // W1 of the shard's words: a read is answered with one of the two above.
+            // The shard responds to a read only with the two variants above.
             Answer::Appended(_)
             | Answer::Offset { .. }
             | Answer::EpochEnd { .. }
@@ -165,7 +167,7 @@ impl Session {
         }
     }
 
-    /// Issues reads and judges the round.
+    /// Issues reads and evaluates the round.
     pub(super) fn advance(
         &mut self,
         now: Time,
@@ -198,7 +200,7 @@ impl Session {
             let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
-            // A slot may stand here twice when it was forgotten and used anew.
+            // A slot can be queued twice if it was removed and reused.
             if std::mem::take(&mut interest.queued) {
                 round.order.push(slot);
             }
@@ -208,7 +210,7 @@ impl Session {
         round.state = State::Reading { woken: false };
     }
 
-    /// Issues reads; whether there are more to issue at once.
+    /// Issues reads, and returns whether more can be issued immediately.
     fn issue(
         &mut self,
         now: Time,
@@ -253,7 +255,7 @@ impl Session {
                 }
             };
             round.known += 1;
-            // A session that ends with its answer needs watches only while it may have to park.
+            // A single-request session needs watches only while it may have to park.
             let watches =
                 caches || (round.taken < round.fetch.min_bytes && now < round.fetch.until);
             let watch = watches.then_some(watch);
@@ -285,13 +287,15 @@ impl Session {
         };
         let nothing_here = round.known == 0 && self.slots.len() == round.order.len();
         let enough = round.taken >= round.fetch.min_bytes.min(round.fetch.max_bytes);
-        // A read may have taken longer than the fetch would wait: what came meanwhile is looked at once more.
+        // A read may have outlasted the fetch's wait, so data that arrived meanwhile gets one more
+        // round.
         let overtaken = woken && round.taken == 0 && round.began < round.fetch.until;
         let over = now >= round.fetch.until && !overtaken;
         if enough || round.at_once || nothing_here || over {
             return Verdict::Done;
         }
-        // Too little: what found its end waits for its watch, the rest is visited again.
+        // Too little data: partitions at their end wait for their watch, and the others are read
+        // again.
         round.state = State::Parked { woken };
         for slot in round.order.drain(..) {
             let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
@@ -313,7 +317,7 @@ impl Session {
         }
     }
 
-    /// F1.
+    /// Panics if a partition is not ready, being read or watched.
     pub(super) fn check(&self) {
         for slot in self.slots.values() {
             let interest = self.interests[*slot as usize].as_ref();
@@ -333,7 +337,8 @@ impl Session {
         }
     }
 
-    /// The slots that the answer may name: those of this round, and those that found their end in an earlier one.
+    /// The slots that the response may list: those of this round, and those that reached their end
+    /// in an earlier one.
     fn visited(&self) -> Vec<u32> {
         let Some(round) = &self.round else {
             return Vec::new();
@@ -349,7 +354,7 @@ impl Session {
             .collect()
     }
 
-    /// The partitions of the answer, those of one topic together.
+    /// The partitions of the response, grouped by topic.
     pub(super) fn results(&self) -> Vec<&Interest> {
         let whole = self.round.as_ref().is_some_and(|round| round.whole);
         let mut ranks = BTreeMap::new();
@@ -370,7 +375,8 @@ impl Session {
         results.into_iter().map(|(_, interest)| interest).collect()
     }
 
-    /// The fetch is answered: notes what the client was told, and queues for the next fetch what is still ready.
+    /// Ends the fetch: records what was sent to the client, and queues the partitions that are
+    /// still ready.
     pub(super) fn end_round(&mut self) {
         let visited = self.visited();
         let isolation = self.isolation;
@@ -383,7 +389,7 @@ impl Session {
                 continue;
             };
             interest.told = (interest.seen.high_watermark, interest.seen.log_start_offset);
-            // Found in this round is what counts; that it stood at its end in an earlier one says nothing any more.
+            // A result of this round overrides the fact that an earlier round reached the end.
             let passed = interest.passed && matches!(interest.found, Found::Unread);
             let waits = interest.is_at_end(isolation) || passed;
             let sated = interest.bytes() > 0 || !matches!(interest.found, Found::Read { .. });

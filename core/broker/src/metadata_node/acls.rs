@@ -5,7 +5,7 @@
 use super::{MetadataNode, MetadataNodeEvent};
 
 impl MetadataNode {
-    /// Whether this node may begin to serve. If not, the operator is told why.
+    /// Whether this node may start serving. If not, it stops with an error message.
     pub(super) fn may_serve(&mut self) -> bool {
         let Some(acls) = self.new_acls() else {
             return true;
@@ -26,7 +26,7 @@ impl MetadataNode {
         given_up
     }
 
-    /// The metadata has changed while this node serves.
+    /// Warns about ACLs that appear while this node serves.
     pub(super) fn warn_of_acls(&mut self) {
         if let Some(acls) = self.new_acls() {
             self.acls_told = true;
@@ -36,7 +36,7 @@ impl MetadataNode {
         }
     }
 
-    /// How many there are, unless there are none or the operator knows of them.
+    /// The number of ACLs, unless there are none or they have been reported.
     fn new_acls(&self) -> Option<usize> {
         let looks = !self.acls_told;
         looks

@@ -14,13 +14,13 @@ use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
 use super::controller_channel::ALTERING;
 use super::{MetadataNode, MetadataNodeEvent};
 
-/// What a wish has come to.
+/// The outcome of an ISR proposal.
 pub(crate) type Altered = (PartitionId, LeaderEpoch, IsrOutcome);
 
-/// So many partitions are altered by one request.
+/// The maximum number of partitions per AlterPartition request.
 const MOST: usize = 1000;
 
-/// Wishes that wait, and those that the controller was asked for.
+/// The queued and in-flight ISR proposals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Altering {
     waiting: Vec<IsrProposal>,
@@ -28,13 +28,13 @@ pub(super) struct Altering {
 }
 
 impl Altering {
-    /// One more.
+    /// Queues a proposal, and replaces an earlier one for the same partition.
     pub fn want(&mut self, wish: IsrProposal) {
         self.waiting.retain(|it| it.partition != wish.partition);
         self.waiting.push(wish);
     }
 
-    /// What the controller is to be asked next; nothing before it has answered.
+    /// Takes the next request, unless one is in flight.
     pub fn next(&mut self, broker: NodeId, epoch: i64) -> Option<Request> {
         if !self.asked.is_empty() || self.waiting.is_empty() {
             return None;
@@ -59,7 +59,7 @@ impl Altering {
         })
     }
 
-    /// The controller has answered, or will not.
+    /// Handles the controller's response, or `None` if the request failed.
     pub fn on_response(&mut self, response: Option<Response>) -> Vec<Altered> {
         let states = match response {
             Some(Response::AlterPartition(Ok(states))) => states,
@@ -78,7 +78,7 @@ impl Altering {
 }
 
 impl MetadataNode {
-    /// This node wants another ISR for a partition that it leads.
+    /// Proposes a new ISR for a partition that this node leads.
     pub(crate) fn alter(&mut self, now: Now, wish: IsrProposal, fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
         self.altering.want(wish);
@@ -99,7 +99,8 @@ impl MetadataNode {
     }
 }
 
-/// B2
+/// Classifies a partition's result. Only an error that rules out an earlier acceptance is a
+/// rejection.
 fn judge(state: &IsrState) -> IsrOutcome {
     match state.error {
         None => IsrOutcome::Granted(state.isr.clone(), state.partition_epoch),

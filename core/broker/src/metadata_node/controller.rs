@@ -12,7 +12,7 @@ use super::controller_channel::NOTHING;
 use super::{MetadataNode, MetadataNodeEvent};
 use crate::peers::PeerCall;
 
-/// The controller's records go to the tail of the metadata log.
+/// Appends the controller's records to the metadata log.
 struct MetadataLog<'a> {
     quorum: &'a mut Quorum,
     now: Now,
@@ -36,7 +36,7 @@ impl Tail<Bytes> for MetadataLog<'_> {
 }
 
 impl MetadataNode {
-    /// What the controller does when its time has come: sessions end, and leaders go back to where they belong.
+    /// Runs the controller's timers: session expiry and preferred leader elections.
     pub(super) fn settle_controller(&mut self, now: Now, fx: &mut impl Emit) {
         if self.runtime.deadline().is_some_and(|due| due <= now.mono) {
             self.skip_voters();
@@ -49,7 +49,8 @@ impl MetadataNode {
         }
     }
 
-    /// A request for the controller. If that is another node, a request that `travels` is sent there; every other one is refused.
+    /// Handles a controller request. If the controller is another node, the request is sent there
+    /// if `may_forward`, and rejected otherwise.
     pub(crate) fn request(
         &mut self,
         now: Now,
@@ -127,14 +128,16 @@ impl MetadataNode {
         self.controllers += 1;
         self.elsewhere = None;
         self.tells.push_back(MetadataNodeEvent::Leading);
-        // One after the other at the tail, one flush for all: each is decided on what the one before has appended.
+        // The controller decides each request on the records of the previous one, and one sync
+        // covers them all.
         let records = self.settings.booted.bootstrap.clone();
         self.ask(now, Request::Bootstrap { records }, fx);
         self.join(now, fx);
         Ok(())
     }
 
-    /// This node is the controller no more: who waits for it asks the next one.
+    /// Deactivates the controller. Its waiting requests fail, so that they are retried on the next
+    /// one.
     pub(super) fn on_resigned(&mut self, now: Now, fx: &mut impl Emit) {
         self.forget_upgrade();
         let waiting = self.runtime.end().into_iter();
@@ -148,7 +151,7 @@ impl MetadataNode {
         self.on_replies(now, waiting.map(refused).collect(), fx);
     }
 
-    /// F1: the quorum has appended who votes now, which says nothing to the controller.
+    /// Advances the controller past the quorum's control records, which do not affect it.
     pub(super) fn skip_voters(&mut self) {
         let end = self.quorum.end_offset();
         if end > self.runtime.end_offset() {
@@ -156,7 +159,7 @@ impl MetadataNode {
         }
     }
 
-    /// F1.
+    /// Runs the controller at the end of the log.
     pub(super) fn decide(&mut self, now: Now, cause: Cause<Controller>, fx: &mut impl Emit) {
         self.skip_voters();
         let mut tail = MetadataLog {

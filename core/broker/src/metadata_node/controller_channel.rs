@@ -7,18 +7,18 @@ use ottla_replicated::AppendRejection;
 use super::{MetadataNode, MetadataNodeEvent};
 use crate::peers::PeerCall;
 
-/// The node's own questions. No client's pending request has this number; each controller is asked in a generation of its own, so that an answer of an
-/// earlier one is none.
+/// The ticket number of this node's own requests, which no client request uses. Each controller
+/// gets its own generation, so responses from an earlier one are ignored.
 const OWN: u32 = u32::MAX;
 
-/// What they are about.
+/// The ticket slots, by the purpose of the request.
 const MEMBERSHIP: u32 = 0;
 pub(super) const ALTERING: u32 = 1;
-/// Nobody waits for the answer.
+/// The response is ignored.
 pub(super) const NOTHING: u32 = 2;
 
 impl MetadataNode {
-    /// Where the controller listens, when it is another node.
+    /// The address of the active controller, if it is another node.
     pub(crate) fn elsewhere(&self) -> Option<&Endpoint> {
         self.elsewhere.as_ref()
     }
@@ -46,13 +46,13 @@ impl MetadataNode {
             None if self.runtime.leads() => {
                 self.decide(now, Cause::Request(own, request), fx);
             }
-            // Nobody is the controller just now.
+            // There is no active controller.
             None if about == ALTERING => self.on_altered(now, None, fx),
             None => self.on_silence(now, fx),
         }
     }
 
-    /// The controller, another node, has answered what this one wants of it, or has not.
+    /// Handles the remote controller's response, or `None` if the request failed.
     pub(crate) fn on_controller(
         &mut self,
         now: Now,

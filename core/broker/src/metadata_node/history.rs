@@ -16,7 +16,7 @@ use ottla_quorum::OTHER_HISTORY;
 
 use super::MetadataNode;
 
-/// What the records of a snapshot have shown so far.
+/// The evidence from the snapshot's records so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SnapshotCheck {
     same_origin: bool,

@@ -1,5 +1,6 @@
-//! This broker's life in the cluster, as the controller hears of it: what [`membership`](super::membership) wants to ask is asked, and what has come of it is
-//! told. Also where its replicas lie, and which log directories have failed.
+//! This broker's lifecycle messages to the controller. It sends the requests of
+//! [`membership`](super::membership) and reports their outcome, and also sends directory
+//! assignments and failed log directories.
 
 use ottla_controller::Request;
 use ottla_machine::{Emit, Now, Time};
@@ -8,11 +9,11 @@ use ottla_protocol::Uuid;
 use super::membership::Move;
 use super::{MetadataNode, MetadataNodeEvent};
 
-/// So many replicas are placed by one request: its records are one batch.
+/// The maximum number of replicas per AssignReplicasToDirs request, whose records form one batch.
 const PLACED: usize = 1000;
 
 impl MetadataNode {
-    /// The next heartbeat, or another attempt to register.
+    /// Sends the next heartbeat, or retries the registration.
     pub(super) fn settle_membership(&mut self, now: Now, fx: &mut impl Emit) {
         if self
             .membership
@@ -27,7 +28,8 @@ impl MetadataNode {
         }
     }
 
-    /// This broker makes itself known to the controller. What an earlier one was asked nobody answers any more.
+    /// Registers with a new controller, and fails the ISR request that was in flight to the
+    /// previous one.
     pub(super) fn join(&mut self, now: Now, fx: &mut impl Emit) {
         self.on_altered(now, None, fx);
         self.join_deferred = self.membership.is_unknown() && !self.may_register();
@@ -53,7 +55,7 @@ impl MetadataNode {
     }
 
     pub(super) fn beat(&mut self, now: Now, fx: &mut impl Emit) {
-        // Before it is unfenced nobody is sent to it.
+        // Check before the broker is unfenced, so that no client is sent to it.
         if !self.membership.has_served() && !self.may_serve() {
             return;
         }
@@ -61,7 +63,7 @@ impl MetadataNode {
         self.ask(now, beat, fx);
     }
 
-    /// This broker wants to stop: its partitions are given up first.
+    /// Starts the controlled shutdown.
     pub(crate) fn leave(&mut self, now: Now, fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
         self.snapshots.end();
@@ -69,7 +71,7 @@ impl MetadataNode {
         self.on_move(now, moved, fx);
     }
 
-    /// A log directory of this broker cannot be used any more.
+    /// Reports a failed log directory.
     pub(crate) fn fail(&mut self, now: Now, dir: Uuid, fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
         self.failed.push(dir);
@@ -90,7 +92,7 @@ impl MetadataNode {
         }
     }
 
-    /// These replicas lie in directories of this broker in which the metadata do not place them.
+    /// Reports replicas that are in other directories than the metadata assigns them to.
     pub(crate) fn place(&mut self, now: Now, partitions: &[(Uuid, i32, Uuid)], fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
         for some in partitions.chunks(PLACED) {
@@ -103,7 +105,7 @@ impl MetadataNode {
         }
     }
 
-    /// The epoch under which this broker is registered; -1 before.
+    /// The broker epoch, or -1 before the registration.
     pub(crate) fn broker_epoch(&self) -> i64 {
         self.membership.broker_epoch()
     }
@@ -114,7 +116,8 @@ impl MetadataNode {
     }
 
     /// Reports that this node serves, once its own metadata shows it unfenced. The controller's
-    /// response can overtake that record, and a client that is told of no broker may never retry.
+    /// response can overtake that record, and a client that receives an empty broker list may never
+    /// retry.
     pub(super) fn report_serving(&mut self) {
         let own = self.fold.image().broker(self.settings.booted.meta.node_id);
         let is_listed = own.is_some_and(|it| it.epoch == self.broker_epoch() && !it.fenced);
@@ -125,7 +128,7 @@ impl MetadataNode {
         }
     }
 
-    /// This broker's own life has gone on, or not.
+    /// Acts on a transition of the membership.
     pub(super) fn on_move(&mut self, now: Now, moved: Move, fx: &mut impl Emit) {
         match moved {
             Move::Stay => {}

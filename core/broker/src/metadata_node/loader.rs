@@ -1,5 +1,5 @@
 //! Builds the image from the metadata log. It replays a snapshot and then the committed batches
-//! from the quorum. Images are taken from the fold when they are published.
+//! from the quorum. Images are cloned from the builder when they are published.
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
@@ -9,7 +9,8 @@ use ottla_quorum::{CommittedBatch, SnapshotId};
 use super::MetadataNode;
 
 impl MetadataNode {
-    /// This node was too far behind: what follows is a snapshot, as at a start.
+    /// Discards the metadata because this node was too far behind. A snapshot follows, as at
+    /// startup.
     pub(super) fn on_reset(&mut self) {
         self.fold = ImageBuilder::new();
         self.told = 0;
@@ -18,7 +19,7 @@ impl MetadataNode {
 
     pub(super) fn on_snapshot_records(&mut self, values: &[Bytes]) -> Result<(), String> {
         for value in values {
-            // The epoch is said by the snapshot's name, behind them.
+            // The epoch comes from the snapshot's file name, after the records.
             let applied = self.fold.apply(Offset(self.told), LeaderEpoch::NONE, value);
             applied.map_err(does_not_fit)?;
             self.told += 1;
@@ -28,7 +29,7 @@ impl MetadataNode {
     }
 
     pub(super) fn on_snapshot(&mut self, id: SnapshotId) -> Result<(), String> {
-        // What `format` leaves says who votes, and nothing else.
+        // The snapshot that formatting writes lists only the voters.
         if self.told > 0 {
             let last = id.end.plus(-1);
             self.fold
@@ -39,7 +40,7 @@ impl MetadataNode {
         Ok(())
     }
 
-    /// F2.
+    /// Replays a committed batch.
     pub(super) fn on_committed(&mut self, batch: &CommittedBatch) -> Result<(), String> {
         if !batch.control {
             let records = batch.records().map_err(|why| {

@@ -6,16 +6,16 @@ use ottla_metadata::Image;
 use super::MetadataNode;
 use crate::quorum_view::{QuorumNode, QuorumReplica, QuorumView};
 
-/// Where this node's copy of the metadata log stands.
+/// The state of this node's replica of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetadataLogView {
-    /// The epoch of its quorum.
+    /// The quorum epoch.
     pub epoch: LeaderEpoch,
-    /// Whether this node leads it.
+    /// Whether this node is the active controller.
     pub leads: bool,
-    /// Everything below is committed.
+    /// The offset after the last committed record.
     pub high_watermark: Offset,
-    /// The next offset to be given.
+    /// The next offset to assign.
     pub assigned: Offset,
 }
 
@@ -25,12 +25,12 @@ impl MetadataNode {
         self.fold.image()
     }
 
-    /// The controller's metadata: to the tail, not all of it need be committed.
+    /// The controller's metadata, which may include uncommitted records.
     pub(crate) fn decided(&self) -> &Image {
         self.runtime.state().image()
     }
 
-    /// Where the metadata log stands.
+    /// The state of the metadata log.
     pub(crate) fn log_view(&self) -> MetadataLogView {
         let view = self.quorum.view();
         MetadataLogView {

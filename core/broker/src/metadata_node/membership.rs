@@ -24,27 +24,27 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::MetadataNodeSettings;
 use crate::config::ListenerAddress;
 
-/// How long a heartbeat that has no news waits, milliseconds.
+/// The delay before a heartbeat that reports nothing new, in milliseconds.
 const BEAT_MS: i64 = 100;
-/// How long another attempt waits when the controller has not answered, milliseconds.
+/// The retry backoff when the controller has not responded, in milliseconds.
 const AGAIN_MS: i64 = 200;
-/// How long a broker that wants to stop looks for a controller, milliseconds.
+/// How long a stopping broker looks for a controller, in milliseconds.
 const ALONE_MS: i64 = 2_000;
 
-/// What came of an answer.
+/// The consequence of a controller response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Move {
-    /// Nothing yet.
+    /// Nothing changes.
     Stay,
-    /// The next heartbeat goes now.
+    /// The next heartbeat is due now.
     Beat,
-    /// Registered and unfenced.
+    /// The broker is registered and unfenced.
     Serving,
-    /// It leads nothing any more and is fenced.
+    /// The broker leads no partition any more and is fenced.
     Left,
-    /// It has to wait, and the operator should know why.
+    /// The broker has to wait, with a warning for the operator.
     Waits(String),
-    /// The controller does not want it, in a sentence.
+    /// The controller has rejected the broker, with an error message.
     Refused(String),
 }
 
@@ -65,22 +65,22 @@ pub(super) struct Membership {
     incarnation: Uuid,
     life: Life,
     broker_epoch: i64,
-    /// When the controller is spoken to again: the last answer did not say yet what this broker waits for, or its session has to be kept.
+    /// When the next heartbeat or registration attempt is due.
     beat_at: Option<Time>,
-    /// Since when there is no controller that would let it stop.
+    /// Since when a stopping broker has found no controller.
     alone_since: Option<Time>,
-    /// Whether it serves clients; else it is a controller alone.
+    /// Whether the node has the broker role.
     is_broker: bool,
-    /// How often a broker of several is heard of, milliseconds; `None`: it is alone with its own controller.
+    /// The heartbeat interval in milliseconds, or `None` for a single node, which needs no session.
     keeps_session: Option<i64>,
-    /// The high watermark that the last heartbeat told.
+    /// The high watermark that the last heartbeat reported.
     beat_told: Offset,
-    /// The operator knows that another broker has this number.
+    /// Whether the warning about a duplicate registration has been logged.
     waits: bool,
 }
 
 impl Membership {
-    /// A broker that nobody knows yet.
+    /// Creates an unregistered member.
     pub(super) fn new(node: NodeId, incarnation: Uuid, is_broker: bool) -> Membership {
         Membership {
             node,
@@ -96,17 +96,17 @@ impl Membership {
         }
     }
 
-    /// The epoch under which it is registered; -1 before.
+    /// The broker epoch, or -1 before the registration.
     pub(super) fn broker_epoch(&self) -> i64 {
         self.broker_epoch
     }
 
-    /// Whether it has been unfenced: before, nobody is served by what the metadata says.
+    /// Whether it has been unfenced. No client is served before that.
     pub(super) fn has_served(&self) -> bool {
         !matches!(self.life, Life::Loading | Life::Beginning | Life::Waking)
     }
 
-    /// Whether it concerns nobody any more.
+    /// Whether it has left the cluster.
     pub(super) fn has_left(&self) -> bool {
         self.life == Life::Left
     }
@@ -116,7 +116,8 @@ impl Membership {
         self.beat_at
     }
 
-    /// The controller waits to hear what this broker has applied. Whether it is told.
+    /// Schedules an immediate heartbeat, because the controller waits for this broker's metadata
+    /// offset. Returns whether it did.
     pub(super) fn has_news(&mut self) -> bool {
         let tells = self.life == Life::Serving && self.keeps_session.is_some() && self.is_broker;
         if tells {
@@ -125,7 +126,7 @@ impl Membership {
         tells
     }
 
-    /// There is a controller, or another one: what it is asked, in this order.
+    /// Returns the requests for a new controller, in order.
     pub(super) fn begin(
         &mut self,
         now: Now,
@@ -147,7 +148,8 @@ impl Membership {
                 controller.into_iter().chain(broker).collect()
             }
             _ if !self.is_broker => Vec::new(),
-            // It knows this broker from the log, and hears of it before the session ends.
+            // The new controller knows this broker from the log, and needs a heartbeat before the
+            // session expires.
             Life::Waking | Life::Serving | Life::Leaving => {
                 self.beat_at = Some(now.mono);
                 Vec::new()
@@ -161,7 +163,8 @@ impl Membership {
         self.life == Life::Loading
     }
 
-    /// The controller has not answered: it is asked once more, or another one. Who wants to stop does not wait for ever: the others are stopping, too.
+    /// Schedules a retry because the controller has not responded. A stopping broker gives up after
+    /// a while, since the other nodes may be stopping too.
     pub(super) fn on_silence(&mut self, now: Now) -> Move {
         match self.life {
             Life::Left => return Move::Stay,
@@ -179,7 +182,7 @@ impl Membership {
         Move::Stay
     }
 
-    /// This broker wants to stop.
+    /// Starts the controlled shutdown.
     pub(super) fn leave(&mut self) -> Move {
         if self.life == Life::Serving && self.is_broker {
             self.life = Life::Leaving;
@@ -190,7 +193,7 @@ impl Membership {
         }
     }
 
-    /// The heartbeat that goes now, when so much metadata is committed here.
+    /// Builds a heartbeat that reports this high watermark.
     pub(super) fn beat(&mut self, high_watermark: Offset) -> Request {
         self.beat_at = None;
         self.beat_told = high_watermark;
@@ -203,7 +206,7 @@ impl Membership {
         })
     }
 
-    /// The controller has answered what this broker asked.
+    /// Handles a controller response.
     pub(super) fn on_response(
         &mut self,
         now: Now,
@@ -211,7 +214,7 @@ impl Membership {
         high_watermark: Offset,
     ) -> Move {
         match (self.life, response) {
-            // It was stopped before it served; what it had asked for concerns nobody any more.
+            // The broker stopped before it served, so the response no longer matters.
             (Life::Left, _) => Move::Stay,
             (Life::Beginning, Response::RegisterController(Ok(()))) if !self.is_broker => {
                 self.life = Life::Serving;
@@ -245,7 +248,8 @@ impl Membership {
                 Move::Left
             }
             Life::Waking | Life::Leaving => {
-                // News is told at once; asking the same again waits.
+                // Report progress immediately, but delay a heartbeat that would repeat the last
+                // one.
                 let wait_ms = if high_watermark > self.beat_told {
                     0
                 } else {
@@ -263,8 +267,8 @@ impl Membership {
         }
     }
 
-    /// The controller says no. What may pass is asked again: another node becomes the controller, and another node's controller ends the session of an
-    /// earlier life. What may not is a sentence for whoever has started this node.
+    /// Handles an error from the controller. Transient errors are retried, such as a controller
+    /// change or a previous incarnation's session. Any other error stops the node.
     fn on_refused(&mut self, now: Now, response: Response) -> Move {
         let (Response::Refused((code, why))
         | Response::Bootstrap(Err((code, why)))
@@ -272,13 +276,13 @@ impl Membership {
         | Response::RegisterBroker(Err((code, why)))
         | Response::BrokerHeartbeat(Err((code, why)))) = response
         else {
-            // A late answer, to what it had asked before it began anew.
+            // A late response to a request from before the broker registered again.
             return Move::Stay;
         };
         match code {
             ErrorCode::NotController => return self.on_silence(now),
             _ if self.keeps_session.is_none() => return Move::Refused(why),
-            // Apache Kafka's controller lets the session of a broker run out that has stopped, too.
+            // Kafka's controller waits for the session to expire even after a clean shutdown.
             ErrorCode::DuplicateBrokerRegistration if !self.waits => {
                 self.waits = true;
                 self.on_silence(now);
@@ -292,7 +296,7 @@ impl Membership {
             ErrorCode::DuplicateBrokerRegistration
             | ErrorCode::RequestTimedOut
             | ErrorCode::UnknownServerError => return self.on_silence(now),
-            // Nobody counts on it any more: it was unregistered while it ran, or another process has its number.
+            // The broker was unregistered while it ran, or another process has taken its id.
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered
                 if self.life == Life::Leaving =>
             {
@@ -346,7 +350,8 @@ impl Membership {
     }
 }
 
-/// What this node can read, said to whoever asks what the cluster could be finalized at.
+/// The feature ranges that this node supports, which limit the levels that the cluster can
+/// finalize.
 fn features() -> Vec<FeatureRange> {
     READABLE_FEATURES
         .iter()

@@ -1,5 +1,6 @@
-//! The node's part in the metadata quorum. In: completions of its files, what other nodes ask and answer. Out: questions and answers to them; what is
-//! committed goes to `loader`, who leads to `controller`.
+//! Connects the node to the metadata quorum. The inputs are disk completions, and the requests and
+//! responses of other nodes. Committed records go to `loader`, and leadership changes to
+//! `controller`.
 
 use ottla_machine::{DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Op, Ticket, Time};
 use ottla_protocol::ErrorCode;
@@ -9,14 +10,14 @@ use super::{MetadataNode, MetadataNodeEvent};
 use crate::peers::PeerCall;
 use crate::quorum_view::QuorumView;
 
-/// What is shown of the quorum is new when this is.
+/// The high watermark, log end offset and leadership. The quorum view is rebuilt when they change.
 pub(super) type Shown = (Offset, Offset, Option<LeaderEpoch>);
 
-/// And as old as this at most, milliseconds, once somebody has spoken to this node.
+/// The maximum age of the quorum view on an active node, in milliseconds.
 const SHOWN_MS: i64 = 20;
 
 impl MetadataNode {
-    /// A completion of the quorum's files.
+    /// Handles a completion of the quorum's files.
     pub(crate) fn on_done(
         &mut self,
         now: Now,
@@ -29,7 +30,7 @@ impl MetadataNode {
         self.on_events(now, fx);
     }
 
-    /// Another node asks the quorum.
+    /// Handles another node's request to the quorum.
     pub(crate) fn on_raft_request(
         &mut self,
         now: Now,
@@ -43,7 +44,7 @@ impl MetadataNode {
         self.on_events(now, fx);
     }
 
-    /// Another node has answered the quorum, or has not.
+    /// Handles the outcome of one of the quorum's requests.
     pub(crate) fn on_raft_response(
         &mut self,
         now: Now,
@@ -96,7 +97,7 @@ impl MetadataNode {
         self.on_raft_response(now, number, Err(Unreachable), fx);
     }
 
-    /// Another node is to be the controller: this one is about to read no requests any more.
+    /// Resigns as controller, because this node is about to stop reading requests.
     pub(crate) fn resign(&mut self, now: Now, fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
         self.quorum.resign(now, fx, &mut self.events);
@@ -156,7 +157,7 @@ impl MetadataNode {
                     self.on_leader(now, leader, fx);
                     Ok(())
                 }
-                // Only what is committed was folded.
+                // Only committed records have been replayed.
                 QuorumEvent::Truncated(_) => Ok(()),
                 QuorumEvent::Offered {
                     values,
@@ -189,7 +190,7 @@ impl MetadataNode {
         }
     }
 
-    /// Another node leads the quorum, and so is the controller; or nobody is known to.
+    /// Handles a new leader on another node, or the loss of the leader.
     fn on_leader(&mut self, now: Now, leader: Option<Peer>, fx: &mut impl Emit) {
         self.elsewhere = leader.map(|leader| leader.endpoint);
         if let Some(at) = &self.elsewhere {
@@ -200,14 +201,14 @@ impl MetadataNode {
         }
     }
 
-    /// The quorum, as DescribeQuorum shows it, if it has moved since it was shown last.
+    /// The view for DescribeQuorum, if it has changed since the last call.
     pub(crate) fn quorum_moved(&mut self, now: Now) -> Option<QuorumView> {
         let at = (
             self.quorum.high_watermark(),
             self.quorum.end_offset(),
             self.quorum.leading(),
         );
-        // Others fetch, and are seen to.
+        // The fetch times of other replicas change even if the log does not.
         let fresh = |since: Time| {
             !self.settings.quorum.is_multi_node() || since.after_ms(SHOWN_MS) > now.mono
         };

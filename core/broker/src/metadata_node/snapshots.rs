@@ -33,25 +33,25 @@ use crate::limits;
 pub(super) struct Snapshots {
     /// `metadata.log.max.record.bytes.between.snapshots`.
     most_bytes: u64,
-    /// With less than this a start folds it in no time.
+    /// A smaller log replays too quickly to be worth a snapshot.
     least_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`; `None` when time begins none.
+    /// `metadata.log.max.snapshot.interval.ms`, or `None` if it is disabled.
     interval: Option<Duration>,
-    /// Bytes committed since the last.
+    /// The bytes committed since the last snapshot.
     bytes: u64,
-    /// Bytes of the records of the last.
+    /// The size of the last snapshot's records.
     size: u64,
-    /// When the last began, or this life.
+    /// When the last snapshot or this run started.
     since: Option<Time>,
-    /// One is under way.
+    /// Whether a snapshot is in progress.
     taking: bool,
-    /// What it still has to be told.
+    /// The records that remain to be written.
     records: Option<SnapshotRecords>,
-    /// One was given up: not before this.
+    /// The end of the backoff after an aborted snapshot.
     again_at: Option<Time>,
-    /// That was said.
+    /// Whether the abort has been logged.
     warned: bool,
-    /// The node is leaving: none is begun.
+    /// Whether the node is shutting down, so that no snapshot starts.
     over: bool,
 }
 
@@ -74,36 +74,36 @@ impl Snapshots {
         }
     }
 
-    /// These records are of the newest: the one that this life began with, or the one that is printed.
+    /// Counts records of the newest snapshot, which is being either loaded or written.
     pub(super) fn holds(&mut self, values: &[Bytes]) {
         self.size += values.iter().map(|value| value.len() as u64).sum::<u64>();
     }
 
-    /// Records behind the last snapshot.
+    /// Counts a batch that was committed after the last snapshot.
     pub(super) fn passed(&mut self, batch: &CommittedBatch) {
         self.bytes += batch.bytes.len() as u64;
     }
 
-    /// Everything is told anew: what was being printed is void.
+    /// Discards the snapshot in progress, because the metadata is reloaded.
     pub(super) fn reset(&mut self) {
         self.taking = false;
         self.records = None;
         (self.bytes, self.size) = (0, 0);
     }
 
-    /// No other is begun in this life: not at a stop, as Kafka has it.
+    /// Stops taking snapshots. Like Kafka, Ottla takes none at shutdown.
     pub(super) fn end(&mut self) {
         self.over = true;
     }
 
-    /// It is durable.
+    /// Handles a snapshot that has become durable.
     pub(super) fn on_taken(&mut self) {
         self.taking = false;
         self.records = None;
         self.warned = false;
     }
 
-    /// It will not be finished. One warning for however many in a row.
+    /// Handles an aborted snapshot. Returns a warning for the first of consecutive aborts.
     pub(super) fn on_given_up(&mut self, now: Now, why: &str) -> Option<String> {
         self.taking = false;
         self.records = None;
@@ -117,7 +117,7 @@ impl Snapshots {
         })
     }
 
-    /// When the next is due by what is known now.
+    /// When the next snapshot is due.
     fn due(&self) -> Option<Time> {
         let since = self.since?;
         if self.over || self.taking || self.bytes == 0 {
@@ -135,7 +135,7 @@ impl Snapshots {
         due.max(self.again_at.filter(|_| due.is_some()))
     }
 
-    /// S2.
+    /// Whether the log since the last snapshot is at least twice the size of that snapshot.
     fn has_grown(&self) -> bool {
         self.bytes >= self.least_bytes.max(2 * self.size)
     }
@@ -144,7 +144,7 @@ impl Snapshots {
 impl MetadataNode {
     /// The settings of the metadata log.
     pub(super) fn log_settings(statics: &StaticConfig) -> LogSettings {
-        // Kafka's own tests make segments smaller than anybody else may.
+        // Kafka's tests use an internal setting to go below the minimum segment size.
         let internal = statics.configured("internal.metadata.log.segment.bytes");
         let name = match internal {
             Some(_) => "internal.metadata.log.segment.bytes",
@@ -157,7 +157,7 @@ impl MetadataNode {
         }
     }
 
-    /// When there is something to do for a snapshot.
+    /// When there is snapshot work to do.
     pub(super) fn snapshot_deadline(&self) -> Option<Time> {
         if self.snapshots.records.is_some() && self.quorum.wants_snapshot_records() {
             return Some(Time::ZERO);
@@ -165,8 +165,8 @@ impl MetadataNode {
         self.snapshots.due().filter(|_| self.is_whole())
     }
 
-    /// Whether the image stands at the high watermark: it does not within a transaction. Kafka cannot
-    /// load a snapshot without a `metadata.version`.
+    /// Whether the image can be snapshotted: it is at the high watermark and outside any
+    /// transaction. Kafka cannot load a snapshot without a `metadata.version`.
     fn is_whole(&self) -> bool {
         plant!(self.view.switch, "only-leader-snapshots" => if !self.leads() { return false });
         self.quorum.takes_snapshots()
@@ -175,12 +175,12 @@ impl MetadataNode {
             && self.fold.image().offset.plus(1) == self.quorum.high_watermark()
     }
 
-    /// Begins a snapshot that is due, or goes on with one.
+    /// Starts a snapshot that is due, or writes the next slice.
     pub(super) fn settle_snapshot(&mut self, now: Now, fx: &mut impl Emit) {
         if self.quorum.takes_snapshots() && self.snapshots.since.is_none() {
             self.snapshots.since = Some(now.mono);
             if self.quorum.skipped_corrupt_snapshot() {
-                // One that is whole takes its place: Apache Kafka would believe the other.
+                // Supersede the corrupt snapshot soon, because Kafka would load it.
                 self.snapshots.bytes = self.snapshots.most_bytes;
             }
         }
@@ -204,7 +204,7 @@ impl MetadataNode {
         }
     }
 
-    /// S1.
+    /// Starts a snapshot of the committed image.
     fn begin_snapshot(&mut self, now: Now, fx: &mut impl Emit) {
         let image = self.fold.image();
         let id = SnapshotId {
@@ -216,7 +216,7 @@ impl MetadataNode {
         plant!(fx, "snapshot-of-uncommitted-metadata" => let image = self.runtime.state().image());
         let records = image.records(fx.switch());
         if !self.quorum.begin_snapshot(now, id, fx) {
-            // What was given up is still being removed.
+            // An aborted snapshot is still being removed.
             self.snapshots.again_at = Some(now.mono.after(RETRY));
             return;
         }
@@ -236,9 +236,10 @@ impl MetadataNode {
     }
 }
 
-/// After one was given up, no other is begun for so long.
+/// The backoff after an aborted snapshot.
 const RETRY: Duration = Duration::from_secs(10);
-/// A snapshot that is taken for the log's growth alone comes so long after the last, or after the start: clients come first.
+/// The minimum delay of a snapshot that only log growth triggers, after startup or the previous
+/// snapshot. Clients take priority.
 const GROWN_PAUSE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
@@ -298,7 +299,7 @@ mod tests {
         assert_eq!(snapshots.due(), Some(at(3_605).mono));
         pass(&mut snapshots, 1 << 10);
         assert_eq!(snapshots.due(), Some(at(6).mono));
-        // A small cluster's is never worth it.
+        // A small cluster's log is too short to be worth a snapshot.
         let mut small = self::snapshots(&[]);
         pass(&mut small, 255 << 10);
         assert_eq!(small.due(), Some(at(3_605).mono));

@@ -11,12 +11,12 @@ use super::{MetadataNode, MetadataNodeEvent};
 
 const FEATURE: &str = "kraft.version";
 
-/// An upgrade that somebody waits for.
+/// An upgrade that a request waits for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Upgrade {
-    /// The controller has yet to agree.
+    /// The controller is validating the request.
     Judged(Ticket),
-    /// It is in the log, at this offset.
+    /// The voters were appended at this offset.
     Appended(Ticket, Offset),
 }
 
@@ -29,7 +29,7 @@ impl Upgrade {
 }
 
 impl MetadataNode {
-    /// What the quorum has to say to a request before the controller hears it.
+    /// Checks a `kraft.version` upgrade with the quorum before the controller sees the request.
     pub(super) fn judge_upgrade(
         &mut self,
         ticket: Ticket,
@@ -63,7 +63,7 @@ impl MetadataNode {
         Ok(())
     }
 
-    /// The controller has answered: whoever wants an upgrade, too, waits for the quorum then.
+    /// Intercepts the controller's response to an upgrade, which must also wait for the quorum.
     pub(super) fn upgrade_first(
         &mut self,
         now: Now,
@@ -88,7 +88,7 @@ impl MetadataNode {
         }
     }
 
-    /// More is committed.
+    /// Responds to the upgrade once its records are committed.
     pub(super) fn answer_upgrade(&mut self) {
         let committed = self.quorum.high_watermark();
         if let Some(Upgrade::Appended(ticket, at)) = self.upgrade
@@ -101,7 +101,8 @@ impl MetadataNode {
         }
     }
 
-    /// This node is the controller no more. The next one is asked, and knows what has come of it.
+    /// Fails the upgrade because this node is no longer the controller. The retry learns the
+    /// outcome from the next one.
     pub(super) fn forget_upgrade(&mut self) {
         if let Some(Upgrade::Appended(ticket, _)) = self.upgrade.take() {
             let response = Response::Refused(refusal(AppendRejection::NotLeader));

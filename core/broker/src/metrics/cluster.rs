@@ -1,5 +1,6 @@
-//! Cluster-wide totals, under the names that the JMX exporter gives to those of Kafka's controllers.
-//! Every node reports them from its own copy of the metadata, as every Kafka controller does.
+//! Cluster-wide totals, under the names that the JMX exporter gives to those of Kafka's
+//! controllers. Every node reports them from its own metadata image, as every Kafka controller
+//! does.
 
 use ottla_machine::Inspect;
 use ottla_metadata::Image;

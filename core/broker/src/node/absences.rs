@@ -22,16 +22,16 @@ use crate::Broker;
 use crate::limits;
 use crate::metadata_node::MetadataNode;
 
-/// What the operator knows.
+/// The state of the status messages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absences {
-    /// When this node is looked at again.
+    /// When to check again whether this node is waiting.
     look_at: Time,
-    /// For what it waits, and when that is told, the next time.
+    /// The reason for waiting, and when to log it next.
     waits: Option<(Waits, Time)>,
-    /// That it waits was told.
+    /// Whether the wait has been logged.
     told: bool,
-    /// Brokers that were said to be gone.
+    /// The brokers that were logged as failed.
     gone: BTreeSet<NodeId>,
 }
 
@@ -44,7 +44,8 @@ enum Waits {
 }
 
 impl Broker {
-    /// Looks whether this node waits for others. It takes part in turns that come anyway: who waits tries again all the time.
+    /// Logs that this node is waiting for others. It needs no timer, because a waiting node retries
+    /// continually.
     pub(super) fn tell_waiting(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if self.absences.look_at > now.mono {
             return;
@@ -150,7 +151,7 @@ impl Broker {
         format!("{text}. Not reached: {}", unreached.join(", "))
     }
 
-    /// Where a controller should be, and is not.
+    /// The controller addresses that are unreachable, each with the reason.
     fn unreached_controllers(&self) -> Vec<String> {
         let (Some(start), Some(peers), Some(front)) = (&self.start, &self.peers, &self.front)
         else {
@@ -172,7 +173,7 @@ impl Broker {
         said.collect()
     }
 
-    /// What the controller sees from one image to the next.
+    /// Logs the brokers that a new image fences or unfences, if this node is the controller.
     pub(super) fn tell_brokers(&mut self, image: &Image, fx: &mut Effects<Broker>) {
         let leads = self.metadata_node.as_ref().is_some_and(MetadataNode::leads);
         if !leads || !matches!(self.life, Life::Serving) {

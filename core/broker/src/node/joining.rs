@@ -1,4 +1,5 @@
-//! A fresh node among others: it finds out to which cluster it belongs before it serves anybody. See `boot::founding`.
+//! Cluster discovery: a node with an empty directory finds its cluster before it serves requests.
+//! `boot::cluster_discovery` makes the decision.
 
 use ottla_machine::{Effects, Emit, Endpoint, Level, Now, Rng};
 
@@ -10,7 +11,7 @@ use crate::peers::{PeerCall, Peers};
 use super::{Life, fetch_settings};
 
 impl Broker {
-    /// Connections to the other nodes.
+    /// Creates the outgoing connections, unless they exist.
     pub(super) fn connect(&mut self) {
         if let (None, Some(start)) = (&self.peers, &self.start) {
             let (seed, settings) = (start.seed, fetch_settings(&start.settings));
@@ -23,7 +24,7 @@ impl Broker {
         }
     }
 
-    /// The directory is fresh: whose it is, the others know. They may ask this node the same.
+    /// Starts querying the controllers for the cluster id. They may query this node too.
     pub(super) fn ask_around(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.connect();
         let node = self.front_mut().context.config.node_id;
@@ -76,7 +77,7 @@ impl Broker {
         }
     }
 
-    /// Asks whom it is time to ask.
+    /// Sends the queries that are due.
     pub(super) fn go_on_asking(&mut self, now: Now) {
         let due = self.founding.as_mut().map(|founding| founding.due(now));
         for at in due.into_iter().flatten() {
@@ -85,7 +86,7 @@ impl Broker {
         }
     }
 
-    /// One of them has answered.
+    /// Handles a controller's response, or `None` if the query failed.
     pub(super) fn on_cluster(
         &mut self,
         now: Now,

@@ -1,10 +1,10 @@
-//! In a cluster, records the broker epoch in the directory to assert that all promises of this
-//! incarnation are synced (`log.flush.on.ack`). After a crash the broker registers with that epoch,
-//! and may lead the partitions it was in sync for, as after a clean shutdown (KIP-966).
+//! In a cluster, records the broker epoch in the directory to assert that everything that this
+//! incarnation acknowledges is synced (`log.flush.on.ack`). After a crash the broker registers with
+//! that epoch, and may lead the partitions it was in sync for, as after a clean shutdown (KIP-966).
 //!
 //! Nothing waits for this file. It holds an older epoch if the incarnation ends before the write or
-//! makes weaker promises, or if the directory is restored from a backup. The controller treats that
-//! as an unclean shutdown.
+//! acknowledges unsynced data, or if the directory is restored from a backup. The controller treats
+//! that as an unclean shutdown.
 
 use ottla_log::{Progress, Rewrite};
 use ottla_machine::{DiskOutput, Emit, Fault, Name, Op, Owner, sometimes};
@@ -12,17 +12,18 @@ use ottla_machine::{DiskOutput, Emit, Fault, Name, Op, Owner, sometimes};
 use super::{BROKER_FILES, Broker, Life};
 use crate::boot::clean_shutdown;
 
-/// What is written.
+/// The state of the file's write.
 #[derive(Clone, Default)]
 pub(super) struct Keeping {
-    /// The epoch that was looked at last.
+    /// The last broker epoch that was handled.
     epoch: i64,
     rewrite: Option<Rewrite>,
     next_seq: u64,
 }
 
 impl Broker {
-    /// Begins to write the file when this broker is registered under another epoch: it has promised nothing yet.
+    /// Starts writing the file when the broker has a new epoch, under which it has acknowledged
+    /// nothing yet.
     pub(super) fn keep_epoch(&mut self, fx: &mut impl Emit) {
         let epoch = self
             .metadata_node
@@ -34,7 +35,7 @@ impl Broker {
         }
         self.keeping.epoch = epoch;
         let start = self.start.as_ref().expect("it was started");
-        // Of several directories one may come back older than the others.
+        // With several directories, one of them may return in an older state than the others.
         let [(dir, _)] = self.dirs[..] else { return };
         let alone = !start.quorum.is_multi_node() || start.dirs.len() > 1;
         if alone || !start.settings.is("log.flush.on.ack") {
@@ -53,7 +54,7 @@ impl Broker {
         self.keeping.next_seq += Rewrite::SEQS;
     }
 
-    /// Where there is no room the older epoch stays.
+    /// Handles a completion of the write. If the write fails, the older epoch stays in the file.
     pub(super) fn on_keeping(
         &mut self,
         op: Op,

@@ -22,12 +22,12 @@ impl Broker {
         self.metadata_node.as_ref().map(MetadataNode::committed)
     }
 
-    /// The controller's metadata: to the tail of its log, not all of it need be committed.
+    /// The controller's metadata, which may include uncommitted records.
     pub fn controller_image(&self) -> Option<&Image> {
         self.metadata_node.as_ref().map(MetadataNode::decided)
     }
 
-    /// Where the metadata log stands.
+    /// The state of the metadata log.
     pub fn metadata_log(&self) -> Option<MetadataLogView> {
         self.metadata_node.as_ref().map(MetadataNode::log_view)
     }

@@ -16,7 +16,7 @@ use crate::connection::Reply;
 use crate::peers::{PeerAnswered, PeerCall};
 
 impl Broker {
-    /// Of a connection that this node has asked for.
+    /// Handles an event of an outgoing connection.
     pub(super) fn on_peer(&mut self, now: Now, event: Event<Broker>, fx: &mut Effects<Broker>) {
         let Some(peers) = &mut self.peers else { return };
         match event {
@@ -27,7 +27,8 @@ impl Broker {
         }
     }
 
-    /// What the other nodes have answered, and what clients want of the one that is the controller.
+    /// Delivers queued requests to the quorum and to other nodes, and routes their responses.
+    /// Returns whether anything was delivered.
     pub(super) fn carry_peers(&mut self, now: Now, fx: &mut Effects<Broker>) -> bool {
         let mut moved = false;
         while let Some((ticket, request)) = self.front_mut().context.raft.pop_front() {

@@ -11,7 +11,7 @@ use crate::peers::PeerCall;
 use crate::peers::bounds::Bounds;
 
 impl Broker {
-    /// Replicas of this node lack something: their leader is asked, if it is known where.
+    /// Sends a replica fetch to its leader, or fails it if the leader's address is unknown.
     pub(super) fn replicate(&mut self, now: Now, round: FetchRound) {
         let image = Arc::clone(&self.image);
         let context = &self.front_mut().context;
@@ -28,7 +28,8 @@ impl Broker {
         }
     }
 
-    /// A leader has answered, or has not. Where it has nothing, it is asked what it has.
+    /// Handles the outcome of a replica fetch. If an offset was out of range, this first queries
+    /// the leader's log bounds.
     pub(super) fn on_replicated(
         &mut self,
         now: Now,

@@ -1,5 +1,5 @@
 //! Startup: settings and directories first, then the metadata node and the shard. The states are
-//! listed in `node`. `joining` describes how a new node finds its cluster.
+//! listed in `node`. `discovery` describes how a new node finds its cluster.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::messages::{BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
 use crate::quorum_contact::QuorumContact;
 
-/// Stands for every log directory that could not be opened.
+/// The placeholder for a log directory that could not be opened.
 const UNOPENED: Dir = Dir(u64::MAX);
 
 impl Broker {
@@ -59,7 +59,8 @@ impl Broker {
             rng.child(1),
             fx.switch(),
         ));
-        // Nobody knows the directories that could not be opened: who asks the shard about them is told so.
+        // The shard does not know the directories that could not be opened, so it reports them as
+        // offline.
         let dirs = (0..).map(|at| start.dirs.get(at).copied().unwrap_or(UNOPENED));
         let names = start.dir_names.iter().map(|name| Arc::from(name.as_str()));
         self.front_mut().context.log_dirs = dirs.zip(names).collect();
@@ -169,7 +170,7 @@ impl Broker {
         self.ask_shard(now, ShardCommand::Start(Box::new(shard)));
     }
 
-    /// Both sides are there: clients may come.
+    /// Starts serving clients once the shard and the metadata node are both ready.
     pub(super) fn serve_when_ready(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if !matches!(self.life, Life::Opening) || !self.shard_started || !self.metadata_node_serves
         {

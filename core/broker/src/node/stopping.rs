@@ -14,10 +14,10 @@ use crate::limits;
 use crate::messages::{BrokerReply, StopReason};
 use crate::metadata_node::MetadataNode;
 
-/// The first number of the operations that write the marker: booting uses small ones.
+/// The first sequence number for writing the markers. The boot uses smaller ones.
 const MARK: u64 = 1 << 32;
 
-/// Whether a broker has stopped as it should. One that has died, or is about to start, may lead again.
+/// Whether a broker has shut down cleanly. One that has crashed or is starting may lead again.
 fn has_stopped(broker: &Registered) -> bool {
     broker.fenced && broker.in_controlled_shutdown
 }
@@ -49,19 +49,20 @@ impl Broker {
         brokers.filter(move |it: &&Registered| Some(it.id) != own)
     }
 
-    /// Whether all others have stopped, or are about to: nobody comes who could lead what this one does, and soon no majority is left to agree to anything.
+    /// Whether all other brokers have stopped or are stopping. None can take over leadership then,
+    /// and the quorum is about to lose its majority.
     fn is_last(&self) -> bool {
         let mut others = self.others().peekable();
         others.peek().is_some() && others.all(|it| it.in_controlled_shutdown)
     }
 
-    /// Whether this one is about to stop as well, and the others know it.
+    /// Whether all brokers, including this one, are in controlled shutdown.
     fn all_stop(&self) -> bool {
         let mut brokers = self.image.brokers();
         self.is_last() && brokers.all(|it| it.in_controlled_shutdown)
     }
 
-    /// Whether other brokers hear from here, the controller, what is decided: also that all stop.
+    /// Whether other brokers depend on this controller, for example to learn that all are stopping.
     fn is_asked(&self) -> bool {
         let leads = self.metadata_node.as_ref().is_some_and(MetadataNode::leads);
         let front = self.front.as_ref();
@@ -81,7 +82,8 @@ impl Broker {
         self.life = Life::Answering(self.patience(now, most_ms));
     }
 
-    /// Until when a stop waits for others. Half of its time is for what makes it a clean one.
+    /// The deadline of one shutdown stage. Half of the remaining time is reserved for closing the
+    /// logs.
     fn patience(&self, now: Now, most_ms: i64) -> Time {
         let left = self
             .stop_by
@@ -89,7 +91,7 @@ impl Broker {
         now.mono.after_ms(most_ms).min(now.mono.after(left))
     }
 
-    /// A stop goes on as soon as the clients have what it owes them.
+    /// Moves to the next shutdown stage when the current one has completed or timed out.
     pub(super) fn leave_when_answered(&mut self, now: Now, fx: &mut Effects<Broker>) {
         if let Life::HandingOver(until) = self.life
             && (until <= now.mono || (self.all_stop() && !self.is_asked()))
@@ -114,7 +116,7 @@ impl Broker {
         }
     }
 
-    /// Who asks a second time waits for no consent.
+    /// Requests permission to shut down. A second request leaves without waiting for it.
     fn leave(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.life = Life::Leaving(self.patience(now, limits::LEAVING_MS));
         self.metadata_node_mut().leave(now, fx);
@@ -123,7 +125,7 @@ impl Broker {
         }
     }
 
-    /// N2.
+    /// Writes the clean shutdown markers if everything has closed cleanly.
     pub(super) fn on_closed(&mut self, fx: &mut Effects<Broker>) {
         let epoch = self.metadata_node_mut().broker_epoch();
         let is_broker = !self.front_mut().context.config.listeners.is_empty();
@@ -134,7 +136,8 @@ impl Broker {
         self.mark(0, fx);
     }
 
-    /// Writes the marker of a log directory. The first one's is the last: without it none counts.
+    /// Writes the next directory's marker. The metadata directory comes last, because no marker
+    /// counts without its own.
     pub(super) fn mark(&mut self, marked: usize, fx: &mut Effects<Broker>) {
         let owner = Owner {
             part: BOOT,

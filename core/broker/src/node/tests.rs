@@ -1,5 +1,5 @@
-//! A whole node over a disk that uses every freedom the contract leaves, without clients: it starts, it stops, the power goes at every moment of
-//! either, operations fail, directories are not its own. With clients, and how a stop takes leave of them: `answers`.
+//! Runs a whole node on a simulated disk, without clients: startup and shutdown with power loss at
+//! every moment, failing operations and foreign directories. `shutdown` adds clients.
 
 mod absences;
 mod answers;
@@ -24,7 +24,7 @@ use crate::messages::QuorumSettings;
 const MARKER: &str = clean_shutdown::FILE;
 const STATE: &str = "__cluster_metadata-0/quorum-state";
 
-/// A node and its world.
+/// A node and its environment.
 struct World {
     broker: Broker,
     disk: Disk,
@@ -35,14 +35,14 @@ struct World {
     rng: Rng,
     told: Vec<BrokerReply>,
     notes: Vec<(Level, String)>,
-    /// Nobody listens where other nodes should; else they do not answer.
+    /// Whether connections to other nodes are refused. Otherwise those nodes do not respond.
     refuses: bool,
     clients: BTreeMap<Conn, Client>,
-    /// What the sockets tell next.
+    /// The next socket events.
     events: VecDeque<Event<Broker>>,
-    /// The flusher's syncs, when they are held up.
+    /// The flush lane's syncs, while they are held back.
     held: Option<Vec<(Op, DiskOp)>>,
-    /// When it is kept: the disk at every moment, and whether the node had said that it serves.
+    /// If recorded: the disk at every moment, and whether the node had reported that it is ready.
     moments: Option<Vec<(Media, bool)>>,
 }
 
@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    /// B2, N2: no log is changed while a marker says that all is as a clean stop left it.
+    /// Checks that no log changes while a clean shutdown marker exists.
     fn judge(&mut self, op: &Op, what: &DiskOp) {
         let reads = match what {
             DiskOp::Open { mode, .. } => *mode == Mode::Read,
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    /// One thing happens, or nothing is under way and the next deadline comes.
+    /// Delivers one event, or advances to the next deadline if nothing is in flight.
     fn turn(&mut self) {
         self.happen();
         let idle = self.underway.is_empty() && self.events.is_empty();
@@ -183,7 +183,7 @@ impl World {
         self.settle();
     }
 
-    /// Runs until it tells something more.
+    /// Runs until the node's next reply.
     fn told(&mut self) -> BrokerReply {
         let before = self.told.len();
         for _ in 0..50_000 {
@@ -199,7 +199,7 @@ impl World {
         );
     }
 
-    /// Nothing is under way any more.
+    /// Runs until nothing is in flight.
     fn rest(&mut self) {
         for _ in 0..50_000 {
             self.turn();
@@ -236,7 +236,7 @@ fn stopped(clean: bool) -> BrokerReply {
     BrokerReply::Stopped(StopReason::Requested { clean })
 }
 
-/// What a power cut would leave if it took everything it may.
+/// The disk after the worst possible power loss.
 fn durable(media: &Media) -> Disk {
     let media = media.durable_image();
     Disk::over(media)
@@ -255,9 +255,9 @@ fn empty() -> Media {
     Media::new(1 << 30)
 }
 
-/// A directory in which a node has lived and stopped cleanly.
+/// A directory in which a node has run and shut down cleanly.
 fn lived() -> Media {
-    // No other life has this seed: a node is known by what it draws.
+    // No other run uses this seed, from which the incarnation id derives.
     let mut world = World::over(empty(), 99).up();
     assert_eq!(world.stop(), stopped(true));
     world.disk.media.kill();
@@ -303,7 +303,7 @@ fn the_marker_is_written_last() {
         world.moments = Some(Vec::new());
         assert_eq!(world.stop(), stopped(true));
         let mut end = all(&world.disk);
-        // Names of old ones may come back; they are never believed before newer ones.
+        // Old files may reappear, but newer ones take precedence.
         end.retain(|(path, _)| !path.ends_with(".snapshot"));
         let mut marked = 0;
         for (media, _) in world.moments.into_iter().flatten() {
@@ -456,7 +456,7 @@ fn another_nodes_directory_and_a_torn_identity_are_refused() {
     let mut disk = Disk::over(lived());
     disk.put("__cluster_metadata-0", "quorum-state", b"");
     World::over(disk.media, 1).refused(&["quorum-state", "restore"]);
-    // Another directory's identity: the voter is another one.
+    // With another directory id, the node is a different voter.
     let mut disk = Disk::over(lived());
     let mut other =
         MetaProperties::parse(&disk.bytes("meta.properties").expect("there")).expect("whole");
@@ -505,7 +505,7 @@ fn kafkas_directories_start_when_their_acls_are_given_up() {
                 .expect("it is registered");
             assert!(!broker.fenced, "{which}");
             assert_eq!(world.broker.image().topics().count(), 8, "{which}");
-            // After a kill it is clean when every log has been looked at.
+            // After a kill, a shutdown is clean only once every log has been recovered.
             world.rest();
             assert_eq!(world.stop(), stopped(true), "{which} life {life}");
             world.disk.media.kill();

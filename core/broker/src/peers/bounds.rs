@@ -13,7 +13,7 @@ use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_protocol::{EncodeError, Reader, Uuid, Writer};
 use ottla_shard::{Fetched, is_out_of_range};
 
-/// The versions that know where the log begins on the leader's own disk.
+/// The versions that support the earliest local offset.
 pub(super) const VERSIONS: RangeInclusive<i16> = 8..=11;
 
 const LATEST: i64 = -1;
@@ -22,20 +22,20 @@ const EARLIEST_LOCAL: i64 = -4;
 /// A fetch some of whose partitions were out of range.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
-    /// Of whom it was asked.
+    /// The leader.
     pub leader: NodeId,
-    /// Its number.
+    /// The shard's number for the fetch.
     pub number: u64,
-    /// Who asks.
+    /// This node's id.
     replica: NodeId,
     fetched: Vec<Fetched>,
     names: BTreeMap<Uuid, Arc<str>>,
-    /// What is asked now.
+    /// The special timestamp of the current query.
     wanted: i64,
 }
 
 impl Bounds {
-    /// Begins to ask, if anything is to be asked.
+    /// Starts the queries, or returns the fetch result if no partition was out of range.
     pub fn new(
         (leader, number): (NodeId, u64),
         replica: NodeId,
@@ -85,7 +85,8 @@ impl Bounds {
         request.encode(w, version)
     }
 
-    /// The answer, or that there is none. `Err`: this was all.
+    /// Handles a response, or `None` if the request failed. Returns the next query, or the
+    /// completed fetch as `Err`.
     pub(super) fn read_response(
         mut self,
         answer: Option<(i16, Bytes)>,

@@ -9,13 +9,13 @@ use ottla_protocol::{EncodeError, ErrorCode, Reader, Writer};
 
 use crate::boot::founding::Belongs;
 
-/// From the first in which controllers can be asked for.
+/// The versions that can describe controllers.
 pub(super) const VERSIONS: RangeInclusive<i16> = 1..=2;
 
-/// The type of endpoints that controllers are.
+/// The endpoint type of controllers.
 pub(crate) const CONTROLLERS: i8 = 2;
 
-/// Writes the question.
+/// Encodes the request.
 pub(super) fn write_request(w: &mut Writer, version: i16) -> Result<(), EncodeError> {
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLERS,
@@ -24,7 +24,7 @@ pub(super) fn write_request(w: &mut Writer, version: i16) -> Result<(), EncodeEr
     request.encode(w, version)
 }
 
-/// Reads the answer; `None` when it does not say.
+/// Decodes the response. Returns `None` for an error or a malformed response.
 pub(super) fn read_response(version: i16, body: &[u8]) -> Option<Belongs> {
     let response = DescribeClusterResponse::decode(&mut Reader::new(body), version).ok()?;
     match (

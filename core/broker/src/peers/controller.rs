@@ -22,7 +22,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Uuid, Writer};
 
-/// Which API a request belongs to. Clients' requests are not made here.
+/// The API of a request. Client requests do not pass through here.
 pub(super) fn key(request: &Request) -> ApiKey {
     match request {
         Request::RegisterController(_) => ApiKey::ControllerRegistration,
@@ -36,7 +36,7 @@ pub(super) fn key(request: &Request) -> ApiKey {
     }
 }
 
-/// The versions that say all of a request.
+/// The versions that can carry the request.
 pub(super) fn versions(request: &Request) -> RangeInclusive<i16> {
     match request {
         Request::RegisterBroker(_) => 3..=4,
@@ -47,7 +47,7 @@ pub(super) fn versions(request: &Request) -> RangeInclusive<i16> {
     }
 }
 
-/// Writes a request.
+/// Encodes a request.
 pub(super) fn write_request(
     request: &Request,
     cluster_id: &str,
@@ -254,7 +254,7 @@ fn by_directory(partitions: &[(Uuid, i32, Uuid)]) -> Vec<assign::DirectoryData> 
     .collect()
 }
 
-/// Reads the answer to a request. `None`: it cannot be read.
+/// Decodes the response to a request. Returns `None` if it is malformed.
 pub(super) fn read_response(request: &Request, version: i16, body: &[u8]) -> Option<Response> {
     let mut r = Reader::new(body);
     Some(match request {
@@ -346,7 +346,8 @@ fn judged(error_code: i16, message: Option<&str>) -> Result<(), ApiError> {
     }
 }
 
-/// Reads what another node wants of this one, the controller: the cluster that it means, if it says so, and requests, of which the last is answered.
+/// Decodes another node's request into the cluster id, if it has one, and controller requests. The
+/// result of the last one is the response.
 pub(crate) fn read_requests(
     key: ApiKey,
     version: i16,

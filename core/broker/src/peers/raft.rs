@@ -26,7 +26,7 @@ const TOPIC: &str = "__cluster_metadata";
 /// The topic's id, which is the same in every cluster.
 pub(crate) const TOPIC_ID: Uuid = Uuid::ONE;
 
-/// Which API a request belongs to.
+/// The API of a request.
 pub(super) fn key(request: &PeerRequest) -> ApiKey {
     match request {
         PeerRequest::Vote { .. } => ApiKey::Vote,
@@ -40,7 +40,7 @@ pub(super) fn key(request: &PeerRequest) -> ApiKey {
     }
 }
 
-/// The versions that say all of a request.
+/// The versions that can carry the request.
 pub(super) fn versions(request: &PeerRequest) -> RangeInclusive<i16> {
     match request {
         PeerRequest::Vote { pre_vote: true, .. } => 2..=2,
@@ -80,7 +80,7 @@ pub(super) fn without_pre_vote(
     }
 }
 
-/// Writes a request.
+/// Encodes a request.
 pub(super) fn write_request(
     request: &PeerRequest,
     cluster_id: &str,
@@ -308,15 +308,15 @@ fn write_fetch(
     request.encode(w, version)
 }
 
-/// Who has asked for what, and in which cluster.
+/// A decoded quorum request.
 pub(crate) struct Asked {
-    /// The cluster that is meant, if the request says so.
+    /// The sender's cluster id, if the request has one.
     pub cluster_id: Option<String>,
-    /// The request; `None` when it is not about the metadata's partition.
+    /// The request, or `None` if it is not for the metadata partition.
     pub request: Option<PeerRequest>,
 }
 
-/// Reads a request.
+/// Decodes a request.
 pub(crate) fn read_request(key: ApiKey, version: i16, body: &[u8]) -> Result<Asked, DecodeError> {
     let mut r = Reader::of_request(body);
     match key {
@@ -445,7 +445,7 @@ pub(super) fn asked_of(cluster_id: Option<Cow<'_, str>>, request: Option<PeerReq
     }
 }
 
-/// The one partition, if it is that of the metadata.
+/// The only partition of a message, if it is the metadata partition.
 fn only<'t, T, P>(
     topics: &'t [T],
     parts: impl FnOnce(&'t T) -> (&'t Cow<'t, str>, &'t Vec<P>),
@@ -481,7 +481,7 @@ pub(super) fn endpoint(name: &str, host: &str, port: u16) -> VoterEndpoint {
     }
 }
 
-/// Writes an answer.
+/// Encodes a response.
 pub(crate) fn write_response(
     key: ApiKey,
     response: &PeerResponse,
@@ -686,7 +686,7 @@ fn write_fetched(
     response.encode(w, version)
 }
 
-/// Reads an answer. `None`: it cannot be read, or speaks of another partition.
+/// Decodes a response. Returns `None` if it is malformed or for another partition.
 pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<PeerResponse> {
     let mut r = Reader::new(body);
     let response = match key {
@@ -781,7 +781,7 @@ fn read_fetched(version: i16, body: &Bytes) -> Option<PeerResponse> {
     Some(said(it.error_code, leader, ends, answer))
 }
 
-/// An answer that has an error instead of partitions.
+/// A response with a top-level error instead of partitions.
 fn whole(error_code: i16) -> Option<PeerResponse> {
     let error = ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError);
     (error != ErrorCode::None).then(|| PeerResponse::refusal(error))

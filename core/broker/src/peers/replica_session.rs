@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use ottla_machine::{LeaderEpoch, NodeId};
 use ottla_shard::{FetchPosition, FetchRound, Fetched, PartitionId};
 
-/// The session epoch of a full fetch. It closes the session that it names, and asks for a new one.
+/// The session epoch of a full fetch. It closes the session that it names, and requests a new one.
 const FULL: i32 = 0;
 
 /// One fetch, as it is sent.
@@ -28,7 +28,7 @@ pub(crate) struct ReplicaFetch {
     pub number: u64,
     pub session_id: i32,
     pub session_epoch: i32,
-    /// In the order in which they are to be served.
+    /// The partitions, in the order in which the leader should serve them.
     pub wanted: Vec<FetchPosition>,
     pub forgotten: Vec<PartitionId>,
 }
@@ -40,21 +40,22 @@ impl ReplicaFetch {
     }
 }
 
-/// See above.
+/// The follower's state of one fetch session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicaSession {
-    /// 0: the leader keeps none.
+    /// The session id, or 0 if the leader has not created one.
     id: i32,
-    /// Of the next fetch.
+    /// The epoch of the next fetch.
     epoch: i32,
     partitions: BTreeMap<PartitionId, FetchPosition>,
-    /// The first partition that brought records last time. A full fetch begins behind it: the leader fills an answer in the order of the request, and
-    /// gives a batch above `replica.fetch.max.bytes` to the first one only.
+    /// The first partition that last returned records. A full fetch starts after it, because the
+    /// leader fills a response in request order and exceeds `replica.fetch.max.bytes` only for the
+    /// first partition.
     served: Option<PartitionId>,
 }
 
 impl ReplicaSession {
-    /// The fetch for this round. Unless it is answered, the one after it is full.
+    /// Builds the fetch for this round. The fetch after it is full unless this one gets a response.
     pub fn next(&mut self, round: FetchRound) -> ReplicaFetch {
         let (mut wanted, mut forgotten) = (round.wanted, round.forgotten);
         forgotten.retain(|partition| self.partitions.remove(partition).is_some());
@@ -83,12 +84,12 @@ impl ReplicaSession {
         }
     }
 
-    /// In which leader epoch a partition is asked for; `None`: it is not.
+    /// The leader epoch in which a partition is fetched, or `None` if it is not in the session.
     pub fn leader_epoch(&self, partition: PartitionId) -> Option<LeaderEpoch> {
         Some(self.partitions.get(&partition)?.leader_epoch)
     }
 
-    /// The leader has answered this fetch, in the session that it names.
+    /// Handles the leader's response, which carries the session id.
     pub fn on_answered(&mut self, fetch: &ReplicaFetch, session_id: i32, fetched: &[Fetched]) {
         self.id = session_id;
         if session_id != 0 {

@@ -13,7 +13,7 @@ use ottla_shard::{Fetched, Follower, PartitionId};
 
 use super::replica_session::{ReplicaFetch, ReplicaSession};
 
-/// The versions in which topics have ids and a replica says in which life it asks.
+/// The versions with topic ids and the follower's broker epoch.
 pub(super) const VERSIONS: RangeInclusive<i16> = 15..=18;
 
 /// How a follower fetches, by Kafka's names.
@@ -29,7 +29,7 @@ pub(crate) struct FetchSettings {
     pub max_bytes: i32,
 }
 
-/// Writes a fetch.
+/// Encodes a fetch.
 pub(super) fn write_request(
     fetch: &ReplicaFetch,
     by: Follower,
@@ -78,7 +78,7 @@ pub(super) fn write_request(
     request.encode(w, version)
 }
 
-/// Reads the answer to a fetch. `None`: it cannot be read, or refuses a full fetch.
+/// Decodes a fetch response. Returns `None` if it is malformed or rejects a full fetch.
 pub(super) fn read_response(
     fetch: &ReplicaFetch,
     session: &mut ReplicaSession,
@@ -89,7 +89,8 @@ pub(super) fn read_response(
     let response = FetchResponse::decode(&mut r, version).ok()?;
     r.end().ok()?;
     if response.error_code != 0 {
-        // A leader that has dropped the session is there all the same: it is asked again at once.
+        // The leader has dropped the session but is reachable, so the follower fetches again
+        // immediately.
         return (!fetch.is_full()).then(Vec::new);
     }
     let mut fetched = Vec::new();

@@ -16,10 +16,10 @@ use ottla_quorum::{
 
 use super::raft::{Asked, asked_of, endpoint};
 
-/// How long the leader may take, as its own nodes ask it; it answers sooner.
+/// The timeout in this node's voter change requests. The leader usually responds sooner.
 pub(super) const TIMEOUT_MS: i32 = 5_000;
 
-/// Writes a request.
+/// Encodes a request.
 pub(super) fn write_request(
     request: &PeerRequest,
     cluster_id: Option<Cow<'_, str>>,
@@ -85,7 +85,7 @@ pub(super) fn write_request(
     }
 }
 
-/// Reads a request.
+/// Decodes a request.
 pub(super) fn read_request(
     key: ApiKey,
     version: i16,
@@ -129,7 +129,7 @@ pub(super) fn read_request(
     })
 }
 
-/// Writes an answer.
+/// Encodes a response.
 pub(super) fn write_response(
     key: ApiKey,
     response: &PeerResponse,
@@ -176,7 +176,7 @@ pub(super) fn write_response(
     }
 }
 
-/// Reads an answer: only its error is of interest.
+/// Decodes a response, of which only the error code matters.
 pub(super) fn read_response(
     key: ApiKey,
     version: i16,

@@ -1,4 +1,4 @@
-//! The other APIs, asked and answered in bytes.
+//! Wire-level tests of the APIs that have no test file of their own.
 
 use ottla_controller::{Request, Response};
 use ottla_machine::Conn;
@@ -133,7 +133,7 @@ fn api_versions_judges_names() {
     }
 }
 
-/// What Apache Kafka 4.4.0 answers to the same questions.
+/// The expected values are Apache Kafka 4.4.0's responses to the same requests.
 #[test]
 fn api_versions_tells_who_was_misrouted() {
     let mut harness = Harness::new();

@@ -1,4 +1,4 @@
-//! What administrators change: what is asked of the controller, what is refused before it, and how its answers are told.
+//! Admin changes: the controller requests, local validation, and the responses to clients.
 
 use ottla_controller::{ConfigChange, FeatureChange, Request, Response};
 use ottla_machine::Conn;
@@ -45,7 +45,7 @@ fn send(
     harness.send(conn, &request(key, version, 42, |w, v| asked.encode(w, v)));
 }
 
-/// Name, code and sentence of each resource answered for.
+/// The name, error code and message of each resource in a response.
 fn told(harness: &mut Harness, conn: Conn, version: i16) -> Vec<(String, i16, Option<String>)> {
     answered!(
         harness,
@@ -143,7 +143,7 @@ fn what_makes_no_sense_never_reaches_the_controller() {
         assert_eq!(code, ErrorCode::InvalidRequest.code(), "{name}");
         assert!(why.is_some(), "{name}");
     }
-    // Who is refused does not take others along.
+    // A rejected resource does not affect the others.
     send(
         &mut harness,
         conn,

@@ -1,4 +1,5 @@
-//! Framing, response slots, room, silence: what a connection does whatever it carries.
+//! Connection behavior that is independent of the API: framing, response order, the memory budget
+//! and idle timeouts.
 
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::{ApiVersionsRequest, ConfigRecord, MetadataRecord, MetadataRequest};
@@ -154,7 +155,7 @@ fn what_is_kept() {
     let length = (junk.len() - 4) as i32;
     junk[..4].copy_from_slice(&length.to_be_bytes());
     harness.send(conn, &junk);
-    // A null client id, and a tagged field in the header that nobody knows.
+    // A null client id, and an unknown tagged field in the header.
     harness.send(conn, &[0, 0, 0, 10, 0, 3, 0, 5, 0, 0, 0, 2, 0xff, 0xff]);
     harness.client(conn).to_broker.clear();
     harness.hang_up(conn);
@@ -302,7 +303,8 @@ fn past_the_budget_nobody_is_read_until_there_is_room() {
         harness.client(first).want.is_none(),
         "its requests fill the budget"
     );
-    // The second one's Receive was out before; what it brings is taken, then it is not read on either.
+    // The second connection's Receive was already outstanding. Its bytes are accepted, and then its
+    // reads stop too.
     harness.send(second, &versions(1));
     assert_eq!(correlations(&mut harness, second), [1]);
     assert!(harness.client(second).want.is_none());
@@ -448,7 +450,7 @@ fn who_pipelines_thousands_does_not_hold_up_who_asks_once() {
         .client(one)
         .to_broker
         .extend_from_slice(&versions(7));
-    // Both have arrived when the first turn begins; it ends long before the thousands are through.
+    // Both have arrived before the first turn, which ends long before the thousands are served.
     harness.one_turn();
     assert_eq!(correlations(&mut harness, one), [7]);
     assert!(correlations(&mut harness, many).len() < 5_000);

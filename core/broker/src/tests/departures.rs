@@ -1,4 +1,4 @@
-//! Who asks about a leader that has just gone is told of the next one.
+//! A request about a leader that has just failed waits for the next leader.
 
 use ottla_machine::{Conn, NodeId};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -12,7 +12,7 @@ use ottla_protocol::{ApiKey, Uuid};
 use super::harness::{Harness, opened, request};
 use crate::limits;
 
-/// Node 2, which leads `t` and the groups, and has just been lost.
+/// Node 2 leads `t` and the groups, and has just become unreachable.
 fn lost() -> (Harness, Conn, [Uuid; 2]) {
     let mut harness = Harness::new();
     harness.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
@@ -73,7 +73,7 @@ fn ask(harness: &mut Harness, conn: Conn, topic: Option<&'static str>) {
     );
 }
 
-/// The leader of the first topic, and the brokers; nothing when there is no answer.
+/// The leader of the first topic and the brokers, or `None` if there is no response.
 fn told(harness: &mut Harness, conn: Conn) -> Option<(i32, Vec<i32>)> {
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::Metadata, 12, frames.first()?);

@@ -1,4 +1,4 @@
-//! What administrators look at: log directories, pages of partitions, what can be configured.
+//! Admin queries: log directories, pages of partitions and configurable resources.
 
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -141,7 +141,7 @@ fn partitions_are_described_a_page_at_a_time() {
         let behind = page(&mut harness, names, 2, Some(("c", 5)));
         assert_eq!(behind, (vec![of("c", &[])], None));
     }
-    // The topic of the cursor may have gone.
+    // The cursor's topic may have been deleted.
     let later = page(&mut harness, &[], 2, Some(("aa", 1)));
     assert_eq!(later, (vec![of("b", &[0]), of("c", &[0])], at("c", 1)));
     let code = |names: &[&str], from| page(&mut Harness::new(), names, 2, from).0[0].1;

@@ -1,4 +1,5 @@
-//! What brokers of Apache Kafka pass on in envelopes: served like what comes by itself, and answered in an envelope.
+//! Requests that Kafka brokers forward in envelopes are served like direct ones, and their
+//! responses are wrapped.
 
 use ottla_controller::{Request, Response};
 use ottla_machine::{Conn, NodeId};
@@ -7,7 +8,7 @@ use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Writer};
 
 use super::harness::{Harness, opened, request};
 
-/// The controller's listener stands behind those for clients.
+/// The controller listener is numbered after the client listeners.
 const CONTROLLER: u16 = 2;
 
 /// Sends a request in an envelope.
@@ -28,7 +29,7 @@ fn pass_on(
     harness.send(conn, &bytes);
 }
 
-/// The code of the envelope that has come back, and what is in it.
+/// The error code and contents of the response envelope.
 fn sealed(harness: &mut Harness, conn: Conn) -> (i16, Option<Vec<u8>>) {
     answered!(harness, conn, Envelope, 0, EnvelopeResponse, |it| {
         (it.error_code, it.response_data.map(|data| data.to_vec()))
@@ -80,7 +81,7 @@ fn what_brokers_do_not_pass_on_is_refused() {
     });
     let answer = sealed(&mut harness, conn);
     assert_eq!(answer, (ErrorCode::InvalidRequest.code(), None));
-    // A body that is cut short.
+    // A truncated body.
     pass_on(&mut harness, conn, ApiKey::UnregisterBroker, 0, |w, _| {
         w.i16(0);
         Ok(())

@@ -9,7 +9,7 @@ use ottla_protocol::{ApiKey, Records, Uuid};
 use super::harness::{Harness, batch, opened, request};
 use crate::limits;
 
-/// A fetch to be asked.
+/// The parameters of a fetch.
 #[derive(Clone)]
 struct Ask {
     version: i16,
@@ -19,7 +19,7 @@ struct Ask {
     most: i32,
     partition_most: i32,
     isolation: i8,
-    /// The node that replicates; -1 for a client.
+    /// The follower's id, or -1 for a consumer.
     replica: i32,
     /// Topic, its id, partition, offset.
     of: Vec<(&'static str, Uuid, i32, i64)>,
@@ -92,7 +92,7 @@ impl Ask {
     }
 }
 
-/// What one partition was answered: topic, partition, error, high watermark, batches' bytes.
+/// One partition of a response: topic, partition, error, high watermark and records.
 type Said = (String, i32, i16, i64, Bytes);
 
 #[derive(Debug, PartialEq)]
@@ -460,7 +460,7 @@ fn a_long_poll_ends_with_what_there_is() {
     );
 }
 
-/// One log is still being opened when the time is up; another was found empty long ago.
+/// One log is still opening when the wait expires. The other was found empty long before.
 #[test]
 fn what_came_while_a_read_outlasted_its_fetch_is_answered() {
     let mut harness = Harness::new();
@@ -484,7 +484,7 @@ fn what_came_while_a_read_outlasted_its_fetch_is_answered() {
     assert_eq!(got.names(), names);
 }
 
-/// What logs let go is not closed before that (H6 of the shard).
+/// The shard must not close a released file that a read since that time may refer to.
 #[test]
 fn an_answer_in_work_is_read_since_its_round_began() {
     let mut harness = Harness::new();

@@ -1,4 +1,4 @@
-//! What the front makes of a coordinator's answers.
+//! How the front translates a coordinator's responses.
 
 use std::collections::VecDeque;
 

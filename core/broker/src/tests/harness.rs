@@ -1,5 +1,6 @@
-//! A harness for the front: clients that send bytes, a shard and a controller that answer in its own words. It keeps a driver's
-//! promises (input only when asked for, one `Send` taken at a time) and checks what a driver relies on.
+//! A harness for the front: clients that send bytes, and a fake shard and controller. It follows
+//! the driver's contract (input only on request, one `Send` at a time) and checks what a driver
+//! relies on.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,15 +31,15 @@ use crate::front::Front;
 /// The log directories; the second one is offline.
 pub const DIRS: [(Dir, &str); 2] = [(Dir(1), "/one"), (Dir(2), "/two")];
 
-/// The file of every range that the shard answers with.
+/// The file of every range that the shard returns.
 pub const FILE: ottla_machine::File = ottla_machine::File(1 << 48);
 
 /// One partition of the shard.
 #[derive(Default)]
 pub struct Log {
-    /// Batches with their offset and that after them.
+    /// The batches, each with its base offset and next offset.
     pub batches: Vec<(i64, i64, Bytes)>,
-    /// Watches and the end they have seen.
+    /// The watches, each with the end offset that it has seen.
     pub watches: BTreeMap<WatchKey, i64>,
 }
 
@@ -48,7 +49,7 @@ impl Log {
     }
 }
 
-/// The other end of a connection.
+/// The client side of a connection.
 #[derive(Default)]
 pub struct Client {
     pub to_broker: Vec<u8>,
@@ -57,7 +58,7 @@ pub struct Client {
     pub want: Option<Want>,
     pub closed: Option<CloseMode>,
     pub queued: u64,
-    /// Whether the kernel takes what is sent.
+    /// Whether the kernel accepts sent bytes.
     pub stuffed: bool,
 }
 
@@ -68,14 +69,14 @@ pub struct Harness {
     pub fold: ImageBuilder,
     pub logs: BTreeMap<PartitionId, Log>,
     pub clients: BTreeMap<Conn, Client>,
-    /// Answers of the shard that are held back, if they are.
+    /// The shard's results, while they are held back.
     pub held: Option<VecDeque<ShardReply>>,
-    /// What the shard refuses every batch, read and question for an offset with, if it does.
+    /// If set, the error with which the shard rejects every append, read and offset query.
     pub refuses: Option<ErrorCode>,
     pub forgotten: Vec<Ticket>,
     pub reads: Vec<Read>,
     pub delivered: Vec<ottla_shard::Delivered>,
-    /// What each batch was said to pin.
+    /// The buffer size that each appended batch pins.
     pub pins: Vec<usize>,
     pub unwatched: Vec<WatchKey>,
     pub requests: VecDeque<(Ticket, Request)>,
@@ -173,12 +174,12 @@ impl Harness {
         self.front.on_image(self.now, image);
     }
 
-    /// Makes a topic. Its id is made of its name.
+    /// Creates a topic, whose id derives from its name.
     pub fn topic(&mut self, name: &str, partitions: i32) -> Uuid {
         self.topic_on(&[1], name, partitions)
     }
 
-    /// Makes a topic that these nodes have; the first leads.
+    /// Creates a topic with these replicas. The first one leads.
     pub fn topic_on(&mut self, nodes: &[i32], name: &str, partitions: i32) -> Uuid {
         let mut id = [0; 16];
         id[0] = 1;
@@ -238,27 +239,27 @@ impl Harness {
             .expect("a client of this harness")
     }
 
-    /// Bytes are on their way to the broker.
+    /// Sends bytes to the broker.
     pub fn send(&mut self, conn: Conn, bytes: &[u8]) {
         self.client(conn).to_broker.extend_from_slice(bytes);
         self.turn();
     }
 
-    /// Ends a connection from outside.
+    /// Closes a connection from the client side.
     pub fn hang_up(&mut self, conn: Conn) {
         self.front.on_closed(conn);
         self.clients.remove(&conn);
         self.turn();
     }
 
-    /// Time passes.
+    /// Advances the time.
     pub fn pass_ms(&mut self, ms: i64) {
         self.now.mono = self.now.mono.after_ms(ms);
         self.now.wall.0 += ms;
         self.turn();
     }
 
-    /// One turn of a driver. Answers whether nothing happened in it.
+    /// Runs one turn of a driver, and returns whether it was idle.
     pub fn one_turn(&mut self) -> bool {
         self.front.begin(self.now);
         let mut quiet = !self.deliver();
@@ -284,7 +285,7 @@ impl Harness {
         }
     }
 
-    /// One thing that was asked for and is there, per connection.
+    /// Delivers at most one requested and available read per connection.
     fn deliver(&mut self) -> bool {
         let mut any = false;
         for (conn, client) in &mut self.clients {
@@ -306,7 +307,7 @@ impl Harness {
         any
     }
 
-    /// What `Broker` does: words go down and up until nobody has anything to say.
+    /// Delivers messages until none is left, as `Broker` does.
     fn carry(&mut self) {
         self.fx.reset_spent();
         self.carry_all();
@@ -318,7 +319,7 @@ impl Harness {
         loop {
             self.front.work(self.now, &mut self.fx);
             self.requests.extend(self.front.context.requests.drain(..));
-            // Nobody else is the controller.
+            // There is no remote controller.
             while let Some(call) = self.front.context.forwarded.next(self.now) {
                 self.front.on_forwarded(self.now, call, None);
             }
@@ -343,7 +344,7 @@ impl Harness {
         }
     }
 
-    /// The shard's answers that were held back come now, the newest first if `backwards`.
+    /// Delivers the shard's held results, the newest first if `backwards`.
     pub fn release(&mut self, backwards: bool) {
         let held = self.held.take().unwrap_or_default();
         let mut tells: Vec<ShardReply> = held.into();
@@ -416,7 +417,7 @@ impl Harness {
         }
     }
 
-    /// The kernel takes what was queued.
+    /// Lets the kernel accept the queued bytes.
     pub fn unstuff(&mut self, conn: Conn) {
         let client = self.client(conn);
         client.stuffed = false;
@@ -425,7 +426,7 @@ impl Harness {
         self.turn();
     }
 
-    /// The frames that have come back, without their length prefix.
+    /// The response frames, without their length prefix.
     pub fn frames(&mut self, conn: Conn) -> Vec<Bytes> {
         let bytes = Bytes::from(std::mem::take(&mut self.client(conn).from_broker));
         let (mut at, mut frames) = (0, Vec::new());
@@ -611,7 +612,7 @@ impl Harness {
         }
     }
 
-    /// The controller answers the oldest request.
+    /// Responds to the oldest controller request.
     pub fn controller(&mut self, answer: impl FnOnce(Request) -> Response) {
         let (ticket, request) = self
             .requests
@@ -632,7 +633,7 @@ fn refused(error: ErrorCode) -> Answer {
     })
 }
 
-/// A request as its bytes.
+/// Encodes a request.
 pub fn request(
     key: ApiKey,
     version: i16,

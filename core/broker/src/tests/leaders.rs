@@ -1,5 +1,5 @@
-//! Who has asked the wrong broker is told the right one: who leads, in which epoch, and where that broker is for clients of the listener that
-//! was asked.
+//! A client that contacts the wrong broker learns the current leader, its epoch, and its address on
+//! the client's listener.
 
 use std::borrow::Cow;
 
@@ -14,10 +14,10 @@ use ottla_protocol::{ApiKey, ErrorCode, Records, Uuid};
 
 use super::harness::{Harness, batch, opened, request};
 
-/// What an answer points to: leader and epoch of each partition, and the addresses.
+/// The leader and epoch of each partition in a response, and the addresses.
 type Pointed = (Vec<(i32, i32)>, Vec<(i32, String, i32, Option<String>)>);
 
-/// Of two partitions, whose leader is node 1 in epoch 0.
+/// A topic with two partitions, whose leader is node 1 in epoch 0.
 const PARTITIONS: [i32; 2] = [0, 1];
 
 fn nowhere() -> Pointed {
@@ -44,7 +44,7 @@ fn harness(refuses: ErrorCode) -> (Harness, Uuid) {
     (harness, topic_id)
 }
 
-/// A topic as a version names it.
+/// Identifies a topic as this version requires.
 fn named(version: i16, id: Uuid) -> (Cow<'static, str>, Uuid) {
     if version >= 13 {
         ("".into(), id)

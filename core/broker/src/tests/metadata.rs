@@ -1,4 +1,4 @@
-//! Metadata, asked and answered in bytes.
+//! Wire-level tests of Metadata.
 
 use ottla_controller::{CreatedTopic, Request, Response};
 use ottla_machine::Conn;
@@ -101,7 +101,7 @@ fn metadata_of_all_none_and_one() {
     }
 }
 
-/// Another one may be gone already.
+/// Any other broker may already be down.
 #[test]
 fn clients_take_whom_they_have_asked_for_the_controller() {
     let mut harness = Harness::new();
@@ -269,7 +269,7 @@ fn metadata_by_id() {
     }
 }
 
-/// What a Metadata request is answered about one topic: its error and how many partitions it has.
+/// Requests one topic's metadata, and returns its error and partition count.
 fn told(harness: &mut Harness, conn: Conn, version: i16) -> (i16, usize) {
     answered!(
         harness,

@@ -28,7 +28,7 @@ impl Inspect for Page {
     }
 }
 
-/// A node that is no broker.
+/// A node without the broker role.
 const CONTROLLER: i32 = 9;
 
 /// Every node that reports `series`, with its value.

@@ -1,6 +1,6 @@
 //! The front, driven by bytes: frames in, frames out.
 
-/// Asks and reads the answer.
+/// Sends a request and decodes the response.
 macro_rules! ask {
     ($harness:expr, $conn:expr, $key:ident, $version:expr, $request:expr, $response:ident, |$answer:ident| $judge:expr) => {{
         let version: i16 = $version;

@@ -1,4 +1,5 @@
-//! Partitions on their way to other brokers, and brokers that are gone: what is asked of the controller, and how its answers are told.
+//! Reassignments, log directory moves and unregistering brokers: the controller requests and the
+//! responses to clients.
 
 use ottla_controller::{Reassignment, Request, Response};
 use ottla_machine::NodeId;

@@ -1,4 +1,4 @@
-//! Produce as bytes.
+//! Wire-level tests of Produce.
 
 use bytes::Bytes;
 use ottla_machine::Conn;
@@ -77,7 +77,7 @@ pub fn fetch_at(correlation_id: i32, topic: &str, fetch_offset: i64, max_wait_ms
     })
 }
 
-/// Error, base offset and log start of the first partition answered for.
+/// The error, base offset and log start offset of the first partition in a response.
 fn answer(harness: &mut Harness, conn: Conn, version: i16) -> (i16, i64, i64) {
     let frames = harness.frames(conn);
     assert_eq!(frames.len(), 1);
@@ -241,7 +241,7 @@ fn several_partitions_are_answered_in_the_order_of_the_request() {
     );
 }
 
-/// A small batch that a log keeps in memory would keep the large ones of its request there too.
+/// A small cached batch would otherwise keep the large batches of its request in memory.
 #[test]
 fn a_batch_pins_all_of_its_request() {
     let mut harness = Harness::new();
@@ -271,7 +271,7 @@ fn a_batch_pins_all_of_its_request() {
     assert!(harness.pins.iter().all(|pins| *pins >= large.len()));
 }
 
-/// A client that hears "timed out" of what is stored writes it twice.
+/// A client that gets REQUEST_TIMED_OUT for a stored batch writes it twice.
 #[test]
 fn what_this_node_alone_stores_has_no_time_limit() {
     let mut harness = Harness::new();

@@ -1,5 +1,5 @@
-//! Requests as real clients sent them to Apache Kafka 4.3.1 (`vectors/kafka-4.3.1`): each is read and answered here, in its own
-//! version, on a connection that goes on.
+//! Requests that real clients sent to Apache Kafka 4.3.1 (`vectors/kafka-4.3.1`). Each gets a
+//! response in its own version, and its connection stays open.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(digit).collect()
 }
 
-/// What clients asked brokers and is served here.
+/// The recorded broker requests that Ottla serves.
 fn exchanges() -> Vec<Exchange> {
     let served = |line: &str| {
         let key = ApiKey::from_i16(field(line, "api_key").parse().ok()?)?;

@@ -1,4 +1,4 @@
-//! CreateTopics and DeleteTopics: what is asked of the controller and how its answer is told.
+//! CreateTopics and DeleteTopics: the controller requests and the responses to clients.
 
 use ottla_controller::{CreatedTopic, Request, Response};
 use ottla_machine::Conn;
@@ -23,7 +23,8 @@ fn create(harness: &mut Harness, conn: Conn, version: i16, topics: Vec<Creatable
     );
 }
 
-/// Name, error, sentence, partitions, replication factor and settings of each topic answered for.
+/// The name, error, message, partition count, replication factor and configs of each topic in a
+/// response.
 type Said = (String, i16, Option<String>, i32, i16, usize);
 
 fn created(harness: &mut Harness, conn: Conn, version: i16) -> Vec<Said> {

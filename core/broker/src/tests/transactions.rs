@@ -89,7 +89,7 @@ impl Harness {
         self.front.on_called(self.now, sent.id, response);
     }
 
-    /// The calls that have ended since the last look.
+    /// The calls that have completed since the last check.
     fn ended_calls(&mut self) -> Vec<(u64, Result<(), ErrorCode>)> {
         let asks = self.front.context.asks.drain(..);
         let ended = asks.map(|ask| match ask {

@@ -1,5 +1,6 @@
-//! Random walks: clients that pipeline, dawdle and hang up, a shard that answers in any order, time that passes. After every turn
-//! the invariants hold; in the end every request of a connection that lasted was answered, once, in its turn.
+//! Random walks with clients that pipeline, stall and disconnect, and a shard that responds in any
+//! order. The invariants hold after every turn. In the end, every request on a surviving connection
+//! has exactly one response, in order.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use super::produces::produce;
 struct Walk {
     harness: Harness,
     rng: Rng,
-    /// How many requests each client has sent, and which of them wait for no answer.
+    /// The number of requests that each client has sent, and those that expect no response.
     sent: BTreeMap<Conn, (i32, Vec<i32>)>,
 }
 
@@ -86,7 +87,7 @@ impl Walk {
                 silents.push(number);
             }
         }
-        // In pieces as the network likes.
+        // The network delivers it in arbitrary pieces.
         let cut = self.below(bytes.len() as u64) as usize;
         self.harness.send(conn, &bytes[..cut]);
         self.harness.send(conn, &bytes[cut..]);
@@ -128,7 +129,7 @@ impl Walk {
         }
     }
 
-    /// Everything is answered in the end.
+    /// Checks that every request eventually gets its response.
     fn end(mut self, seed: u8) {
         while self
             .harness
@@ -186,7 +187,7 @@ fn every_request_is_answered_once_and_in_its_turn() {
     }
 }
 
-/// A client that follows the protocol of sessions, and what it has read of each partition.
+/// A client that follows the fetch session protocol, and its position in each partition.
 struct Reader {
     conn: Conn,
     session: (i32, i32),
@@ -226,7 +227,7 @@ impl Reader {
         walk.harness.send(self.conn, &bytes);
     }
 
-    /// Takes an answer, if there is one.
+    /// Handles a response, if there is one.
     fn take(&mut self, walk: &mut Walk) -> bool {
         let frames = walk.harness.frames(self.conn);
         let Some(frame) = frames.first() else {

@@ -25,7 +25,7 @@ use crate::raft::others::Purpose;
 use crate::raft::role::Role;
 use crate::{PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody};
 
-/// What the other voters have responded since this node started.
+/// The responses of the other voters since this node started.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     /// Voters that have responded or failed to.
@@ -89,7 +89,7 @@ impl Quorum {
         let Some(survey) = &self.others.survey else {
             return self.check_caught_up(fx);
         };
-        // This node is in the majorities in question, but cannot speak for them.
+        // This node belongs to the majorities in question, but has lost what it acknowledged.
         let witnesses_needed = self.electorate().len() - self.majority() + 1;
         if self.is_new_cluster(survey) {
             self.others.survey = None;

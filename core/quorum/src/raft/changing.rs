@@ -32,29 +32,29 @@ use crate::{
     Voter, VoterEndpoint, VoterSet,
 };
 
-/// A change that is under way.
+/// A voter change in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
-    /// Who waits for it; nobody, once it is answered.
+    /// The request that waits for the change, until it has its response.
     ticket: Option<Ticket>,
     step: Step,
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// This voter is to be added, and whoever asked waits until that is committed.
+    /// The voter to add, and whether the response waits for the commit.
     Reaching(Voter, bool),
     /// This voter is to be removed. The request arrived at this time.
     Confirming(ReplicaKey, Time),
-    /// Its record is at this offset.
+    /// The change's record is at this offset.
     Appended(Offset),
 }
 
-/// Why there is no change.
+/// The error code and message of a rejected change.
 pub(crate) type Refusal = (ErrorCode, String);
 
 impl Quorum {
-    /// Somebody wants other voters.
+    /// Handles AddRaftVoter, RemoveRaftVoter or UpdateRaftVoter.
     pub(crate) fn on_voter_change(
         &mut self,
         now: Now,
@@ -111,7 +111,7 @@ impl Quorum {
         self.answer(ticket, error, body, fx, out);
     }
 
-    /// V1.
+    /// Checks that this node leads, and that its epoch and all earlier changes are committed.
     fn may_change(&self) -> Result<(), Refusal> {
         let refuse = |error, why: &str| Err((error, why.to_owned()));
         let Role::Leader(leadership) = &self.others.role else {
@@ -131,7 +131,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Whether the newest voters may be cut off yet.
+    /// Whether the latest voter change is uncommitted, and so may still be truncated.
     pub(crate) fn has_uncommitted_voters(&self) -> bool {
         let newest = self.others.voters_before.last();
         newest.is_some_and(|(at, _)| *at >= self.high_watermark)
@@ -180,7 +180,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// V2.
+    /// Whether a replica has caught up, and has fetched within the fetch timeout.
     fn is_close(&self, now: Now, replica: ReplicaKey) -> bool {
         let Role::Leader(leadership) = &self.others.role else {
             return false;
@@ -197,7 +197,7 @@ impl Quorum {
         }
     }
 
-    /// Who is to be a voter was told who leads, and has answered, or not.
+    /// Handles the new voter's response to BeginQuorumEpoch, or the failure of that request.
     pub(crate) fn on_reached(
         &mut self,
         now: Now,
@@ -275,8 +275,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// V3: appends a requested removal once enough of the remaining voters have fetched, or rejects
-    /// it. Earlier fetches prove nothing: a voter may have died since.
+    /// Appends a requested removal once enough of the remaining voters have fetched, or rejects it.
+    /// Earlier fetches prove nothing: a voter may have died since.
     fn confirm_removal(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let (me, timeout) = (self.me(), self.others.settings.fetch_timeout_ms);
         let Role::Leader(leadership) = &mut self.others.role else {
@@ -353,7 +353,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// From now on these count. The offset of their record.
+    /// Appends a new list of voters, which takes effect immediately. Returns the record's offset.
     fn append_voters(
         &mut self,
         now: Now,
@@ -367,7 +367,7 @@ impl Quorum {
         self.append_voter_set(now, after, &[record], text, fx)
     }
 
-    /// From now on this set counts, of which these records tell.
+    /// Appends the control records for the voter set `after`, which takes effect immediately.
     pub(crate) fn append_voter_set(
         &mut self,
         now: Now,
@@ -391,19 +391,19 @@ impl Quorum {
         Ok(base)
     }
 
-    /// The voters are these from `at` on.
+    /// Replaces the voter set from offset `at` on.
     pub(crate) fn replace_voters(&mut self, at: Offset, after: VoterSet) {
         let me = self.me();
         let names = |set: &VoterSet| set.voters.iter().any(|voter| key_of(voter) == me);
         if self.others.was_current && names(&self.voters) && !names(&after) {
-            // Somebody wanted it so: it does not come back by itself in this life.
+            // The removal was deliberate, so this node does not auto-join again until it restarts.
             self.others.removed = true;
         }
         let before = std::mem::replace(&mut self.voters, after);
         self.others.voters_before.push((at, before));
     }
 
-    /// What is committed is answered, and a leader that is no voter any more leaves that to the others.
+    /// Responds to committed changes. A leader that is no longer a voter then resigns.
     pub(crate) fn go_on_changing(
         &mut self,
         now: Now,
@@ -427,7 +427,7 @@ impl Quorum {
         }
     }
 
-    /// The voters as records below `end` name them.
+    /// The voter set according to the records below `end`.
     pub(crate) fn voters_at(&self, end: Offset) -> &VoterSet {
         let mut changes = self.others.voters_before.iter();
         let later = changes.find(|(at, _)| *at >= end);
@@ -436,13 +436,13 @@ impl Quorum {
 }
 
 impl Change {
-    /// Who waits for it.
+    /// The request that waits for the change.
     pub(crate) fn ticket(&self) -> Option<Ticket> {
         self.ticket
     }
 }
 
-/// A voter as a replica.
+/// The replica key of a voter.
 pub(crate) fn key_of(voter: &Voter) -> ReplicaKey {
     ReplicaKey {
         id: voter.id,

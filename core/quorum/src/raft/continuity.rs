@@ -1,13 +1,14 @@
 //! A follower accepts only a history that continues what it knows to be committed. Raft assumes
-//! that, but it is false once a majority of the voters has lost or rolled back its disks. The cluster
-//! id cannot tell, because it may be configured, and epochs and offsets repeat.
+//! that, but it is false once a majority of the voters has lost or rolled back its disks. The
+//! cluster id cannot detect this, because it may be configured, and epochs and offsets repeat.
 //!
-//! - The high watermark is stored in `quorum-state`, so R4 holds across restarts.
+//! - The high watermark is stored in `quorum-state`, so committed records are not truncated after a
+//!   restart either.
 //! - Before it fetches from a leader, and after every interruption, a follower reads its last
 //!   committed batch from that leader and compares the checksums.
 //! - If the leader has only a snapshot, the owner checks its records ([`QuorumEvent::Offered`]).
 //!
-//! R8: a follower that meets another history goes offline, and leaves its log as it is.
+//! A follower that finds another history goes offline, and leaves its log unchanged.
 
 use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time, plant};
 use ottla_protocol::ErrorCode;
@@ -22,7 +23,7 @@ pub const OTHER_HISTORY: &str = "The controllers were probably started on empty 
     This node stops to protect its data: start the controllers on their original data directories, \
     then start it again (see docs/controllers.md)";
 
-/// What a follower knows about its leader's history.
+/// The result of comparing a follower's history with its leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Continuity {
     Unknown,
@@ -156,7 +157,7 @@ impl Quorum {
         }
     }
 
-    /// R8.
+    /// Goes offline because the leader's history does not continue this node's.
     pub(crate) fn reject_history(&mut self, found: &str, out: &mut Vec<QuorumEvent>) {
         let leader = self.state.leader.map_or(-1, |id| id.0);
         let why = format!(

@@ -44,7 +44,7 @@ impl Quorum {
         }
     }
 
-    /// Asks who would vote.
+    /// Starts a pre-vote.
     pub(crate) fn become_prospective(
         &mut self,
         now: Now,
@@ -68,7 +68,7 @@ impl Quorum {
         self.others.role = Role::Candidate(ballot);
     }
 
-    /// Asks who has not answered, and counts.
+    /// Counts the votes, and requests the missing ones.
     pub(crate) fn go_on_voting(
         &mut self,
         now: Now,
@@ -92,7 +92,8 @@ impl Quorum {
                 self.become_candidate(now, fx);
                 return self.act(now, fx, out);
             }
-            // Q1: others would not have voted before it was kept; a node that votes alone waits for itself.
+            // Other voters see the request only after this node's vote is durable. The only voter
+            // has to wait for that itself.
             if self.is_kept() {
                 return self.lead(now, fx, out);
             }
@@ -107,7 +108,7 @@ impl Quorum {
                 None => {
                     let until = self.election_timeout(now);
                     self.others.role = Role::Unattached { until };
-                    // The voters may be others by now.
+                    // The voter set may have changed.
                     self.ask_somebody(fx, out);
                 }
             }
@@ -146,7 +147,7 @@ impl Quorum {
         }
     }
 
-    /// A voter has answered, or not (`None`).
+    /// Records a voter's response, or `None` if the request failed.
     pub(crate) fn on_vote(&mut self, now: Now, from: NodeId, granted: Option<bool>) {
         let again = now
             .mono
@@ -162,7 +163,7 @@ impl Quorum {
         }
     }
 
-    /// Another node wants this one's vote.
+    /// Handles a Vote request.
     pub(crate) fn on_candidacy(
         &mut self,
         now: Now,
@@ -198,7 +199,7 @@ impl Quorum {
         self.answer(ticket, ErrorCode::None, body, fx, out);
     }
 
-    /// Whether a request that names its receiver means this node.
+    /// Whether a request is addressed to this node, or names no recipient.
     pub(crate) fn is_meant(&self, receiver: ReplicaKey) -> bool {
         let unsaid = receiver.id.0 < 0;
         let named = Voter {
@@ -209,7 +210,7 @@ impl Quorum {
         unsaid || is(&named, self.me())
     }
 
-    /// R2.
+    /// Decides a vote: one per epoch, and only for a log that is at least as up to date.
     fn grants(&self, asked: &Candidacy, fx: &impl Emit) -> bool {
         let whole = (asked.last_epoch, asked.end_offset) >= self.tail();
         plant!(fx, "vote-for-a-shorter-log" => let whole = true);
@@ -221,7 +222,7 @@ impl Quorum {
         plant!(fx, "two-votes-in-an-epoch" => let free = free || self.state.voted.is_some());
         match (&self.others.role, asked.pre_vote) {
             (Role::Leader(_), _) => false,
-            // Who hears its leader has no need of another one.
+            // A follower that reaches its leader rejects pre-votes.
             (Role::Follower(following), true) => whole && !following.has_fetched,
             (_, true) => whole,
             (Role::Follower(_) | Role::Candidate(_) | Role::Resigned { .. }, false) => false,

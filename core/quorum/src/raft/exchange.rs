@@ -1,4 +1,4 @@
-//! What comes from other nodes: their requests, and their answers to this node's.
+//! Dispatches the requests of other nodes, and their responses to this node's requests.
 
 use ottla_machine::{Emit, NodeId, Now, Ticket, sometimes};
 use ottla_protocol::ErrorCode;
@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Quorum {
-    /// Takes in what another node asks. Answered by [`QuorumEvent::SendResponse`], unless the quorum is closed or offline before.
+    /// Handles another node's request. [`QuorumEvent::SendResponse`] follows, unless the quorum
+    /// closes or goes offline first.
     pub fn on_request(
         &mut self,
         now: Now,
@@ -23,7 +24,8 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         if !self.is_member() || self.others.keep_at.is_some() {
-            // A node that is alone serves nobody, and one that opens its log, or cannot keep a vote, can say nothing.
+            // A single-node quorum serves no requests. Neither does a node that is opening its log
+            // or cannot persist a vote.
             if !matches!(self.stage, Stage::Closed | Stage::Offline) {
                 let refusal = PeerResponse::refusal(self.while_opening(&request));
                 out.push(QuorumEvent::SendResponse(ticket, refusal));
@@ -82,7 +84,7 @@ impl Quorum {
         self.check();
     }
 
-    /// What only a leader can serve.
+    /// Handles the requests that only a leader can serve.
     fn on_request_to_leader(
         &mut self,
         now: Now,
@@ -128,7 +130,8 @@ impl Quorum {
         }
     }
 
-    /// Takes in the answer to [`QuorumEvent::SendRequest`] `number`. Unknown numbers are dropped.
+    /// Handles the response to the [`QuorumEvent::SendRequest`] with this number. Unknown numbers
+    /// are ignored.
     pub fn on_response(
         &mut self,
         now: Now,
@@ -224,7 +227,8 @@ impl Quorum {
         }
     }
 
-    /// Who wants other voters looks for the leader, which a node among others is not while it opens its log.
+    /// The error for a request that cannot be served yet. The sender of a voter change must look
+    /// for the leader, which a node is not while it opens its log.
     fn while_opening(&self, request: &PeerRequest) -> ErrorCode {
         match request {
             PeerRequest::AddVoter { .. } | PeerRequest::RemoveVoter { .. } if self.others.any => {
@@ -234,7 +238,7 @@ impl Quorum {
         }
     }
 
-    /// A leader says that it is one, or was until now.
+    /// Handles the leader and epoch in a BeginQuorumEpoch or EndQuorumEpoch request.
     fn on_leader_said(
         &mut self,
         now: Now,
@@ -248,7 +252,8 @@ impl Quorum {
             return ErrorCode::FencedLeaderEpoch;
         }
         let endpoint = self.endpoint_of(endpoints);
-        // A leader that is no voter any more is known to those who follow it. Apache Kafka's says good-bye without its address.
+        // A leader that is no longer a voter is known only to its followers, and Kafka sends
+        // EndQuorumEpoch without its address.
         let followed = match &self.others.role {
             Role::Follower(following) => Some(&following.leader),
             _ => None,
@@ -262,7 +267,8 @@ impl Quorum {
         }
     }
 
-    /// The leader is none any more: who is named first stands at once, the others a little later each.
+    /// Schedules an election after the leader has resigned. The first preferred candidate starts
+    /// immediately, and each further one a little later.
     fn on_resignation(&mut self, now: Now, leader: NodeId, preferred: &[ReplicaKey]) {
         let me = self.me();
         let place = preferred.iter().position(|key| key.id == me.id);

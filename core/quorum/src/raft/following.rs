@@ -1,8 +1,9 @@
-//! A follower, or an observer: it fetches what the leader has, one request after the other.
+//! The follower role, for voters and observers: it fetches from the leader, one request at a time.
 //!
-//! R3: the offset of a fetch is a promise: everything below it is durable here. So the next fetch waits for the sync of what the last one brought.
-//! R4: what is committed is never cut off.
-//! R5: the high watermark passes neither the leader's nor what is durable here.
+//! - Durable fetch offset: a fetch promises that everything below its offset is durable here. The
+//!   next fetch therefore waits until the previous records are synced.
+//! - No committed truncation: committed records are never truncated.
+//! - Bounded high watermark: it passes neither the leader's nor the local flushed offset.
 
 use bytes::Bytes;
 use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time, plant, sometimes};
@@ -18,11 +19,11 @@ use crate::{
     limits,
 };
 
-/// How long who has lost its leader waits at most before it stands.
+/// The maximum delay before a follower whose leader is down starts an election, in milliseconds.
 const LEADER_GONE_MS: u64 = 100;
 
 impl Quorum {
-    /// That one leads.
+    /// Becomes a follower of `leader`.
     pub(crate) fn follow(&mut self, now: Now, leader: Peer, out: &mut Vec<QuorumEvent>) {
         self.state.leader = leader.id;
         self.others.leader_high_watermark = Offset(0);
@@ -40,7 +41,8 @@ impl Quorum {
         out.push(QuorumEvent::Leader(Some(leader), self.state.epoch));
     }
 
-    /// Nobody listens where the leader did, or it says itself that it does not lead: waiting for it buys nothing. A little is drawn, so that not all stand at once.
+    /// Shortens the fetch timeout because the leader refuses connections or reports that it does
+    /// not lead. A random delay keeps the voters from all starting an election together.
     pub fn on_leader_gone(&mut self, now: Now) {
         let drawn = self.others.rng.below(LEADER_GONE_MS) as i64;
         if let Role::Follower(following) = &mut self.others.role {
@@ -53,7 +55,7 @@ impl Quorum {
         now.mono.after_ms(self.others.settings.fetch_timeout_ms)
     }
 
-    /// Asks for what comes next, or gives the leader up.
+    /// Sends the next fetch, or abandons the leader after the fetch timeout.
     pub(crate) fn go_on_following(
         &mut self,
         now: Now,
@@ -70,7 +72,7 @@ impl Quorum {
         following.retry_at = following.retry_at.filter(|at| *at > now.mono);
         let waits = following.retry_at.is_some();
         if following.until <= now.mono && !is_durable {
-            // The leader was not asked: this node's own disk is slow.
+            // The local disk is slow, so no fetch was sent. The leader is not at fault.
             following.until = patience;
         }
         if following.until <= now.mono {
@@ -100,7 +102,7 @@ impl Quorum {
         asked.any(|asked| asked.epoch == self.state.epoch && asked.purpose.is_fetch())
     }
 
-    /// R3.
+    /// Sends a fetch. All records below `offset` must be durable.
     fn ask_for_records(
         &mut self,
         from: Peer,
@@ -121,7 +123,7 @@ impl Quorum {
         self.ask(from, Purpose::Fetch(offset), request, fx, out);
     }
 
-    /// Who does not vote, and knows of no leader, asks one node after the other.
+    /// Queries one controller after another while this node cannot vote and knows no leader.
     pub(crate) fn look_for_leader(
         &mut self,
         now: Now,
@@ -141,7 +143,8 @@ impl Quorum {
         let servers = self.others.settings.bootstrap_servers.iter().cloned();
         peers.extend(servers.map(|endpoint| Peer { id: None, endpoint }));
         if peers.is_empty() {
-            // The log knows only this node: it was alone, or the log is another cluster's. Who is named says so.
+            // The log lists only this node: it ran alone, or the log is from another cluster. The
+            // configured voters reveal which.
             let voters = self.others.settings.voters.iter();
             let others = voters.filter(|(node, _)| *node != self.identity.node);
             peers.extend(others.map(|(_, endpoint)| Peer {
@@ -194,7 +197,7 @@ impl Quorum {
         }
     }
 
-    /// The leader has answered a fetch.
+    /// Handles the leader's response to a fetch.
     pub(crate) fn on_fetched(
         &mut self,
         now: Now,
@@ -229,7 +232,7 @@ impl Quorum {
             return self.on_fetch_failed(now);
         }
         if following.continuity == Continuity::Unknown {
-            // The fetch was sent before an interruption: the histories are compared first (R8).
+            // The fetch was sent before an interruption, so the histories are compared first.
             return;
         }
         following.until = until;
@@ -254,7 +257,7 @@ impl Quorum {
         self.pause_fetching(now, 0);
     }
 
-    /// The leader is asked again a little later, and not before `least_ms`.
+    /// Delays the next fetch by the retry backoff, and at least by `least_ms`.
     pub(crate) fn pause_fetching(&mut self, now: Now, least_ms: i64) {
         let pause = self.others.settings.retry_backoff_ms.max(least_ms).max(1);
         if let Role::Follower(following) = &mut self.others.role {
@@ -262,7 +265,7 @@ impl Quorum {
         }
     }
 
-    /// What the leader has goes to the tail, batch by batch.
+    /// Appends the fetched batches to the log.
     fn take_records(
         &mut self,
         now: Now,
@@ -275,7 +278,7 @@ impl Quorum {
             let Ok(Ok(batch)) = batch else {
                 break; // The rest was cut off to fit.
             };
-            // A leader that reads while another one takes its place may send what that one wrote.
+            // A leader that is deposed during a read may send records that its successor wrote.
             let strange = batch.epoch > self.state.epoch || batch.base_offset != self.tail().1;
             if strange {
                 break;
@@ -294,7 +297,7 @@ impl Quorum {
         }
     }
 
-    /// What a control batch says of voters counts from now on, and no longer when the batch is cut off.
+    /// Applies the voter changes in a control batch. Truncating the batch reverts them.
     pub(crate) fn note_voters(&mut self, batch: &CommittedBatch) -> Result<(), String> {
         if !batch.control {
             return Ok(());
@@ -308,7 +311,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Another leader wrote what lies here behind the end of that epoch: it is cut off.
+    /// Truncates the log to where it diverges from the leader's.
     fn on_diverging(
         &mut self,
         now: Now,
@@ -330,7 +333,7 @@ impl Quorum {
         self.cut(now, to, fx, out);
     }
 
-    /// What lies right before the records that are held in memory.
+    /// Sets the snapshot that precedes the first record served to other replicas.
     pub(crate) fn begins_at(&mut self, id: SnapshotId) {
         self.others.base = id;
     }

@@ -14,7 +14,7 @@ use crate::raft::role::Role;
 use crate::{KRAFT_VERSION, PeerRequest, Quorum, QuorumEvent, limits};
 
 impl Quorum {
-    /// Asks the leader for its place among the voters, if it has another one than it should.
+    /// Requests a voter change from the leader if this node's entry is missing or outdated.
     pub(crate) fn go_on_joining(
         &mut self,
         now: Now,
@@ -56,7 +56,7 @@ impl Quorum {
         }
     }
 
-    /// Who this voter is, and where it listens.
+    /// The UpdateRaftVoter request with this voter's directory id and endpoint.
     fn introduction(&self) -> PeerRequest {
         PeerRequest::UpdateVoter {
             voter: self.me(),
@@ -65,9 +65,9 @@ impl Quorum {
         }
     }
 
-    /// The leader has answered.
+    /// Handles the leader's response to a voter change.
     pub(crate) fn on_changed(&mut self, error: ErrorCode) {
-        // One of an older release wants to know nothing.
+        // A leader of an older release does not support the request, so a retry is pointless.
         let heard = matches!(error, ErrorCode::None | ErrorCode::UnsupportedVersion);
         if let Role::Follower(following) = &mut self.others.role {
             following.is_told |= heard;

@@ -17,11 +17,11 @@ use crate::{SnapshotId, VoterEndpoint};
 pub struct Peer {
     /// The node id; `None` for an unidentified entry of `controller.quorum.bootstrap.servers`.
     pub id: Option<NodeId>,
-    /// Where it listens.
+    /// The address of its controller listener.
     pub endpoint: Endpoint,
 }
 
-/// A replica of the metadata log: a wiped disk is another one (KIP-853).
+/// A replica of the metadata log. A node with a wiped disk is a different replica (KIP-853).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
     /// The node id; -1 on the wire if unspecified.
@@ -52,7 +52,7 @@ pub enum PeerRequest {
         voter: ReplicaKey,
         /// The candidate.
         candidate: ReplicaKey,
-        /// The epoch it stands in; for a pre-vote the one it knows.
+        /// The candidate's epoch. A pre-vote carries the current epoch.
         epoch: LeaderEpoch,
         /// `LastOffsetEpoch`: the epoch of its last record.
         last_epoch: LeaderEpoch,
@@ -67,20 +67,20 @@ pub enum PeerRequest {
         voter: ReplicaKey,
         /// The leader.
         leader: NodeId,
-        /// Since when.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// Where it listens.
+        /// The leader's endpoints.
         endpoints: Vec<VoterEndpoint>,
     },
-    /// EndQuorumEpoch, version 1: the sender leads no longer.
+    /// EndQuorumEpoch, version 1: the sender has resigned.
     EndQuorumEpoch {
         /// The resigning leader.
         leader: NodeId,
-        /// In which epoch.
+        /// The epoch that it led.
         epoch: LeaderEpoch,
         /// The preferred successors, best first.
         preferred_candidates: Vec<ReplicaKey>,
-        /// Where the sender listens.
+        /// The sender's endpoints.
         endpoints: Vec<VoterEndpoint>,
     },
     /// Fetch, version 18, of this partition alone and without a session.
@@ -97,7 +97,7 @@ pub enum PeerRequest {
         high_watermark: Option<Offset>,
         /// The maximum wait for new data, in milliseconds.
         max_wait_ms: i32,
-        /// How much it may hold; one batch in any case.
+        /// The size limit of the response. The first batch may exceed it.
         max_bytes: i32,
     },
     /// FetchSnapshot, version 1.
@@ -106,9 +106,9 @@ pub enum PeerRequest {
         replica: ReplicaKey,
         /// `CurrentLeaderEpoch`.
         epoch: LeaderEpoch,
-        /// Which snapshot.
+        /// The snapshot to fetch.
         snapshot: SnapshotId,
-        /// From which byte on.
+        /// The byte position to read from.
         position: u64,
         /// The size limit of the response.
         max_bytes: i32,
@@ -117,7 +117,7 @@ pub enum PeerRequest {
     AddVoter {
         /// The voter to add.
         voter: ReplicaKey,
-        /// Where it listens.
+        /// The voter's endpoints.
         endpoints: Vec<VoterEndpoint>,
         /// Whether the response waits for the commit.
         when_committed: bool,
@@ -133,7 +133,7 @@ pub enum PeerRequest {
         voter: ReplicaKey,
         /// `CurrentLeaderEpoch`.
         epoch: LeaderEpoch,
-        /// Where it listens now.
+        /// The voter's new endpoints.
         endpoints: Vec<VoterEndpoint>,
     },
 }
@@ -145,9 +145,9 @@ pub struct PeerResponse {
     pub error: ErrorCode,
     /// The leader known to the responder.
     pub leader: Option<NodeId>,
-    /// Its epoch, `LeaderEpoch`. [`LeaderEpoch::NONE`] where the message leaves it out.
+    /// `LeaderEpoch`: the responder's epoch, or [`LeaderEpoch::NONE`] if the message omits it.
     pub epoch: LeaderEpoch,
-    /// Where that leader listens: `NodeEndpoints`.
+    /// `NodeEndpoints`: the leader's address.
     pub leader_endpoint: Option<Endpoint>,
     /// The API-specific fields.
     pub body: ResponseBody,
@@ -156,11 +156,11 @@ pub struct PeerResponse {
 /// The API-specific part of a response. Any error response may hold [`ResponseBody::Empty`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResponseBody {
-    /// To BeginQuorumEpoch and EndQuorumEpoch, and to a change of the voters.
+    /// The response to BeginQuorumEpoch, EndQuorumEpoch or an accepted voter change.
     Empty,
     /// A rejected voter change, with an error message.
     Rejected(String),
-    /// To Vote.
+    /// A Vote response.
     Vote {
         /// `VoteGranted`.
         granted: bool,
@@ -172,20 +172,20 @@ pub enum ResponseBody {
         diverging: Option<(LeaderEpoch, Offset)>,
         /// `SnapshotId`: the requested offset exists only in this snapshot.
         snapshot: Option<SnapshotId>,
-        /// How far the log is committed; -1 when the leader does not know yet.
+        /// The leader's high watermark, or -1 if it does not know it yet.
         high_watermark: Offset,
-        /// Where the leader's log begins.
+        /// The leader's log start offset.
         log_start: Offset,
         /// Complete batches.
         records: Bytes,
     },
-    /// To FetchSnapshot.
+    /// A FetchSnapshot response.
     FetchSnapshot {
-        /// Which snapshot.
+        /// The snapshot.
         snapshot: SnapshotId,
-        /// How long it is.
+        /// The size of the snapshot file.
         size: u64,
-        /// Where `bytes` begin in it.
+        /// The position of `bytes` in the file.
         position: u64,
         /// `UnalignedRecords`.
         bytes: Bytes,

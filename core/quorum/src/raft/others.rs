@@ -1,6 +1,5 @@
-//! What this node knows of the others, and what is under way to them. A node that is alone has none of this.
-//!
-//! Q1: what says an epoch or a vote is held back here until `quorum-state` says it durably. To those it goes to, that is a slow network.
+//! The state of a multi-node quorum: this node's role, the voters, and the requests and reads in
+//! flight. A single-node quorum does not use it.
 
 use std::collections::BTreeMap;
 
@@ -18,26 +17,26 @@ use crate::{
     ResponseBody, SnapshotId, Voter, VoterEndpoint, VoterSet, limits,
 };
 
-/// What an outstanding request is for.
+/// The purpose of an in-flight request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     PreVote,
     Vote,
     BeginEpoch,
     EndEpoch,
-    /// Is this to be a voter?
+    /// Checks that a new voter is reachable and has the expected identity.
     Reach,
-    /// Another place among the voters.
+    /// Adds, removes or updates this node's voter entry.
     Change,
-    /// Does this voter hold a history, and in which epoch is it?
+    /// Finds out whether a voter has records, and its epoch.
     Survey,
-    /// Which node is the leader?
+    /// Finds the leader.
     Discover,
-    /// Does the leader have this committed batch?
+    /// Checks that the leader has this committed batch.
     Compare(Anchor),
-    /// From this offset on.
+    /// Fetches records from this offset.
     Fetch(Offset),
-    /// This snapshot, from this byte on.
+    /// Fetches this snapshot from this byte position.
     FetchSnapshot(SnapshotId, u64),
 }
 
@@ -56,11 +55,11 @@ impl Purpose {
 pub(crate) struct Asked {
     pub(crate) to: Peer,
     pub(crate) purpose: Purpose,
-    /// In which epoch it was asked.
+    /// The epoch in which it was sent.
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// A piece of a snapshot that somebody wants.
+/// The requested part of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Piece {
     pub(crate) id: SnapshotId,
@@ -68,46 +67,47 @@ pub(crate) struct Piece {
     pub(crate) max_bytes: i32,
 }
 
-/// A piece that is being read.
+/// A snapshot chunk that is being read for another replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Serving {
     pub(crate) ticket: Ticket,
     pub(crate) piece: Piece,
     pub(crate) file: File,
-    /// The whole file's length, once it is open.
+    /// The size of the file, once it is open.
     pub(crate) size: Option<u64>,
 }
 
-/// A fetch whose records are being looked for.
+/// A fetch whose records are being read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchInWork {
     pub(crate) ticket: Ticket,
-    /// In which epoch this node leads, and was asked.
+    /// The leader epoch in which it arrived.
     pub(crate) epoch: LeaderEpoch,
     pub(crate) wanted: Wanted,
 }
 
-/// Something of the log that is being read for a fetch.
+/// A disk read for a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     pub(crate) fetch: FetchInWork,
-    /// Not records, but what tells where they lie.
+    /// The index block that is being read, or `None` for a read of records.
     pub(crate) key: Option<BlockKey>,
 }
 
-/// The other nodes.
+/// The state that only a multi-node quorum needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Others {
-    /// Whether there are any.
+    /// Whether the quorum has or may get other nodes.
     pub(crate) any: bool,
     pub(crate) settings: QuorumSettings,
     pub(crate) rng: Rng,
     pub(crate) role: Role,
-    /// What `quorum-state` says durably.
+    /// The durable contents of `quorum-state`.
     pub(crate) kept: QuorumState,
-    /// What is being written there.
+    /// The contents that are being written.
     pub(crate) keeping: QuorumState,
-    /// There was no room for it: it is tried again at this time, and until then this node is silent.
+    /// When to retry a write of `quorum-state` that failed on a full disk. The node sends nothing
+    /// until then.
     pub(crate) keep_at: Option<Time>,
     held: Vec<QuorumEvent>,
     next_number: u64,
@@ -116,24 +116,25 @@ pub(crate) struct Others {
     pub(crate) configured: Vec<Voter>,
     /// The voters before each change since the newest snapshot, by the offset of the change.
     pub(crate) voters_before: Vec<(Offset, VoterSet)>,
-    /// What lies right before the records that others are sent: who asks for less gets a snapshot.
+    /// The snapshot that precedes the first record served. A fetch below it gets a snapshot
+    /// instead.
     pub(crate) base: SnapshotId,
-    /// Fetches whose records come from files, by the operation that is outstanding.
+    /// Fetches that wait for a disk read, by the sequence number of the operation.
     pub(crate) reading: BTreeMap<u64, Reading>,
-    /// And those that wait for a segment to be opened.
+    /// Fetches that wait for a segment to be opened.
     pub(crate) cold: Vec<(Offset, FetchInWork)>,
     pub(crate) blocks: Blocks,
-    /// Pieces of snapshots that are being read for others, by the operation that is outstanding.
+    /// Snapshot chunks that are being read, by the sequence number of the operation.
     pub(crate) serving: BTreeMap<u64, Serving>,
-    /// How far the leader says that the log is committed.
+    /// The high watermark that the leader last reported.
     pub(crate) leader_high_watermark: Offset,
-    /// Which life of the log this is: it is opened anew when it was cut.
+    /// Incremented whenever the log is reopened, so that stale completions are ignored.
     pub(crate) generation: u32,
-    /// Which planted mistake is on, for those who have no effects at hand.
+    /// The planted bug switch, for code without access to the effects.
     pub(crate) switch: Switch,
-    /// A stop waits for the log to be open again.
+    /// Whether a shutdown waits for the log to reopen.
     pub(crate) stopping: bool,
-    /// It was a voter in this life, until somebody took it out.
+    /// Whether this node was removed from the voters since it started.
     pub(crate) removed: bool,
     /// It has been up to date since it started, so a change of the voters is news and not a replay.
     pub(crate) was_current: bool,
@@ -150,7 +151,7 @@ pub(crate) struct Others {
 }
 
 impl Others {
-    /// None.
+    /// The state of a single-node quorum.
     pub(crate) fn none() -> Others {
         Others::new(QuorumSettings::default(), Rng::new([0; 32]), false)
     }
@@ -199,18 +200,20 @@ impl Others {
 }
 
 impl Quorum {
-    /// The same among other nodes. Without this call the node is alone: it is the only voter, and leads at once.
+    /// Makes this node part of a multi-node quorum. Without this call it is the only voter, and
+    /// leads immediately.
     #[must_use]
     pub fn with_peers(mut self, settings: QuorumSettings, rng: Rng) -> Quorum {
         let names_others = settings.names_others();
         self.others = Others::new(settings, rng, true);
-        // The configuration says where voters listen; that listener has the same name on every node.
+        // The configuration has only addresses. The controller listener has the same name on every
+        // node.
         let listeners = self.others.configured.iter_mut();
         for listener in listeners.flat_map(|voter| &mut voter.endpoints) {
             listener.name.clone_from(&self.identity.endpoint.name);
         }
         if !names_others {
-            // A log of the time before voters were in it says nothing of them.
+            // A log with `kraft.version` 0 does not list the voters.
             self.others.configured = vec![Voter {
                 id: self.identity.node,
                 directory_id: Uuid::ZERO,
@@ -234,8 +237,9 @@ impl Quorum {
         self.others.settings.controller && self.electorate().iter().any(|voter| is(voter, me))
     }
 
-    /// Whether this node stands where nobody leads. One that was taken out of the voters does so as well, without a vote of its own, as long as that is not
-    /// committed: it may be the only one that has the record (Ongaro's dissertation, 4.2.2).
+    /// Whether this node runs for election when there is no leader. A removed voter does too,
+    /// without its own vote, until the removal is committed: it may be the only node that has the
+    /// record (Ongaro's dissertation, 4.2.2).
     pub(crate) fn may_stand(&self) -> bool {
         if self.state.catching_up {
             return false;
@@ -251,7 +255,7 @@ impl Quorum {
         self.is_voter() || controller && uncommitted.map(|(_, set)| set).any(voted)
     }
 
-    /// Whether there is nobody else to vote.
+    /// Whether this node is the only voter.
     pub(crate) fn votes_alone(&self) -> bool {
         self.is_voter() && self.electorate().len() == 1
     }
@@ -263,7 +267,7 @@ impl Quorum {
         }
     }
 
-    /// The other voters, and where each listens.
+    /// The other voters with their addresses.
     pub(crate) fn other_voters(&self) -> Vec<(ReplicaKey, Peer)> {
         let me = self.me();
         let others = self.electorate().iter().filter(|voter| !is(voter, me));
@@ -279,7 +283,7 @@ impl Quorum {
         others.filter_map(peer).collect()
     }
 
-    /// The endpoint of the listener that controllers share, or the only one that is told.
+    /// The endpoint of the controller listener, or else the first one.
     pub(crate) fn endpoint_of(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
         let ours = &self.identity.endpoint.name;
         let named = endpoints.iter().find(|endpoint| endpoint.name == *ours);
@@ -289,7 +293,7 @@ impl Quorum {
         })
     }
 
-    /// Where a voter listens.
+    /// A voter's address.
     pub(crate) fn peer(&self, id: NodeId) -> Option<Peer> {
         let voter = self.electorate().iter().find(|voter| voter.id == id)?;
         let endpoint = self.endpoint_of(&voter.endpoints)?;
@@ -299,12 +303,12 @@ impl Quorum {
         })
     }
 
-    /// So many voters are more than half of them.
+    /// The number of voters that form a majority.
     pub(crate) fn majority(&self) -> usize {
         self.electorate().len() / 2 + 1
     }
 
-    /// Asks another node.
+    /// Sends a request to another node.
     pub(crate) fn ask(
         &mut self,
         to: Peer,
@@ -329,7 +333,7 @@ impl Quorum {
         self.others.asked.get(&number).map(|asked| &asked.to)
     }
 
-    /// Whether this node was asked this in this epoch and has not answered.
+    /// Whether such a request to this node is in flight from the current epoch.
     pub(crate) fn is_asked(&self, id: NodeId, purpose: Purpose) -> bool {
         let epoch = self.state.epoch;
         let mut asked = self.others.asked.values();
@@ -359,7 +363,7 @@ impl Quorum {
         self.say(QuorumEvent::SendResponse(ticket, response), fx, out);
     }
 
-    /// Q1.
+    /// Sends a message, or holds it back until `quorum-state` is durable.
     fn say(&mut self, event: QuorumEvent, fx: &impl Emit, out: &mut Vec<QuorumEvent>) {
         plant!(fx, "vote-sent-before-durable" => return out.push(event));
         if self.is_kept() && self.others.held.is_empty() {
@@ -375,7 +379,7 @@ impl Quorum {
         of(&self.others.kept) == of(&self.state)
     }
 
-    /// Writes `quorum-state` when it says something else.
+    /// Starts writing `quorum-state` if it is out of date.
     pub(crate) fn keep_state(&mut self, fx: &mut impl Emit) {
         if self.claim.is_none() && self.others.kept != self.state {
             self.others.keeping = self.state;
@@ -394,7 +398,8 @@ impl Quorum {
         }
     }
 
-    /// It is written: what was held back may go, unless there is something newer to be written first.
+    /// Handles a completed write, and releases the held messages unless a newer state must be
+    /// written first.
     pub(crate) fn on_kept(&mut self, _now: Now, out: &mut Vec<QuorumEvent>) {
         self.others.kept = self.others.keeping;
         if self.is_kept() {
@@ -403,7 +408,8 @@ impl Quorum {
     }
 }
 
-/// Whether the voter is this replica. Of a voter by configuration, and of a replica that does not say, no directory is known.
+/// Whether the voter is this replica. Directory ids are compared only if both are known, which they
+/// are not for a static voter.
 pub(crate) fn is(voter: &Voter, replica: ReplicaKey) -> bool {
     let known = voter.directory_id != Uuid::ZERO && replica.directory_id != Uuid::ZERO;
     voter.id == replica.id && (!known || voter.directory_id == replica.directory_id)

@@ -10,7 +10,8 @@ use crate::raft::others::{FetchInWork, Reading};
 use crate::{Quorum, QuorumEvent, ResponseBody};
 
 impl Quorum {
-    /// Answers with whole batches from there on, as far as they are written here: at least one, if there is one.
+    /// Responds with the written batches from the fetch offset on, and with at least one if there
+    /// is any.
     pub(crate) fn answer_with_records(
         &mut self,
         fetch: FetchInWork,
@@ -62,7 +63,7 @@ impl Quorum {
         self.others.reading.insert(seq, Reading { fetch, key });
     }
 
-    /// Something of a file is there: the records, or what tells where they lie.
+    /// Handles a completed read of records or of an index block.
     pub(crate) fn on_read(
         &mut self,
         seq: u64,
@@ -89,7 +90,7 @@ impl Quorum {
         }
     }
 
-    /// A segment can be read now.
+    /// Resumes the fetches that waited for this segment to be opened.
     pub(crate) fn on_warm(&mut self, base: Offset, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let (ready, cold) = std::mem::take(&mut self.others.cold)
             .into_iter()
@@ -118,7 +119,7 @@ impl Quorum {
     }
 }
 
-/// The range of a file with which a slice begins.
+/// The file range with which a slice starts, if it starts with one.
 fn file_range(slice: &Slice) -> Option<(ottla_machine::File, u64, u32)> {
     match slice.parts.0.first()? {
         Part::File {

@@ -15,7 +15,7 @@ use crate::quorum_state::was_only_voter;
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
 impl Quorum {
-    /// Cuts off what lies uncommitted from `to` on.
+    /// Truncates the uncommitted records from offset `to` on.
     pub(crate) fn cut(
         &mut self,
         now: Now,
@@ -24,7 +24,7 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         if self.log().is_dropping() {
-            // Files that are on their way out must not vanish under the one who reads.
+            // Segments are being deleted, and must not vanish while recovery reads them.
             return self.pause_fetching(now, 0);
         }
         sometimes!(fx, "what another leader had left was cut off");
@@ -33,7 +33,8 @@ impl Quorum {
         self.close_for(Reopening::Cut(to), now, fx);
     }
 
-    /// What was to be written from there on was not. Who leads leaves that to somebody who has room; who follows asks again later.
+    /// Handles a write that failed on a full disk. A leader resigns in favor of a node with disk
+    /// space, and a follower fetches again later.
     pub(crate) fn on_no_room(
         &mut self,
         now: Now,
@@ -59,7 +60,7 @@ impl Quorum {
         }
     }
 
-    /// The batches from there on are not of this log.
+    /// Discards the pending batches and voter changes from offset `to` on.
     fn forget_from(&mut self, to: Offset) {
         while self.pending.back().is_some_and(|b| b.next_offset > to) {
             self.pending.pop_back();
@@ -74,7 +75,7 @@ impl Quorum {
         }
     }
 
-    /// The log is closed.
+    /// Reopens or replaces the log once it is closed.
     pub(crate) fn on_closed_for(&mut self, why: Reopening, now: Now, fx: &mut impl Emit) {
         if let Some((seq, _)) = self.syncing.take() {
             self.aside.insert(seq);
@@ -93,7 +94,7 @@ impl Quorum {
         }
     }
 
-    /// A snapshot came from the leader and is durable: nothing that was known counts any more.
+    /// Discards all state because a snapshot from the leader is durable.
     pub(crate) fn begin_anew(
         &mut self,
         now: Now,
@@ -129,7 +130,7 @@ impl Quorum {
         }
     }
 
-    /// The log is open among others.
+    /// Handles the opened log of a multi-node quorum.
     pub(crate) fn on_opened_among(
         &mut self,
         now: Now,
@@ -138,7 +139,7 @@ impl Quorum {
     ) {
         let log = self.log.as_mut().expect("it has just been opened");
         if log.assigned() == Offset(0) && self.high_watermark > Offset(0) {
-            // The snapshot took its place.
+            // A snapshot has replaced the log.
             return self.close_for(Reopening::Begin, now, fx);
         }
         log.set_high_watermark(self.high_watermark);

@@ -21,7 +21,7 @@ use crate::snapshot::RECEIVED;
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
 impl Quorum {
-    /// The log is closed, or was never opened.
+    /// Starts replacing the log with a snapshot. The log must not be open.
     pub(crate) fn replace_log(&mut self, id: SnapshotId, fx: &mut impl Emit) {
         sometimes!(fx, "a leader's snapshot took the place of a log");
         self.look_for_log(id, None, fx);
@@ -104,7 +104,7 @@ impl Quorum {
     }
 }
 
-/// What the files of a log are called, by their ends.
+/// The suffixes of a log's files.
 const SUFFIXES: [&str; 5] = [".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
-/// And the one that says which epoch began where.
+/// The log's only file without such a suffix.
 const EPOCHS: &str = "leader-epoch-checkpoint";

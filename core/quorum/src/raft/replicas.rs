@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl Quorum {
-    /// This node has won.
+    /// Becomes the leader after winning an election.
     pub(crate) fn lead(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let me = self.identity.node;
         let mut granted = vec![me];
@@ -41,7 +41,7 @@ impl Quorum {
         self.act(now, fx, out);
     }
 
-    /// When a leader that hears of no majority resigns: R6.
+    /// When the leader resigns unless a majority fetches again (Kafka's check quorum).
     fn resigns_at(&self, leadership: &Leadership) -> Time {
         let me = self.me();
         let voters = self.electorate().iter();
@@ -71,7 +71,7 @@ impl Quorum {
         all.min().unwrap_or(Time::NEVER)
     }
 
-    /// Tells who does not fetch that this node leads, answers who has waited enough, or resigns.
+    /// Announces the epoch to voters that do not fetch, completes waiting fetches, or resigns.
     pub(crate) fn go_on_leading(
         &mut self,
         now: Now,
@@ -93,7 +93,7 @@ impl Quorum {
         self.go_on_changing(now, fx, out);
     }
 
-    /// Observers that are gone.
+    /// Removes the observers that have stopped fetching.
     fn forget_silent(&mut self, now: Now) {
         let voters: Vec<NodeId> = self.electorate().iter().map(|voter| voter.id).collect();
         if let Role::Leader(leadership) = &mut self.others.role {
@@ -155,7 +155,8 @@ impl Quorum {
         }
     }
 
-    /// Why a request that only a leader can serve is not served.
+    /// The error for a request that only the leader of `epoch` can serve, unless this node is that
+    /// leader.
     pub(crate) fn refuses_as_leader(&self, epoch: LeaderEpoch) -> Option<ErrorCode> {
         if epoch < self.state.epoch {
             Some(ErrorCode::FencedLeaderEpoch)
@@ -168,7 +169,7 @@ impl Quorum {
         }
     }
 
-    /// A replica was heard of, and perhaps how far it is.
+    /// Records a replica's fetch, and its log end offset if the fetch confirms one.
     pub(crate) fn note_progress(&mut self, now: Now, replica: ReplicaKey, end: Option<Offset>) {
         if replica.is_anonymous() {
             return;
@@ -201,7 +202,7 @@ impl Quorum {
         }
     }
 
-    /// What a leader knows of the other voters, and of those who only follow.
+    /// The leader's view of the other voters and of the observers.
     pub(crate) fn other_replicas(&self) -> (Vec<Replica>, Vec<Replica>) {
         let Role::Leader(leadership) = &self.others.role else {
             return (Vec::new(), Vec::new());
@@ -228,7 +229,7 @@ impl Quorum {
         (voters, observers.collect())
     }
 
-    /// A replica fetches.
+    /// Handles a Fetch request.
     pub(crate) fn on_fetch(
         &mut self,
         now: Now,
@@ -261,7 +262,7 @@ impl Quorum {
         let Role::Leader(leadership) = &mut self.others.role else {
             return;
         };
-        // Who fetches again has given up what it asked before.
+        // A new fetch from a replica supersedes its previous one.
         let room = leadership.waiting.len() < limits::REPLICAS;
         let mut waits = leadership.waiting.iter_mut();
         match waits.find(|old| old.wanted.replica == wanted.replica) {
@@ -274,7 +275,8 @@ impl Quorum {
         }
     }
 
-    /// Where the log of the one who fetches is another one, or which snapshot it needs.
+    /// Validates the fetch offset. Returns where the replica's log diverges, or the snapshot that
+    /// it needs.
     fn judge(&self, wanted: &Wanted) -> (Option<(LeaderEpoch, Offset)>, Option<SnapshotId>) {
         let base = self.others.base;
         let (offset, epoch) = (wanted.offset, wanted.last_epoch);
@@ -298,8 +300,9 @@ impl Quorum {
         self.log().written() > wanted.offset || wanted.high_watermark.is_some_and(behind)
     }
 
-    /// What those who fetch are told: -1 before this leader's first record is committed. A follower may know of a higher one than
-    /// a new leader does, and Apache Kafka's ends when it is told to go back.
+    /// The high watermark for fetch responses: -1 until this leader's first record is committed. A
+    /// follower may know a higher one than a new leader, and a Kafka follower fails if it
+    /// decreases.
     pub(crate) fn told_high_watermark(&self) -> Offset {
         self.leading().map_or(Offset(-1), |_| self.high_watermark)
     }
@@ -349,7 +352,7 @@ impl Quorum {
         self.answer(ticket, ErrorCode::None, body, fx, out);
     }
 
-    /// Who waited at a leader that is none any more asks another one.
+    /// Fails the requests that were waiting when this node lost leadership.
     pub(crate) fn turn_away(
         &mut self,
         leadership: Leadership,
@@ -370,7 +373,7 @@ impl Quorum {
         }
     }
 
-    /// Q3.
+    /// The highest offset that is durable on this node and on a majority of the voters.
     pub(crate) fn reached_by_majority(&self, fx: &impl Emit) -> Offset {
         let flushed = self.log().flushed();
         let Role::Leader(leadership) = &self.others.role else {
@@ -401,7 +404,7 @@ impl Quorum {
         reached.min(flushed)
     }
 
-    /// Who leads is reached there.
+    /// The leader's address: the one in the message, or else the one in the voter set.
     pub(crate) fn named_leader(
         &self,
         leader: NodeId,

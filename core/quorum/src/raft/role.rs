@@ -8,7 +8,7 @@ use crate::raft::changing::Change;
 use crate::raft::continuity::Continuity;
 use crate::{Peer, ReplicaKey, Voter};
 
-/// A node's part in the quorum.
+/// A node's role in the quorum.
 #[derive(Clone, Debug)]
 pub(crate) enum Role {
     Unattached { until: Time },
@@ -25,37 +25,38 @@ impl Default for Role {
     }
 }
 
-/// An election, or a look at how it would end.
+/// The state of a pre-vote or an election.
 #[derive(Clone, Debug)]
 pub(crate) struct Ballot {
     pub(crate) until: Time,
-    /// What others have answered.
+    /// The responses so far.
     pub(crate) votes: BTreeMap<NodeId, bool>,
-    /// Who did not answer is not asked again before this time.
+    /// When to retry each voter whose request failed.
     pub(crate) retry_at: BTreeMap<NodeId, Time>,
-    /// Whom this node followed.
+    /// The leader that this node followed before the pre-vote.
     pub(crate) leader: Option<Peer>,
 }
 
-/// A follower's part.
+/// The state of a follower.
 #[derive(Clone, Debug)]
 pub(crate) struct Following {
     pub(crate) leader: Peer,
-    /// When the leader is given up.
+    /// When the fetch timeout expires.
     pub(crate) until: Time,
-    /// Whether it has answered in this epoch.
+    /// Whether a fetch has succeeded in this epoch.
     pub(crate) has_fetched: bool,
-    /// It did not answer, and is not asked before this time.
+    /// When to fetch again after a failure.
     pub(crate) retry_at: Option<Time>,
-    /// It was asked to change the voters, and is not asked that again before this time.
+    /// The earliest time of the next voter change request.
     pub(crate) join_at: Option<Time>,
-    /// It has heard which directory this voter has, and where it listens. With voters by configuration no record says so.
+    /// Whether the leader knows this voter's directory id and endpoint. In a static quorum no
+    /// record has them.
     pub(crate) is_told: bool,
-    /// When this node started to follow it.
+    /// When this node started to follow the leader.
     pub(crate) since: Time,
     /// When the latest fetch was sent.
     pub(crate) fetched_at: Time,
-    /// Whether its history continues this node's.
+    /// Whether the leader's history continues this node's.
     pub(crate) continuity: Continuity,
 }
 
@@ -65,19 +66,19 @@ impl Following {
     }
 }
 
-/// What is known of a replica.
+/// The leader's view of one replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
-    /// Everything below is durable there.
+    /// All lower offsets are durable on the replica.
     pub(crate) end: Offset,
     pub(crate) fetched_at: Time,
-    /// The same, wall milliseconds.
+    /// The wall time of the last fetch, in milliseconds.
     pub(crate) last_fetch_ms: i64,
-    /// When it last had everything, wall milliseconds; -1 when it never had.
+    /// The wall time at which it was last caught up, in milliseconds, or -1 if it never was.
     pub(crate) last_caught_up_ms: i64,
 }
 
-/// What a replica fetches.
+/// The parameters of a replica's fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
     pub(crate) replica: ReplicaKey,
@@ -87,7 +88,7 @@ pub(crate) struct Wanted {
     pub(crate) max_bytes: i32,
 }
 
-/// A fetch that waits for news.
+/// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitingFetch {
     pub(crate) ticket: Ticket,
@@ -95,18 +96,19 @@ pub(crate) struct WaitingFetch {
     pub(crate) wanted: Wanted,
 }
 
-/// A leader's part.
+/// The state of a leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Leadership {
     pub(crate) since: Time,
-    /// Who voted for it.
+    /// The voters that elected it.
     pub(crate) granted: Vec<NodeId>,
     pub(crate) progress: BTreeMap<ReplicaKey, Progress>,
     pub(crate) waiting: Vec<WaitingFetch>,
-    /// Changes of the voters that are not over: one, whatever was asked for.
+    /// The voter changes in progress. There is at most one.
     pub(crate) changes: Vec<Change>,
-    /// What the voters have said of themselves in this leader term, where they are named by configuration: without it they cannot come into the log.
+    /// The identities that static voters have reported in this epoch. The upgrade to
+    /// `kraft.version` 1 needs all of them.
     pub(crate) met: BTreeMap<NodeId, Voter>,
-    /// When voters that do not fetch are told again who leads.
+    /// When to send BeginQuorumEpoch again to the voters that do not fetch.
     pub(crate) begin_at: Time,
 }

@@ -16,7 +16,7 @@ pub struct QuorumSettings {
     pub open: bool,
     /// `controller.quorum.auto.join.enable`: a controller that has caught up becomes a voter.
     pub auto_join: bool,
-    /// `controller.quorum.election.timeout.ms`; up to as much again is drawn on top.
+    /// `controller.quorum.election.timeout.ms`. A random delay of up to the same length is added.
     pub election_timeout_ms: i64,
     /// `controller.quorum.election.backoff.max.ms`.
     pub election_backoff_max_ms: i64,
@@ -58,7 +58,7 @@ impl QuorumSettings {
         servers.chain(voters.map(|(_, at)| at)).cloned().collect()
     }
 
-    /// Whether the configuration says who they are.
+    /// Whether the configuration lists voters or bootstrap servers.
     pub(crate) fn names_others(&self) -> bool {
         !self.voters.is_empty() || !self.bootstrap_servers.is_empty()
     }

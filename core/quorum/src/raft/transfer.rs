@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Quorum {
-    /// A replica fetches a piece of a snapshot.
+    /// Handles a FetchSnapshot request.
     pub(crate) fn on_fetch_snapshot(
         &mut self,
         now: Now,
@@ -53,7 +53,7 @@ impl Quorum {
         self.others.serving.insert(seq, serving);
     }
 
-    /// It is open, or read.
+    /// Handles a completed open or read of a snapshot file.
     pub(crate) fn on_serving(
         &mut self,
         seq: u64,
@@ -105,7 +105,7 @@ impl Quorum {
         self.answer(ticket, error, body, fx, out);
     }
 
-    /// The leader has only a snapshot of what this node wants.
+    /// Handles a fetch response that redirects this node to a snapshot.
     pub(crate) fn on_snapshot_named(
         &mut self,
         now: Now,
@@ -121,7 +121,7 @@ impl Quorum {
         }
         let behind = id.end > self.high_watermark;
         if !behind || !self.receive_snapshot(now, id, fx) {
-            // Another snapshot is being taken, or the leader errs.
+            // A local snapshot is in progress, or the leader offered one with nothing new.
             self.pause_fetching(now, 0);
         }
     }
@@ -146,7 +146,7 @@ impl Quorum {
         self.ask(from, purpose, request, fx, out);
     }
 
-    /// A piece of it has come.
+    /// Handles a FetchSnapshot response.
     pub(crate) fn on_snapshot_piece(
         &mut self,
         now: Now,

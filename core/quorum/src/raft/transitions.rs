@@ -23,12 +23,12 @@ use crate::raft::role::Role;
 use crate::{Peer, Quorum, QuorumEvent, limits};
 
 impl Quorum {
-    /// Whether the log is open among others.
+    /// Whether this node takes part in a multi-node quorum, with its log open.
     pub(crate) fn is_member(&self) -> bool {
         self.others.any && matches!(self.stage, Stage::Member | Stage::Leading)
     }
 
-    /// When the role wants to act next.
+    /// The next deadline of the current role.
     pub(crate) fn role_deadline(&self) -> Option<Time> {
         if !self.is_member() {
             return None;
@@ -53,7 +53,7 @@ impl Quorum {
         Some(role.min(self.store_committed_deadline()))
     }
 
-    /// Does what the role wants now.
+    /// Does the work that is due in the current role.
     pub(crate) fn act(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         if !self.is_member() {
             return;
@@ -91,14 +91,15 @@ impl Quorum {
         self.keep_state(fx);
     }
 
-    /// An election takes so long, and as long again by chance: who draws the least stands first.
+    /// A new election deadline, one to two election timeouts from now. The jitter avoids split
+    /// votes.
     pub(crate) fn election_timeout(&mut self, now: Now) -> Time {
         let least = self.others.settings.election_timeout_ms.max(1);
         let drawn = self.others.rng.below(least as u64);
         now.mono.after_ms(least + drawn as i64)
     }
 
-    /// The log is open: this node takes part.
+    /// Starts taking part in the quorum once the log is open.
     pub(crate) fn join(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         self.stage = Stage::Member;
         let (epoch, _) = self.tail();
@@ -109,7 +110,7 @@ impl Quorum {
         }
         let me = (self.identity.node, self.identity.directory_id);
         if self.state.leader == Some(me.0) {
-            // It led, so it had its own vote, whatever the file says of that.
+            // A former leader voted for itself, even if the file no longer records that.
             self.state.leader = None;
             self.state.voted.get_or_insert(me);
         }
@@ -120,8 +121,8 @@ impl Quorum {
         self.act(now, fx, out);
     }
 
-    /// Takes part without a known leader. A voter stands soon: that only sends pre-votes, which the
-    /// voters that hear a leader reject, naming the leader.
+    /// Takes part without a known leader. A voter starts a pre-vote soon. That is harmless, because
+    /// voters that reach a leader reject it and name the leader.
     pub(crate) fn start_unattached(&mut self, now: Now) {
         let until = if self.votes_alone() || !self.may_stand() {
             now.mono
@@ -132,7 +133,7 @@ impl Quorum {
         self.others.role = Role::Unattached { until };
     }
 
-    /// The log or a snapshot holds a record of this epoch. What was voted in an earlier one counts no more.
+    /// Raises the epoch to that of a record in the log or a snapshot, which voids an earlier vote.
     pub(crate) fn know_epoch(&mut self, epoch: LeaderEpoch) {
         if epoch > self.state.epoch {
             self.state.epoch = epoch;
@@ -141,7 +142,8 @@ impl Quorum {
         }
     }
 
-    /// Somebody knows more: a later epoch, or who leads this one. Whether the leader that is said can be.
+    /// Applies the epoch and leader from another node's message. Returns `false` if that leader
+    /// contradicts what this node knows.
     pub(crate) fn hear(
         &mut self,
         now: Now,
@@ -157,13 +159,13 @@ impl Quorum {
         if epoch == self.state.epoch {
             let Some(leader) = leader else { return true };
             if id == Some(self.identity.node) {
-                // What this node said itself, before it resigned.
+                // The message repeats what this node announced before it resigned.
                 return matches!(self.others.role, Role::Leader(_) | Role::Resigned { .. });
             }
             if self.state.leader.is_some() && self.state.leader != id {
                 return false; // R1
             }
-            // Who has heard of the leader in an earlier life, and did not know its address, knows it now.
+            // After a restart, this node may have known the leader's id but not its address.
             let seeks = matches!(self.others.role, Role::Unattached { .. });
             if self.state.leader.is_none() || seeks {
                 self.follow(now, leader, out);
@@ -181,7 +183,7 @@ impl Quorum {
         true
     }
 
-    /// Nobody is known to lead.
+    /// Becomes unattached, without a known leader.
     pub(crate) fn detach(&mut self, now: Now, out: &mut Vec<QuorumEvent>) {
         let until = if self.may_stand() {
             self.election_timeout(now)
@@ -193,7 +195,7 @@ impl Quorum {
         out.push(QuorumEvent::Leader(None, self.state.epoch));
     }
 
-    /// Leads no longer, if it did.
+    /// Gives up leadership, if this node has it.
     pub(crate) fn step_down(&mut self, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         if !matches!(self.others.role, Role::Leader(_)) {
             return;

@@ -11,7 +11,7 @@ use crate::raft::role::Role;
 use crate::{KRAFT_VERSION, Quorum, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 
 impl Quorum {
-    /// A voter by configuration says who it is.
+    /// Records the directory id and endpoints that a static voter reports.
     pub(crate) fn meet_voter(
         &mut self,
         epoch: LeaderEpoch,
@@ -71,7 +71,7 @@ impl Quorum {
         appended.map_err(|(_, why)| format!("{why}."))
     }
 
-    /// Which version of the raft protocol the log speaks of.
+    /// The `kraft.version` in the log.
     pub fn kraft_version(&self) -> i16 {
         self.voters.kraft_version
     }

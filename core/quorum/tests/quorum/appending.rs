@@ -1,4 +1,4 @@
-//! What a leader appends, and when it is told as committed.
+//! A leader's appends, and when they are reported as committed.
 
 use bytes::Bytes;
 use ottla_machine::Offset;

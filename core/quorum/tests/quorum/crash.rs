@@ -1,11 +1,12 @@
-//! The power goes at every moment of a life, the process dies at every moment of it; what was told and promised is there in the next.
+//! Power loss and process kills at every moment of a run. The next run has everything that was
+//! reported as committed.
 
 use ottla_media::Media;
 use ottla_testdisk::fates;
 
 use crate::world::{Moment, World, durable_state, formatted, identity, rng, value};
 
-/// A life under load, every moment of it kept.
+/// A run under load, with every moment recorded.
 fn life(media: Media, seed: u64) -> World {
     let mut world = World::drawn(media, identity(), seed);
     world.moments = Some(Vec::new());
@@ -25,7 +26,7 @@ fn life(media: Media, seed: u64) -> World {
     world
 }
 
-/// The next life on what a moment left.
+/// Restarts from the disk of one moment.
 fn judge(life: &World, moment: &Moment, media: Media, what: &str) -> World {
     let promised = durable_state(&moment.media).map(|state| state.epoch);
     let told = &life.committed[..moment.told];

@@ -1,11 +1,12 @@
-//! Disks that fail and disks that are full: the quorum goes offline with a sentence, and what it told before is there in the next life.
+//! Failing and full disks. The quorum goes offline with an error message, and the next run has
+//! everything that was reported as committed.
 
 use ottla_machine::Fault;
 use ottla_media::{Fate, Media};
 
 use crate::world::{DIR, World, formatted, identity, value};
 
-/// Appends until everything is committed or it is offline.
+/// Appends until everything is committed or the quorum is offline.
 fn serve(world: &mut World) {
     for n in 0..6 {
         let values = [value(&format!("value {n}"))];

@@ -1,4 +1,5 @@
-//! The metadata logs that Apache Kafka 4.3.1 left, after a clean stop and after a kill: they open, they are told whole, and this node leads them.
+//! Metadata logs that Apache Kafka 4.3.1 left after a clean shutdown and after a kill. They open,
+//! replay completely, and this node becomes their leader.
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, WallMs};
 use ottla_media::Media;
@@ -25,7 +26,7 @@ fn zero_of(files: &Files) -> Snapshot {
     Snapshot::parse(&files[&path].clone().into()).expect("Kafka's own snapshot")
 }
 
-/// Who had formatted the directory.
+/// The identity of the node that formatted the directory.
 fn owner(files: &Files) -> Identity {
     let text = String::from_utf8_lossy(&files["meta.properties"]).into_owned();
     let said = |key: &str| {
@@ -115,7 +116,7 @@ fn the_first_batch_of_a_fresh_directory_is_kafkas_byte_for_byte() {
 /// Offset, epoch, attributes, and the records: keys and values.
 type Frame = (i64, i32, i16, Vec<(Vec<u8>, Vec<u8>)>);
 
-/// All that a snapshot file says but the times at which its batches were written.
+/// The contents of a snapshot file, without its batch timestamps.
 fn frame(file: &[u8]) -> Vec<Frame> {
     let own = |part: Option<&[u8]>| part.unwrap_or_default().to_vec();
     let batch = |batch: Batch<'_>| {
@@ -143,7 +144,7 @@ fn the_snapshots_of_a_fresh_directory_are_framed_as_kafkas() {
     for path in [zero.as_str(), "bootstrap.checkpoint"] {
         let kafkas = &files[path];
         let snapshot = Snapshot::parse(&kafkas.clone().into()).expect("Kafka's own snapshot");
-        // The header record holds the last contained record's time behind its two version bytes.
+        // The header record has the last contained record's timestamp after its two version bytes.
         let header = frame(kafkas)[0].3[0].1.clone();
         let last = i64::from_be_bytes(*header[2..].first_chunk().expect("a time"));
         let ours = snapshot.print(LeaderEpoch(0), 1, last);

@@ -1,5 +1,5 @@
-//! A quorum of one over a disk that uses every freedom the contract leaves: operations are performed late and in any order, they fail, the
-//! process is killed, the power goes.
+//! A single-node quorum on a simulated disk, with delayed, reordered and failing operations,
+//! process kills and power loss.
 
 mod appending;
 mod crash;

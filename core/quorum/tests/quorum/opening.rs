@@ -1,4 +1,4 @@
-//! From a directory to a leader, in every order of completions.
+//! Startup from a directory to leadership, in every order of completions.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_quorum::{Identity, QuorumState, Snapshot, SnapshotId};
@@ -71,17 +71,17 @@ fn the_voter_is_repeated_when_its_endpoint_has_moved() {
     let all = [LEADER_CHANGE, KRAFT_VERSION, KRAFT_VOTERS];
     assert_eq!(kinds(&last.bytes), all);
     assert_eq!(world.quorum.view().voters[0].endpoints, [endpoint(19093)]);
-    // The next life finds it in the log.
+    // The next run finds it in the log.
     let world = World::over(world.killed(), moved).up();
     let last = world.committed.last().expect("its own batch");
     assert_eq!(kinds(&last.bytes), [LEADER_CHANGE]);
     assert_eq!(world.quorum.view().voters[0].endpoints, [endpoint(19093)]);
-    // And back.
+    // The endpoint changes back.
     let world = World::over(world.killed(), identity()).up();
     assert_eq!(kinds(&world.committed.last().expect("one").bytes), all);
 }
 
-/// A directory whose log was cut away below `end`, which a snapshot stands for.
+/// A directory in which a snapshot replaces the log below `end`.
 fn with_snapshot(values: &[&str]) -> (World, Snapshot, SnapshotId) {
     let mut world = World::over(formatted(), identity()).up();
     world.append(

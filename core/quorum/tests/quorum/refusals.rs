@@ -1,4 +1,4 @@
-//! Directories in which this node must not lead: each is refused in one sentence that says which file it is about and what to do.
+//! Directories in which this node must not lead. Each error message names the file and the remedy.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_media::Media;
@@ -9,7 +9,7 @@ use ottla_testdisk::Disk;
 
 use crate::world::{DIR, STATE, World, formatted, identity, path, value, voters, zero};
 
-/// A directory with a past.
+/// A directory that has been in use.
 fn lived() -> Disk {
     let mut world = World::over(formatted(), identity()).up();
     for text in ["a", "b"] {
@@ -87,10 +87,10 @@ fn a_snapshot_that_is_torn_anywhere_is_not_believed() {
     for len in 0..bytes.len() {
         let mut disk = disk.clone();
         disk.put(DIR, &id.file_name(), &bytes[..len]);
-        // All of the log is there.
+        // The entire log exists.
         let world = World::over(disk.media.clone(), identity()).up();
         assert_eq!(world.snapshot, Some((SnapshotId::BOOTSTRAP, Vec::new())));
-        // Nothing says who votes.
+        // Nothing else lists the voters.
         disk.media
             .unlink(&path(SnapshotId::BOOTSTRAP))
             .expect("it is there");
@@ -101,7 +101,7 @@ fn a_snapshot_that_is_torn_anywhere_is_not_believed() {
     for at in 0..bytes.len() {
         let mut damaged = bytes.to_vec();
         damaged[at] ^= 1;
-        // Offset and epoch of a batch lie before its checksum, and say nothing here.
+        // A batch's offset and epoch are outside its checksum, and do not matter here.
         let parsed = Snapshot::parse(&damaged.into());
         assert!(
             parsed.is_err() || parsed.as_ref() == Ok(&whole),
@@ -125,7 +125,7 @@ fn a_quorum_state_that_says_nothing() {
             identity(),
             &["quorum-state", "restore", "remove"],
         );
-        // What the sentence says can be done is done.
+        // The remedy in the message works.
         disk.media.unlink(STATE).expect("a file");
         let world = World::over(disk.media, identity()).up();
         assert_eq!(world.leading, Some(LeaderEpoch(2)));
@@ -179,7 +179,7 @@ fn a_hole_between_snapshot_and_log() {
         identity(),
         &[DIR, "offset 5", "at 9", "restore"],
     );
-    // The log begins after it, or the snapshot is gone.
+    // The log starts after it, or the snapshot is missing.
     let mut disk = lived();
     let log = format!("{DIR}/{:020}.log", 0);
     let bytes = disk.bytes(&log).expect("a log");
@@ -216,7 +216,7 @@ fn a_batch_in_the_middle_whose_bytes_were_changed_is_never_skipped() {
     disk.put(DIR, &format!("{:020}.log", 0), &damaged);
     let mut world = World::over(disk.media, identity());
     world.run();
-    // What lay behind the damage is not told as if nothing were missing.
+    // The records after the corruption are not reported as if nothing were missing.
     let known = world
         .committed
         .iter()

@@ -1,4 +1,5 @@
-//! Snapshots taken while it leads: what they say, what goes when they are durable, and what any crash on the way leaves.
+//! A leader's snapshots: their contents, what is deleted once they are durable, and what a crash
+//! can leave.
 
 use bytes::Bytes;
 use ottla_machine::{Fault, LeaderEpoch, Offset};
@@ -20,7 +21,7 @@ fn world(media: Media, seed: u64) -> World {
     World::set(media, identity(), SMALL, seed).up()
 }
 
-/// All that was committed, as values; of control batches none.
+/// The values of all committed records, without control batches.
 fn values(world: &World) -> Vec<Bytes> {
     let told = world.snapshot.iter().flat_map(|(_, values)| values.clone());
     let batches = world.committed.iter().filter(|batch| !batch.control);
@@ -61,7 +62,7 @@ fn a_snapshot_is_read_back_as_it_was_told_and_the_log_goes_behind_it() {
             values: all,
         };
         assert_eq!(Snapshot::parse(&file), Ok(snapshot));
-        // There is no other yet: should this one be damaged, all of the log is needed.
+        // There is no older snapshot yet, so the entire log is the fallback.
         assert_eq!(first_offset(&world.disk), 0);
         assert_eq!(checkpoints(&world.disk), [SnapshotId::BOOTSTRAP, first]);
         append(&mut world, 20);
@@ -106,7 +107,7 @@ fn nothing_new_or_not_committed_is_no_snapshot() {
     assert!(!ask(&mut world, new), "it leads no more");
 }
 
-/// Effects of what must have none.
+/// An effects buffer for calls that must emit nothing.
 struct Nothing;
 
 impl ottla_machine::Emit for Nothing {
@@ -119,7 +120,7 @@ impl ottla_machine::Emit for Nothing {
     fn spend(&mut self, _: ottla_machine::Spend, _: usize) {}
 }
 
-/// A life with snapshots in it, every moment kept.
+/// A run with snapshots, with every moment recorded.
 fn life(media: Media, seed: u64) -> World {
     let mut world = World::set(media, identity(), SMALL, seed);
     world.moments = Some(Vec::new());
@@ -238,7 +239,7 @@ fn whatever_fails_while_it_is_taken_it_goes_on_or_offline_and_loses_nothing() {
     assert!(offline > 4 && given_up > 4, "{offline} {given_up}");
 }
 
-/// Two snapshots, and more behind them.
+/// Two snapshots, and more records after them.
 fn twice() -> (World, SnapshotId, SnapshotId) {
     let mut world = world(formatted(), 0);
     let mut take = || {
@@ -271,14 +272,14 @@ fn a_damaged_snapshot_is_passed_over_while_the_log_reaches_back_to_an_older_one(
             disk.put(DIR, &newest.file_name(), &bytes);
             let mut next = world_again(&disk);
             let begun = next.snapshot.as_ref().map(|(id, _)| *id);
-            // The epoch in a batch's head is under no checksum.
+            // The epoch in a batch header is outside the checksum.
             if begun == Some(newest) {
                 assert!(!cut, "cut at {at}");
             } else {
                 assert_eq!(begun, Some(before), "at {at}");
             }
             assert_eq!(values(&next), all, "at {at}");
-            // The next one takes the damaged one's place.
+            // The next snapshot supersedes the corrupt one.
             if at % 70 == 0 && begun == Some(before) {
                 append(&mut next, 1);
                 let all = values(&next);
@@ -319,7 +320,7 @@ fn without_a_whole_snapshot_that_the_log_reaches_it_is_refused_in_a_sentence() {
         none.media.unlink(&path(id)).expect("it is there");
     }
     refused(&none, &[DIR, "begins at offset", "restore"]);
-    // The log lost its end; that the newest snapshot is damaged makes it no better.
+    // The log has lost its end, which the corrupt newest snapshot must not hide.
     let mut short = disk.clone();
     spoil(&mut short, newest);
     let segments = logs(&short).into_keys();

@@ -1,11 +1,11 @@
-//! Drives a quorum, and watches over what may be written and told when: both are compared with what the disk would keep at that very moment.
+//! Drives a quorum, and compares its writes and events with what is durable at that moment:
 //!
-//! - Q1: a vote is durable before its candidate claims the epoch.
-//! - Q2: the epoch and the vote are durable before the epoch's first batch is written, and that opens with LEADER_CHANGE.
-//! - Q3: what is told as committed is durable.
-//! - Q4: it is told in order, without a hole, once.
-//! - Q6: after Offline nothing is told.
-//! - Q7: a snapshot that has its name is whole, and durable when it is told as taken.
+//! - A vote is durable before its candidate claims the epoch.
+//! - The epoch and the vote are durable before the epoch's first batch is written, and that batch
+//!   starts with LEADER_CHANGE.
+//! - Committed records are durable, and are reported once, in order and without gaps.
+//! - Nothing is reported after Offline.
+//! - A snapshot with its final name is complete, and is durable when it is reported as taken.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -48,10 +48,10 @@ impl Emit for Out {
     fn spend(&mut self, _: Spend, _: usize) {}
 }
 
-/// A moment at which the power may go.
+/// A moment at which power may be lost.
 pub struct Moment {
     pub media: Media,
-    /// How much had been told as committed.
+    /// How much had been reported as committed.
     pub told: usize,
 }
 
@@ -60,22 +60,22 @@ pub struct World {
     pub disk: Disk,
     pub now: Now,
     pub rng: Rng,
-    /// Operations and ends in a drawn order.
+    /// Whether operations run and complete in random order.
     drawn: bool,
     underway: Underway,
     fx: Out,
     pub committed: Vec<CommittedBatch>,
     pub snapshot: Option<(SnapshotId, Vec<Bytes>)>,
-    /// What the snapshot under way still wants to be told.
+    /// The remaining records of the snapshot in progress.
     feeding: VecDeque<Bytes>,
     pub taken: Vec<SnapshotId>,
     pub given_up: Vec<String>,
     pub leading: Option<LeaderEpoch>,
     pub offline: Option<String>,
     pub closed: bool,
-    /// Epochs whose first batch has been written in this life.
+    /// The epochs whose first batch was written in this run.
     opened: BTreeSet<i32>,
-    /// When it is kept: every moment of this life.
+    /// If recorded: every moment of this run.
     pub moments: Option<Vec<Moment>>,
 }
 
@@ -130,12 +130,12 @@ pub fn rng(seed: u64) -> Rng {
 }
 
 impl World {
-    /// In the order issued.
+    /// Completes operations in the order of their issue.
     pub fn over(media: Media, identity: Identity) -> World {
         World::drawn(media, identity, 0)
     }
 
-    /// Above seed 0 in a drawn order.
+    /// Completes operations in random order unless the seed is 0.
     pub fn drawn(media: Media, identity: Identity, seed: u64) -> World {
         World::set(media, identity, LogSettings::default(), seed)
     }
@@ -186,7 +186,7 @@ impl World {
         self
     }
 
-    /// The sentence with which it goes offline.
+    /// The error message with which the quorum goes offline.
     pub fn refused(mut self) -> String {
         self.run();
         assert_eq!(self.leading, None);
@@ -203,7 +203,7 @@ impl World {
         panic!("the quorum never comes to rest");
     }
 
-    /// One thing happens, perhaps more; then the turn ends. `false`: nothing is left to do.
+    /// Delivers at least one event and ends the turn. Returns `false` if nothing is left to do.
     pub fn turn(&mut self) -> bool {
         let most = if self.drawn { 1 + self.rng.below(5) } else { 1 };
         for _ in 0..most {
@@ -219,7 +219,7 @@ impl World {
         !self.underway.is_empty() || due
     }
 
-    /// Begins a snapshot of all that is committed; its records are told while the world runs.
+    /// Starts a snapshot of everything committed. Its records are supplied while the world runs.
     pub fn take_snapshot(&mut self, values: &[Bytes]) -> SnapshotId {
         let last = self.committed.last().expect("something is committed");
         let id = SnapshotId {
@@ -267,7 +267,7 @@ impl World {
         self.run();
     }
 
-    /// The process is gone.
+    /// Kills the process.
     pub fn killed(mut self) -> Media {
         self.disk.media.kill();
         self.disk.media
@@ -286,7 +286,7 @@ impl World {
         for (op, what) in std::mem::take(&mut self.fx.issued) {
             if let DiskOp::Write { file, at, bytes } = &what {
                 let (name, bytes) = (self.disk.opened[file].clone(), bytes.concat());
-                // What a recovery writes once more says nothing new.
+                // Recovery only rewrites existing data.
                 if self.disk.range(*file, *at, bytes.len()) != bytes {
                     self.judge_write(&name, &bytes);
                 }
@@ -402,7 +402,7 @@ pub fn path(id: SnapshotId) -> String {
     format!("{DIR}/{}", id.file_name())
 }
 
-/// What a power cut would leave if it took everything it may.
+/// The disk after the worst possible power loss.
 pub fn durable(media: &Media) -> Disk {
     let media = media.durable_image();
     Disk::over(media)

@@ -1,4 +1,4 @@
-//! What the operator reads, without asking for more, while other nodes are not there.
+//! The default-level log messages while other nodes are down.
 
 use ottla_machine::Endpoint;
 use ottla_protocol::messages::{VoteRequest, VoteResponse};

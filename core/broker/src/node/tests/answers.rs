@@ -1,5 +1,6 @@
-//! A stop takes leave of clients: who has asked is answered by what becomes durable, then the connection ends. Who waits for a fetch, or for
-//! nothing, is let go at once; who cannot be answered, or takes no answer, does not hold the stop up for ever.
+//! Shutdown with clients. Pending writes get their responses before the connection closes, and idle
+//! or fetching clients are disconnected immediately. A request that cannot complete, or a client
+//! that does not read, delays the shutdown only for a limited time.
 
 use std::time::Duration;
 
@@ -23,14 +24,14 @@ const MINUTE_MS: i64 = 60_000;
 const FETCH: i16 = 11;
 const PRODUCE: i16 = 9;
 
-/// The other end of a connection.
+/// The client side of a connection.
 #[derive(Default)]
 pub(super) struct Client {
     want: Option<Want>,
     got: Vec<u8>,
     queued: u64,
     pub(super) closed: bool,
-    /// It takes nothing: what is sent to it never leaves.
+    /// Whether the client has stopped reading.
     deaf: bool,
 }
 
@@ -71,7 +72,7 @@ pub(super) fn produce_to(index: i32, acks: i16, timeout_ms: i32) -> Vec<u8> {
     frame(ApiKey::Produce, PRODUCE, |w, v| request.encode(w, v))
 }
 
-/// A fetch of the topic `t` that waits a minute for more than there will be.
+/// A fetch of the topic `t` that waits a minute for more data than will arrive.
 fn fetch() -> Vec<u8> {
     let topics = vec![FetchTopic {
         topic: "t".into(),
@@ -94,7 +95,7 @@ fn fetch() -> Vec<u8> {
 }
 
 impl World {
-    /// What the machine does to a socket.
+    /// Handles a socket effect.
     pub(super) fn socket(&mut self, effect: Effect<Broker>) {
         match effect {
             Effect::Receive(conn, want) => {
@@ -116,7 +117,7 @@ impl World {
                     self.events.push_back(Event::Sent(conn, client.queued));
                 }
             }
-            // It was never there.
+            // The connection never existed.
             Effect::Close(conn, _) if ConnectionIds::is_outgoing(conn) => {}
             Effect::Close(conn, _) => {
                 let client = self.clients.get_mut(&conn).expect("a connection");
@@ -131,13 +132,13 @@ impl World {
                 self.events
                     .push_back(Event::Closed(conn, CloseReason::Refused));
             }
-            // Nobody answers there.
+            // The peer does not respond.
             Effect::Connect(..) => {}
             other => panic!("{other:?}"),
         }
     }
 
-    /// Runs until only time could bring something.
+    /// Runs until only a timer could cause progress.
     pub(super) fn quiet(&mut self) {
         for _ in 0..50_000 {
             self.happen();
@@ -173,7 +174,7 @@ impl World {
         self.clients.get_mut(&conn).expect("a connection")
     }
 
-    /// Bytes come in at once, without anything else happening yet.
+    /// Delivers bytes without running anything else.
     pub(super) fn send(&mut self, conn: Conn, bytes: &[u8]) {
         let want = self.client(conn).want.take().expect("it is read");
         let mut input = want.carry.to_vec();
@@ -196,7 +197,7 @@ impl World {
         frames
     }
 
-    /// Error and base offset of each answer to a Produce.
+    /// The error and base offset of each Produce response.
     pub(super) fn produced(&mut self, conn: Conn) -> Vec<(i16, i64)> {
         let answers = self.answers(conn, ApiKey::Produce, PRODUCE);
         let read = |body: &Bytes| {
@@ -241,7 +242,7 @@ impl World {
         assert_eq!(answer.expect("an answer").topics[0].error_code, 0);
     }
 
-    /// Where the topic's log ends.
+    /// The log end offset of the topic.
     fn end(&mut self) -> i64 {
         let conn = self.connect();
         let topics = vec![ListOffsetsTopic {
@@ -307,7 +308,7 @@ fn who_waits_for_a_flush_is_answered_before_the_end() {
     }
 }
 
-/// Whatever the moment, and whatever acks: what a stop leaves in the log was answered.
+/// At any moment and with any acks, every batch that a shutdown leaves in the log was acknowledged.
 #[test]
 fn what_a_clean_stop_keeps_was_answered() {
     for seed in 0..60 {

@@ -1,5 +1,5 @@
-//! A node with several log directories: new partitions go where the fewest are, one directory that fails takes only its own along, and
-//! whoever starts next finds everything where it was.
+//! A node with multiple log directories. New partitions go to the directory with the fewest, a
+//! failed directory affects only its own partitions, and a restart finds every partition in place.
 
 use super::answers::produce_to;
 use super::*;
@@ -15,7 +15,7 @@ fn several(seed: u64, names: &[&str]) -> StartBroker {
 }
 
 impl World {
-    /// In which of the directories each partition of `t` lies, by what is on the disk.
+    /// The directory of each partition of `t`, according to the disk.
     fn places(&self) -> Vec<&'static str> {
         let place = |index| {
             let name = format!("t-{index}");
@@ -27,7 +27,7 @@ impl World {
         (0..6).map(place).collect()
     }
 
-    /// The answer to a record for each partition of `t`.
+    /// Produces a record to each partition of `t`, and returns the results.
     fn produce_to_all(&mut self) -> Vec<(i16, i64)> {
         let conn = self.connect();
         for index in 0..6 {
@@ -56,7 +56,7 @@ impl World {
 fn new_partitions_go_to_the_directory_with_the_fewest_and_stay_there() {
     let mut world = World::with(empty(), 1, several(1, &NAMES)).up();
     world.create_topic(6);
-    // A log is made when there is something to write.
+    // A log is created on its first write.
     assert_eq!(world.produce_to_all(), [(0, 0); 6]);
     let places = world.places();
     for name in NAMES {
@@ -111,7 +111,7 @@ fn a_directory_that_fails_takes_only_its_own_partitions_along() {
     }
     assert_eq!(world.stop(), stopped(false));
 
-    // It is gone for the next life, too; nothing is made anew of what lies in it.
+    // The directory is still missing after a restart, and its partitions are not recreated.
     let mut world = world.next_life(2, &["a", "c"]).up();
     let answers = world.produce_to_all();
     for (index, (code, _)) in answers.iter().enumerate() {
@@ -171,7 +171,7 @@ fn somebody_elses_directory_is_refused_by_name() {
     World::with(media.media, 1, several(1, &NAMES)).refused(&["directory c", "photos.zip"]);
 }
 
-/// A disk on which another cluster's node has lived in this directory.
+/// A disk on which a node of another cluster has used this directory.
 fn lived_in(name: &str) -> Media {
     let mut world = World::with(empty(), 98, several(98, &[name, "z"])).up();
     world.stop();

@@ -1,4 +1,5 @@
-//! A stop where there is another broker, whom the test plays: it registers with this node's controller, beats, and fetches nothing.
+//! Controlled shutdown with a second broker, which the test plays: it registers with this node's
+//! controller and sends heartbeats, but never fetches.
 
 use ottla_protocol::messages::broker_registration_request::Listener;
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
@@ -15,14 +16,14 @@ use crate::limits;
 /// The controller's listener.
 pub(super) const CONTROLLER: u16 = 1;
 
-/// A node, and broker 2, which asks its controller.
+/// A node, and broker 2, which is connected to its controller.
 pub(super) struct Two {
     pub world: World,
     epoch: i64,
 }
 
 impl Two {
-    /// Both have a copy of the topic `t`.
+    /// Both brokers have a replica of the topic `t`.
     pub fn begin() -> Two {
         let settings = [("broker.session.timeout.ms", "600000")];
         let mut world = World::with(empty(), 1, starting(&settings, 1)).up();
@@ -62,7 +63,7 @@ impl Two {
         two
     }
 
-    /// It has applied all metadata.
+    /// Sends a heartbeat that reports all metadata as applied.
     pub fn beat(&mut self) {
         let request = BrokerHeartbeatRequest {
             broker_id: 2,
@@ -89,7 +90,7 @@ impl Two {
 #[test]
 fn who_stops_serves_while_nobody_else_has_everything_but_not_for_ever() {
     let mut two = Two::begin();
-    // Broker 2 is in sync no longer.
+    // Broker 2 has left the ISR.
     let lags = two.world.now.mono.after_ms(60_000);
     while two.world.now.mono < lags {
         two.world.turn();
@@ -102,7 +103,8 @@ fn who_stops_serves_while_nobody_else_has_everything_but_not_for_ever() {
     two.world.send(producer, &produce_to(0, -1, i32::MAX));
     two.world.quiet();
     assert_eq!(two.world.produced(producer), [(0, 0)]);
-    // Whoever is not answered when the time is up finds another leader soon, if this one does not wait for him.
+    // A client whose request is still pending at the timeout soon finds another leader, so the node
+    // does not wait for it.
     two.world.held = Some(Vec::new());
     two.world.send(late, &produce_to(0, -1, i32::MAX));
     while !two.world.client(late).closed {

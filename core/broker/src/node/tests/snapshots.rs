@@ -1,4 +1,5 @@
-//! A node that takes a snapshot of its metadata whenever there is anything new: start after start, and with the power going at any moment.
+//! A node that snapshots its metadata after every change, across restarts and with power loss at
+//! any moment.
 
 use ottla_quorum::SnapshotId;
 
