@@ -174,9 +174,9 @@ def test_a_directory_of_another_cluster_is_told(cluster: Guest, tmp_path: Path) 
 def test_who_has_no_authorizer_says_so(cluster: Guest, tools: Tools) -> None:
     tools("AclCommand", "--bootstrap-controller", f"127.0.0.1:{cluster.kafka.controller_port}", "--add", "--force",
           "--allow-principal", "User:milena", "--operation", "Read", "--topic", "letters")
-    wait_until(lambda: "everybody can do everything" in cluster.ours.stderr(), "the warning")
+    wait_until(lambda: "every client has full access" in cluster.ours.stderr(), "the warning")
     assert cluster.ours.stop() == Ottla.CLEAN_EXIT
-    with pytest.raises(AssertionError, match="holds ACLs"):
+    with pytest.raises(AssertionError, match="contains ACLs"):
         cluster.ours.start()
     cluster.ours.settings["authorizer.class.name"] = ""
     cluster.ours.start()

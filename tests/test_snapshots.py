@@ -79,7 +79,7 @@ def test_a_damaged_snapshot_is_passed_over_or_refused(own):
     newest.chmod(0o600)
     newest.write_bytes(newest.read_bytes()[:-80])
     ottla.start()
-    assert f"{newest.name} is damaged" in ottla.stderr() and "older one" in ottla.stderr()
+    assert f"{newest.name} is corrupt" in ottla.stderr() and "older snapshot" in ottla.stderr()
     with Connection(ottla.address) as raw:
         topics = raw.ask("Metadata", 12, topics=None, allow_auto_topic_creation=False,
                          include_topic_authorized_operations=False).topics

@@ -190,7 +190,7 @@ impl Connection {
 
     /// Records that a `Receive` was issued.
     pub fn asked(&mut self, charge: usize, now: Time) {
-        assert!(self.asked.is_none(), "C3: one Receive at a time");
+        assert!(self.asked.is_none(), "at most one Receive is outstanding");
         self.asked = Some(charge);
         self.asked_at = now;
         self.carry_taken = 0;
@@ -296,7 +296,7 @@ impl Connection {
         let Some(place) = self.slot(slot) else { return };
         assert!(
             matches!(place, ResponseSlot::Working(_)),
-            "C1: one answer per response slot"
+            "each response slot is filled once"
         );
         *place = ResponseSlot::Answered(reply);
         self.working -= 1;
@@ -354,7 +354,7 @@ impl Connection {
     pub fn on_sent(&mut self, to: u64, now: Time) -> u64 {
         assert!(
             self.sent <= to && to <= self.queued,
-            "C5: sent bytes were queued"
+            "the kernel accepts only queued bytes"
         );
         let new = to - self.sent;
         self.sent = to;
@@ -388,12 +388,21 @@ impl Connection {
         assert_eq!(
             self.working,
             self.slots.iter().filter(working).count(),
-            "C2"
+            "the count of requests in progress is right"
         );
-        assert!(self.working <= 1 || self.overlapping.is_some(), "C2");
+        assert!(
+            self.working <= 1 || self.overlapping.is_some(),
+            "only requests of an overlapping kind run concurrently"
+        );
         let first = self.slots.front();
-        assert!(self.ended || first.as_ref().is_none_or(working), "C1");
-        assert!(self.sent <= self.queued, "C5");
+        assert!(
+            self.ended || first.as_ref().is_none_or(working),
+            "responses are sent in slot order"
+        );
+        assert!(
+            self.sent <= self.queued,
+            "the kernel accepts only queued bytes"
+        );
     }
 
     /// Ends the connection. Returns its charged bytes and its waiting requests.

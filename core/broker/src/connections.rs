@@ -132,9 +132,9 @@ impl Connections {
             return;
         }
         if self.all.len() >= self.most {
-            sometimes!(fx, "a connection came past max.connections");
+            sometimes!(fx, "a connection exceeded max.connections");
             let text = format!(
-                "{} was closed at once: max.connections={} are open",
+                "closed the connection from {}: the limit of max.connections={} is reached",
                 peer.address, self.most
             );
             if let Some(text) = self.repeated.line(now.mono, "max.connections", text) {
@@ -266,7 +266,7 @@ impl Connections {
         };
         fx.note(
             Level::Info,
-            format!("{} was closed: {why}", connection.peer),
+            format!("closed the connection from {}: {why}", connection.peer),
         );
         match slot {
             Some(slot) => self.answer(conn, slot, Reply::Close),
@@ -315,7 +315,7 @@ impl Connections {
         if !fits && (charge == 0 || self.exceeding.is_some()) {
             let place = usize::from(charge == 0);
             if !connection.hungry[place] {
-                sometimes!(fx, "a connection was not read for want of room");
+                sometimes!(fx, "a connection waited for buffer space");
                 connection.hungry[place] = true;
                 self.hungry[place].push_back(conn);
                 self.stall_check
@@ -410,12 +410,13 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        sometimes!(fx, "a frame that never came cost its connection");
+        sometimes!(fx, "a connection with a stalled frame was closed");
         connection.ended = true;
-        let why = "it announced a frame and did not deliver it while others waited for room";
+        let why =
+            "it did not finish sending a request while other connections waited for buffer space";
         fx.note(
             Level::Warn,
-            format!("{} was closed: {why}", connection.peer),
+            format!("closed the connection from {}: {why}", connection.peer),
         );
         fx.close(conn, CloseMode::Now);
     }
@@ -438,7 +439,10 @@ impl Connections {
             connection.check();
             charged += connection.charged();
         }
-        assert_eq!(self.held, charged, "N1");
+        assert_eq!(
+            self.held, charged,
+            "the held bytes equal the connections' charges"
+        );
     }
 
     /// Reports metrics.

@@ -87,7 +87,7 @@ impl Departures {
         if self.again_at.is_none_or(|at| at > now) {
             return Vec::new();
         }
-        sometimes!(fx, "who had lost a leader waited for the next one");
+        sometimes!(fx, "a request waited for a leader election");
         self.again_at = None;
         std::mem::take(&mut self.waiting)
     }

@@ -247,7 +247,7 @@ impl Monitored {
                 address.trusted_until = now.after_ms(TRUST_MS);
                 address.failures = 0;
                 if !address.needs_refusal {
-                    self.suspicion = None; // D2
+                    self.suspicion = None; // a listener that responds saves the broker
                 }
             }
             ProbeResult::Stranger => drop(self.addresses.remove(&probe.address)),

@@ -36,10 +36,10 @@ impl Foreign {
     pub fn why(self) -> &'static str {
         match self {
             Foreign::Http => {
-                "it speaks HTTP, and this port is for Kafka clients; browsers and health checks belong to the address of --metrics"
+                "it sent an HTTP request to a Kafka listener; point browsers and health checks at the --metrics address"
             }
             Foreign::Tls => {
-                "it speaks TLS, and this listener does not; set security.protocol=PLAINTEXT in the client"
+                "it started a TLS handshake on a PLAINTEXT listener; set security.protocol=PLAINTEXT in the client"
             }
         }
     }

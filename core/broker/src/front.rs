@@ -324,7 +324,7 @@ impl Front {
                     sometimes!(fx, "a frame announced an impossible length");
                     let most = self.context.config.socket_request_max_bytes;
                     let why = format!(
-                        "it announced a frame of {length} bytes; 1 to {most} (socket.request.max.bytes) are allowed"
+                        "invalid request size of {length} bytes; the size must be from 1 to {most} (socket.request.max.bytes)"
                     );
                     return self.context.connections.malformed(conn, None, &why, fx);
                 }
@@ -342,7 +342,7 @@ impl Front {
         };
         let peer = self.context.connections.get(conn).map(|it| &*it.peer);
         let text = format!(
-            "{} was closed: {}",
+            "closed the connection from {}: {}",
             peer.unwrap_or_default(),
             protocol.why()
         );
@@ -383,7 +383,7 @@ impl Front {
             match api::start(&mut self.context, now, call) {
                 Ok(Outcome::Now(reply)) => self.context.reply(home, reply),
                 Ok(Outcome::Later(_) | Outcome::Parked) => {}
-                Err(error) => unreachable!("what a node asks itself is well formed: {error}"),
+                Err(error) => unreachable!("a node's request to itself is well formed: {error}"),
             }
         }
         api::own_calls::take_answered(&mut self.context, now);
@@ -423,7 +423,7 @@ impl Front {
             .filter(|key| api::serves(*key, header.request_api_version, of_controller));
         let Some(key) = key else {
             return Err(format!(
-                "API key {} version {} is not served here",
+                "API key {} version {} is not supported on this listener",
                 header.request_api_key, header.request_api_version
             ));
         };
@@ -484,7 +484,7 @@ impl Front {
     /// settle.
     pub fn next_ask(&mut self, fx: &mut Effects<Broker>) -> Option<ShardCommand> {
         let done = self.left.asks == 0 || self.left.batches == 0;
-        sometimes!(fx, "questions to the shard waited for the next step", if done && !self.context.asks.is_empty());
+        sometimes!(fx, "shard commands waited for the next step", if done && !self.context.asks.is_empty());
         if done {
             return None;
         }

@@ -230,11 +230,11 @@ impl Broker {
         let at = self.dirs.iter().position(|(known, _)| *known == dir);
         match at {
             Some(at) if at > 0 => {
-                sometimes!(fx, "a node went on without one of its log directories");
+                sometimes!(fx, "a log directory went offline");
                 let (_, id) = self.dirs.remove(at);
                 let name = self.dir_name(dir);
                 let text = format!(
-                    "the log directory {name} is taken offline: {why}. Its partitions are not served until the disk is mended and the node restarted"
+                    "log directory {name} is offline: {why}. Its partitions are unavailable on this broker until you repair the disk and restart the node"
                 );
                 fx.note(Level::Error, text);
                 self.metadata_node_mut().fail(now, id, fx);
@@ -363,7 +363,7 @@ impl Broker {
                 | Effect::Receive(..)
                 | Effect::Send(..)
                 | Effect::Close(..) => {
-                    unreachable!("a shard knows no connections")
+                    unreachable!("the shard emits no socket effects")
                 }
             }
         }
@@ -387,19 +387,19 @@ impl Broker {
     fn peers_mut(&mut self) -> &mut Peers {
         self.peers
             .as_mut()
-            .expect("other nodes are asked once the directory is booted")
+            .expect("the peers exist once the directory is booted")
     }
 
     fn front_mut(&mut self) -> &mut Front {
         self.front
             .as_mut()
-            .expect("the front is there from the start on")
+            .expect("the front exists once the broker has started")
     }
 
     fn metadata_node_mut(&mut self) -> &mut MetadataNode {
         self.metadata_node
             .as_mut()
-            .expect("the metadata node is there once the directory is booted")
+            .expect("the metadata node exists once the directory is booted")
     }
 }
 

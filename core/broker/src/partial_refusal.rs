@@ -125,14 +125,14 @@ impl Refused {
         };
         let mut parts = parts.0.into_iter();
         let Some(Part::Bytes(first)) = parts.next() else {
-            unreachable!("an answer begins with its length");
+            unreachable!("a response starts with its length");
         };
         let mut reader = Reader::new(&first[self.at..]);
         let others = match self.flexible {
             true => reader.uvarint().map(|count| count.saturating_sub(1)),
             false => reader.i32().map(|count| count.max(0) as u32),
         };
-        let others = others.expect("O1: the array stands there");
+        let others = others.expect("the topic array is at the same position in every response");
         let rest = self.at + reader.position();
         let mut all = Parts::default();
         all.push(Part::Bytes(first.slice(4..self.at)));

@@ -147,7 +147,7 @@ impl<A> PendingRequests<A> {
 
     /// Adds a slot, and returns the ticket that fills it.
     pub fn expect(&mut self, of: Ticket) -> Ticket {
-        let pending = self.find(of).expect("G1: an opener holds a live ticket");
+        let pending = self.find(of).expect("the ticket's request is open");
         pending.answers.push(None);
         pending.missing += 1;
         Ticket {
@@ -158,7 +158,7 @@ impl<A> PendingRequests<A> {
 
     /// Adds a slot whose result is already known.
     pub fn settle(&mut self, of: Ticket, answer: A) {
-        let pending = self.find(of).expect("G1: an opener holds a live ticket");
+        let pending = self.find(of).expect("the ticket's request is open");
         pending.answers.push(Some(answer));
     }
 
@@ -166,7 +166,7 @@ impl<A> PendingRequests<A> {
     pub fn answer(&mut self, ticket: Ticket, answer: A) -> Option<PendingRequest<A>> {
         let pending = self.find(ticket)?;
         let place = pending.answers.get_mut(ticket.slot as usize)?;
-        assert!(place.is_none(), "G2: one answer per slot");
+        assert!(place.is_none(), "each slot is filled once");
         *place = Some(answer);
         pending.missing -= 1;
         self.complete(ticket)
@@ -230,14 +230,17 @@ impl<A> PendingRequests<A> {
                 .iter()
                 .filter(|answer| answer.is_none())
                 .count();
-            assert_eq!(pending.missing, missing, "G2");
+            assert_eq!(
+                pending.missing, missing,
+                "the count of unfilled slots is right"
+            );
         }
         let open = self
             .slots
             .iter()
             .filter(|slot| slot.pending.is_some())
             .count();
-        assert_eq!(open, self.len(), "G1");
+        assert_eq!(open, self.len(), "every slot is either open or free");
     }
 
     /// The number of pending requests.

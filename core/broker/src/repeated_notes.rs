@@ -36,7 +36,7 @@ impl RepeatedNotes {
         let left_out = self.kinds.insert(kind, next).map_or(0, |it| it.left_out);
         Some(match left_out {
             0 => text,
-            more => format!("{text} (and {more} more like this since the last line)"),
+            more => format!("{text} ({more} similar messages suppressed)"),
         })
     }
 }

@@ -193,16 +193,13 @@ impl RequestContext {
         let connection = call.home.conn().and_then(|conn| self.connections.get(conn));
         let peer = connection.map(|it| &*it.peer);
         let id = quoted(id.as_deref().unwrap_or_default());
-        format!(
-            "client {id} at {}",
-            peer.unwrap_or("an address that is gone")
-        )
+        format!("client {id} at {}", peer.unwrap_or("an unknown address"))
     }
 
     /// Reports an attempt to join a group with the unsupported consumer protocol.
     pub fn no_consumer_protocol(&mut self, now: Now, call: &Call, group: &str) {
         let text = format!(
-            "{} wants to join group {} with group.protocol=consumer, which this broker does not serve yet; set group.protocol=classic",
+            "{} tried to join group {} with group.protocol=consumer, which is not supported yet; set group.protocol=classic",
             self.client(call),
             quoted(group)
         );
@@ -241,7 +238,7 @@ impl RequestContext {
     /// Handles a response that its version cannot represent.
     pub fn unsayable(&mut self, call: &Call, error: EncodeError) -> Reply {
         let text = format!(
-            "an answer to {} version {} cannot be written: {error}",
+            "cannot encode the response to {} version {}: {error}",
             call.key, call.version
         );
         self.note(Level::Error, text);

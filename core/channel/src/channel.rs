@@ -197,7 +197,7 @@ impl<C: OutboundRequest> Channel<C> {
         ended: &mut Vec<Completed<C>>,
     ) {
         if self.conn() != Some(conn) {
-            return; // it was given up
+            return; // the channel has already abandoned it
         }
         let failure = match why {
             CloseReason::Refused => Failure::Refused,
@@ -257,7 +257,7 @@ impl<C: OutboundRequest> Channel<C> {
         let frame = request(ApiKey::ApiVersions, version, 1, client_id, |w| {
             greeting.encode(w, version)
         });
-        let frame = frame.expect("our own name can be said");
+        let frame = frame.expect("the ApiVersions request can be encoded");
         fx.send(conn, frame.bytes.into());
     }
 
@@ -277,7 +277,7 @@ impl<C: OutboundRequest> Channel<C> {
         // A broker that does not support the version reports that in a version 0 response.
         let refused = frame.get(4..6)? == ErrorCode::UnsupportedVersion.code().to_be_bytes();
         if refused && version != GREETINGS[1] {
-            sometimes!(fx, "a node was asked for its versions in an older one");
+            sometimes!(fx, "ApiVersions fell back to version 0");
             if let State::Greeting(_, _, version) = &mut self.state {
                 *version = GREETINGS[1];
             }
@@ -397,7 +397,7 @@ impl<C: OutboundRequest> Channel<C> {
         };
         let in_flight = self.sent.iter().any(|sent| sent.waiting.until <= now.mono);
         if setup || in_flight {
-            sometimes!(fx, "a node did not answer in time");
+            sometimes!(fx, "a request to another node timed out");
             return self.fail(now, Failure::TimedOut, fx, ended);
         }
         let late = |waiting: &Waiting<C>| waiting.until <= now.mono;

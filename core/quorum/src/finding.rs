@@ -51,7 +51,7 @@ impl Quorum {
     ) {
         let entries = match result {
             Ok(DiskOutput::Listed(entries)) => entries,
-            other => return self.offline(format!("{DIR} cannot be listed ({other:?})"), out),
+            other => return self.offline(format!("cannot list {DIR}: {other:?}"), out),
         };
         for entry in &entries {
             let text = entry.name.as_str();
@@ -63,7 +63,7 @@ impl Quorum {
                 of.is_some()
             });
             if unwanted {
-                sometimes!(fx, "a start removed a snapshot that nobody wants");
+                sometimes!(fx, "startup removed a leftover snapshot file");
                 self.remove(entry.name.clone(), fx);
             }
         }
@@ -130,12 +130,9 @@ impl Quorum {
         why: &str,
         fx: &mut impl Emit,
     ) {
-        let text = format!("the snapshot {DIR}/{} {why}", id.file_name());
-        sometimes!(
-            fx,
-            "a snapshot was not whole and an older one was looked for"
-        );
-        fx.note(Level::Warn, format!("{text}; an older one is looked for"));
+        let text = format!("snapshot {DIR}/{} {why}", id.file_name());
+        sometimes!(fx, "startup skipped a corrupt snapshot");
+        fx.note(Level::Warn, format!("{text}; trying an older snapshot"));
         self.snapshots.damaged.get_or_insert(text);
         self.next_snapshot(now, candidates, fx);
     }
@@ -192,7 +189,7 @@ impl Quorum {
             self.stage = Stage::Telling(values, id);
             return;
         }
-        sometimes!(fx, "metadata began with a snapshot", if id.end > Offset(0));
+        sometimes!(fx, "metadata was loaded from a snapshot", if id.end > Offset(0));
         self.high_watermark = id.end;
         if self.others.any {
             self.know_epoch(id.epoch);
@@ -219,7 +216,10 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         if let Err(fault @ Fault::Broken) = result {
-            self.offline(format!("{DIR} cannot be tidied; {fault}"), out);
+            self.offline(
+                format!("cannot remove or close a file in {DIR}: {fault}"),
+                out,
+            );
         }
     }
 

@@ -187,7 +187,7 @@ impl Quorum {
         self.epoch_start = Some(base);
         if self.append_batch(now, batch).is_err() {
             self.offline(
-                "the metadata log refused its own leader's first record".to_owned(),
+                "cannot append the LEADER_CHANGE record to the metadata log: check the disk space of the log directory, and restart the node".to_owned(),
                 out,
             );
         }
@@ -215,7 +215,7 @@ impl Quorum {
         }
         assert!(
             reached >= self.high_watermark,
-            "Q3: {reached} < {}",
+            "the high watermark must not decrease: {reached} < {}",
             self.high_watermark
         );
         self.commit(reached, out);
@@ -232,7 +232,7 @@ impl Quorum {
         let log = self
             .log
             .as_mut()
-            .expect("a high watermark belongs to a log");
+            .expect("the log is open when records commit");
         log.set_high_watermark(high_watermark);
         while let Some(batch) = self
             .pending
@@ -252,8 +252,9 @@ impl Quorum {
         let log = self.log.as_mut().expect("a leader has a log");
         log.append(now, batch.clone(), epoch, Origin::Node)
             .map_err(|_| AppendError::Full)?;
-        self.pending
-            .push_back(CommittedBatch::new(batch).expect("our own batch has a header"));
+        self.pending.push_back(
+            CommittedBatch::new(batch).expect("a batch that this node built has a valid header"),
+        );
         Ok(())
     }
 

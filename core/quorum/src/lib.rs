@@ -327,7 +327,11 @@ impl Quorum {
             let open = matches!(self.stage, Stage::Leading | Stage::Member);
             let ahead = open && self.high_watermark > flushed;
             plant!(self.others.switch, "follower-commits-unsynced-records" => let ahead = false);
-            assert!(!ahead, "Q3: {} > {flushed}", self.high_watermark);
+            assert!(
+                !ahead,
+                "the high watermark must not pass the flushed offset: {} > {flushed}",
+                self.high_watermark
+            );
         }
         // Batches recovered from a log that does not continue its snapshot are about to be
         // discarded.
@@ -336,7 +340,7 @@ impl Quorum {
         let first = first.map(|batch| batch.base_offset);
         assert!(
             first.is_none_or(|first| first >= self.high_watermark),
-            "Q4: {first:?} was not told"
+            "a committed batch was not reported: {first:?}"
         );
         self.check_snapshots();
     }
@@ -416,10 +420,10 @@ impl Quorum {
                     self.on_no_room(now, from, fx, out);
                 }
                 LogEvent::Undone { .. } => {
-                    sometimes!(fx, "the metadata log had no room");
+                    sometimes!(fx, "the disk of a single node's metadata log was full");
                     // The controller has already applied the records, and cannot undo an append
                     // that failed.
-                    self.offline("the metadata log has no room to grow: free space in the log directory and start again".to_owned(), out);
+                    self.offline("cannot append to the metadata log because the disk is full: free disk space in the log directory, and restart the node".to_owned(), out);
                 }
                 LogEvent::Corrupt(why) | LogEvent::Offline(_, why) => self.offline(why, out),
                 LogEvent::Closed => match self.stage {
@@ -465,7 +469,7 @@ impl Quorum {
                 self.retain(now, fx, out);
             }
             (Err(fault), ..) => self.offline(
-                format!("a sync of the metadata log failed, what it covered may be lost; {fault}"),
+                format!("cannot sync the metadata log, so its latest records may be lost: {fault}"),
                 out,
             ),
             _ => {}

@@ -108,7 +108,7 @@ impl Quorum {
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Entering => match result {
                 Ok(_) => self.stage = Stage::State(self.load(STATE, limits::STATE_BYTES, fx)),
-                Err(fault) => self.offline(format!("{DIR} cannot be opened; {fault}"), out),
+                Err(fault) => self.offline(format!("cannot open {DIR}: {fault}"), out),
             },
             Stage::State(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.stage = Stage::State(load),
@@ -138,7 +138,7 @@ impl Quorum {
                 Ok(QuorumState::default())
             }
             Loading::Done(bytes) => QuorumState::parse_for(&bytes, self.identity.node, configured),
-            other => Err(format!("{DIR}/{STATE} cannot be read ({other:?})")),
+            other => Err(format!("cannot read {DIR}/{STATE}: {other:?}")),
         };
         match state {
             Ok(state) => {
@@ -221,11 +221,13 @@ impl Quorum {
                 Ok(batch)
             });
         match read {
-            Ok(batch) if batch.next_offset < below => {} // below the snapshot: it is in there
+            Ok(batch) if batch.next_offset < below => {} // the snapshot covers it
             Ok(batch) if batch.next_offset == below => self.others.anchor = Anchor::of(&batch),
             Ok(batch) => self.pending.push_back(batch),
             Err(why) => self.offline(
-                format!("{DIR} holds a batch that cannot be read ({why}): restore the directory from a backup"),
+                format!(
+                    "{DIR} contains a corrupt batch ({why}): restore the directory from a backup"
+                ),
                 out,
             ),
         }
@@ -265,8 +267,7 @@ impl Quorum {
         let durable = self.settings.durable;
         if end < durable {
             let why = format!(
-                "{DIR} ends at offset {end}, but {RECOVERY_POINTS} says that it had reached {durable}: restore the directory from a \
-                 backup; without what is missing topics may be lost"
+                "{DIR} ends at offset {end}, but its recovery point in {RECOVERY_POINTS} is {durable}: restore the directory from a backup, or topics may be lost"
             );
             return self.offline(why, out);
         }
@@ -307,7 +308,7 @@ impl Quorum {
         let entries = match result {
             Ok(DiskOutput::Listed(entries)) => entries,
             other => {
-                let why = format!("the directory of {DIR} cannot be listed ({other:?})");
+                let why = format!("cannot list the log directory that contains {DIR}: {other:?}");
                 return self.offline(why, out);
             }
         };
@@ -322,7 +323,7 @@ impl Quorum {
         };
         if let Some(entry) = entries.iter().find(partition) {
             let why = format!(
-                "{DIR} is empty, but there are partitions, {} among them: restore {DIR} from a backup; without it all topics would be lost",
+                "{DIR} is empty, but the log directory contains partitions such as {}: restore {DIR} from a backup, or all topics would be lost",
                 entry.name
             );
             return self.offline(why, out);
@@ -346,7 +347,7 @@ impl Quorum {
         };
         let begun = self.log.as_ref().map(|log| log.latest_epoch());
         let lost = begun.is_some_and(|begun| self.state.epoch > begun);
-        sometimes!(fx, "an epoch was voted in and never begun", if lost);
+        sometimes!(fx, "a single voter's previous epoch never started", if lost);
         self.state = QuorumState {
             epoch,
             voted: Some((self.identity.node, self.identity.directory_id)),
@@ -357,22 +358,22 @@ impl Quorum {
 
     /// Checks that the log continues the snapshot without a gap, and returns its last epoch.
     pub(crate) fn judge_log(&self) -> Result<LeaderEpoch, String> {
-        let log = self.log.as_ref().expect("it has just been opened");
+        let log = self.log.as_ref().expect("the log has just been opened");
         let (start, end) = (log.start_offset(), log.assigned());
         let (known, claimed) = (self.high_watermark, self.snapshots.claimed);
         if start > known {
             return Err(match &self.snapshots.damaged {
                 Some(damaged) => format!(
-                    "{damaged}, and {DIR} begins at offset {start}, where an older one does not reach: restore that file from a backup; without it topics would be lost"
+                    "{damaged}, and no older snapshot reaches the start of {DIR} at offset {start}: restore that file from a backup, or topics would be lost"
                 ),
                 None => format!(
-                    "{DIR} begins at offset {start} and its newest snapshot ends at {known}: what lay between is missing; restore the directory from a backup"
+                    "{DIR} starts at offset {start}, but its newest snapshot ends at {known}, so the records in between are missing: restore the directory from a backup"
                 ),
             });
         }
         if end < claimed {
             return Err(format!(
-                "{DIR} ends at offset {end} and its newest snapshot at {claimed}: segments are missing; restore the directory from a backup"
+                "{DIR} ends at offset {end}, before its newest snapshot at {claimed}, so segments are missing: restore the directory from a backup"
             ));
         }
         Ok(log.latest_epoch())
@@ -381,7 +382,7 @@ impl Quorum {
     fn next_epoch(&self, last: LeaderEpoch) -> Result<LeaderEpoch, String> {
         let next = self.state.epoch.max(last).0.checked_add(1);
         next.map(LeaderEpoch).ok_or_else(|| {
-            format!("{DIR}/{STATE} or the log names the last epoch there can be: restore the directory from a backup")
+            format!("{DIR}/{STATE} or the log has the maximum leader epoch, so no leader can be elected: restore the directory from a backup")
         })
     }
 
@@ -391,20 +392,20 @@ impl Quorum {
             [] => match &self.snapshots.damaged {
                 // The corrupt snapshot may have listed the voters.
                 Some(damaged) => Err(format!(
-                    "{damaged}: restore that file from a backup; without it topics would be lost"
+                    "{damaged}: restore that file from a backup, or topics would be lost"
                 )),
                 None if self.voters.kraft_version == 0 => Ok(()),
                 None => Err(format!(
-                    "{DIR} names no voters: restore the directory from a backup"
+                    "{DIR} lists no voters: restore the directory from a backup"
                 )),
             },
             [only] if only.id == me.node && only.directory_id == me.directory_id => Ok(()),
             [only] => Err(format!(
-                "the only voter in {DIR} is node {} with directory {}, but meta.properties says node {} with directory {}: it can never lead; restore the meta.properties that belongs to this directory",
+                "the only voter in {DIR} is node {} with directory id {}, but meta.properties has node {} with directory id {}, so this node can never become leader: restore the meta.properties that belongs to this directory",
                 only.id, only.directory_id, me.node, me.directory_id
             )),
             voters => Err(format!(
-                "{DIR} names {} voters, and they cannot reach this one: say where its controller listens, by controller.listener.names and listeners",
+                "{DIR} lists {} voters, but this node has no controller listener: configure one with controller.listener.names and listeners",
                 voters.len()
             )),
         }
@@ -491,9 +492,9 @@ impl Quorum {
 }
 
 pub(crate) fn name(text: &str) -> Name {
-    Name::new(text).expect("the quorum's file names are names")
+    Name::new(text).expect("the quorum's file names are valid")
 }
 
 fn not_written(fault: Fault) -> String {
-    format!("{DIR}/{STATE} cannot be written, and without it this node may not vote; {fault}")
+    format!("cannot write {DIR}/{STATE}, which this node needs in order to vote: {fault}")
 }

@@ -117,18 +117,18 @@ impl QuorumState {
     /// Parses the file, or returns an error message.
     pub fn parse(bytes: &[u8]) -> Result<QuorumState, String> {
         let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| {
-            format!("quorum-state is not readable ({why}); without it this node may vote twice in one epoch: restore it from a backup, or remove it if this is the only voter")
+            format!("cannot parse quorum-state ({why}), and without it this node could vote twice in one epoch: restore it from a backup, or remove it if this is the only voter")
         })?;
         if !(0..=1).contains(&file.data_version) {
             return Err(format!(
-                "quorum-state has data_version {}, this server reads 0 and 1",
+                "quorum-state has data_version {}, but only versions 0 and 1 are supported",
                 file.data_version
             ));
         }
         let directory = match &file.voted_directory_id {
             Some(text) => text
                 .parse()
-                .map_err(|_| format!("quorum-state: votedDirectoryId {text:?} is no id"))?,
+                .map_err(|_| format!("quorum-state has an invalid votedDirectoryId: {text:?}"))?,
             None => Uuid::ZERO,
         };
         let known = |id: i32| (id >= 0).then_some(NodeId(id));
@@ -154,7 +154,7 @@ impl QuorumState {
             (voters @ [_, _, ..], None) => {
                 let voters: Vec<String> = voters.iter().map(|it| it.voter_id.to_string()).collect();
                 Err(format!(
-                    "quorum-state says that nodes {} vote together: name them in controller.quorum.voters",
+                    "quorum-state lists nodes {} as voters: configure them in controller.quorum.voters",
                     voters.join(", ")
                 ))
             }

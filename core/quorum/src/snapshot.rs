@@ -135,7 +135,7 @@ impl Reading {
         if self.closed {
             Ok(true)
         } else {
-            Err("has no footer: its end is missing".to_owned())
+            Err("is truncated: it has no footer".to_owned())
         }
     }
 
@@ -165,16 +165,12 @@ impl Reading {
         let at = self.at;
         let rest = self.file.slice(at..);
         let batch =
-            Batch::parse(&rest).map_err(|why| format!("is damaged at byte {at} ({why})"))?;
+            Batch::parse(&rest).map_err(|why| format!("is corrupt at byte {at} ({why})"))?;
         if !batch.crc_is_right() {
-            return Err(format!(
-                "is damaged at byte {at} (its checksum does not match)"
-            ));
+            return Err(format!("is corrupt at byte {at} (checksum mismatch)"));
         }
         if self.closed || batch.header().base_offset != self.next {
-            return Err(format!(
-                "is damaged at byte {at} (what stands there belongs elsewhere)"
-            ));
+            return Err(format!("is corrupt at byte {at} (unexpected batch offset)"));
         }
         self.next = batch.header().next_offset();
         self.at += batch.bytes().len();
@@ -197,7 +193,7 @@ impl Reading {
                 DATA
             };
             if std::mem::take(&mut first) && kind != record::SNAPSHOT_HEADER {
-                return Err("has no header: it is no snapshot".to_owned());
+                return Err("has no snapshot header".to_owned());
             }
             if control {
                 self.closed |= kind == record::SNAPSHOT_FOOTER;

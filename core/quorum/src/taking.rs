@@ -237,10 +237,10 @@ impl Quorum {
                 if self.is_receiving() {
                     self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                 }
-                self.give_up_snapshot("there is no room for it", fx, out);
+                self.give_up_snapshot("the disk is full", fx, out);
             }
             (step, Err(fault)) => self.offline(
-                format!("a snapshot of the metadata cannot be made ({step:?}); {fault}"),
+                format!("cannot write a metadata snapshot (step {step:?}): {fault}"),
                 out,
             ),
             (Step::Opening, Ok(_)) if self.is_receiving() => {
@@ -251,7 +251,7 @@ impl Quorum {
             (Step::Opening, Ok(_)) => {
                 let last = self.last_ms;
                 let voters = self.voters_at(id.end).clone();
-                let taking = self.taking.as_mut().expect("it is under way");
+                let taking = self.taking.as_mut().expect("a snapshot is in progress");
                 let header = taking.frame.header(&voters, last);
                 self.write_snapshot(vec![header], fx);
             }
@@ -282,7 +282,7 @@ impl Quorum {
         };
         let file = taking.file;
         if taking.at > u64::from(limits::SNAPSHOT_BYTES) {
-            self.give_up_snapshot("it would be longer than can be read again", fx, out);
+            self.give_up_snapshot("it exceeds the maximum snapshot size", fx, out);
         } else if !taking.sealed {
             taking.step = Step::Ready;
         } else {
@@ -299,7 +299,7 @@ impl Quorum {
     ) {
         let Some(taking) = &self.taking else { return };
         let (id, file, step) = (taking.id, taking.file, taking.step);
-        sometimes!(fx, "a snapshot was given up");
+        sometimes!(fx, "a metadata snapshot was aborted");
         if !self.is_receiving() {
             out.push(QuorumEvent::SnapshotAborted(why.to_owned()));
         }
@@ -373,7 +373,7 @@ impl Quorum {
 
     /// Abandons the snapshot at shutdown. The next start removes the partial file.
     pub(crate) fn abandon_snapshot(&mut self, fx: &mut impl Emit) {
-        sometimes!(fx, "a stop gave a snapshot up", if self.taking.is_some());
+        sometimes!(fx, "a shutdown abandoned a metadata snapshot", if self.taking.is_some());
         if let Some(taking) = self.taking.take_if(|taking| taking.step == Step::Ready) {
             self.close_aside(taking.file, fx);
         }
@@ -407,7 +407,7 @@ impl Quorum {
             let start = log.start_offset();
             assert!(
                 start <= end,
-                "Q8: the log begins at {start} and the newest snapshot ends at {end} in {DIR}"
+                "no gap after the snapshot: {DIR} starts at {start}, but its newest snapshot ends at {end}"
             );
         }
     }

@@ -317,7 +317,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "__cluster_metadata-0/quorum-state",
         Harm::Put(b""),
         "dd",
-        "quorum-state is not readable",
+        "cannot parse quorum-state",
     ),
     (
         "__cluster_metadata-0/@0.log",

@@ -119,7 +119,7 @@ fn log_callback_receives_lines_and_may_panic() {
     ];
     let line = lines
         .iter()
-        .find(|(_, line)| line.contains("max.connections=1 are open"));
+        .find(|(_, line)| line.contains("max.connections=1 is reached"));
     assert_eq!(
         line.expect("one about the second connection").0,
         Level::Warn

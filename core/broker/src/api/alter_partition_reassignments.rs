@@ -53,7 +53,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     let PendingRequest { call, answers, .. } = pending;
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = AlterPartitionReassignmentsRequest::decode(&mut reader, call.version) else {
         return Reply::Close;
     };
@@ -110,8 +110,10 @@ fn say(
     }
     let client = context.client(call);
     let text = match replicas {
-        Some(nodes) => format!("{partition} moves to nodes {nodes:?}, says {client}"),
-        None => format!("{partition} moves no more, says {client}"),
+        Some(nodes) => {
+            format!("{client} started a reassignment of {partition} to brokers {nodes:?}")
+        }
+        None => format!("{client} cancelled the reassignment of {partition}"),
     };
     context.note(Level::Info, text);
 }

@@ -82,7 +82,7 @@ fn report(context: &mut RequestContext, now: Now, response: Response, client: &s
     let results = match response {
         Response::CreateTopics(results) => results,
         Response::Refused((code, why)) => {
-            let text = format!("topics that {client} asked for were not created: {code}: {why}");
+            let text = format!("cannot auto-create topics for {client}: {code}: {why}");
             return context.note(Level::Info, text);
         }
         _ => return,
@@ -91,14 +91,10 @@ fn report(context: &mut RequestContext, now: Now, response: Response, client: &s
         let text = match result {
             Ok(created) => {
                 let count = created.partitions;
-                format!(
-                    "topic {name} was created because {client} asked for it (partitions: {count})"
-                )
+                format!("topic {name} was auto-created for {client} (partitions: {count})")
             }
             Err((code, why)) => {
-                let text = format!(
-                    "topic {name}, which {client} asked for, was not created: {code}: {why}"
-                );
+                let text = format!("cannot auto-create topic {name} for {client}: {code}: {why}");
                 if code == ErrorCode::InvalidReplicationFactor {
                     // Only the operator can fix this, and the client keeps retrying.
                     context.warn_sometimes(now, "replication factor", text);

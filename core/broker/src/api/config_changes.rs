@@ -92,10 +92,7 @@ fn note(context: &mut RequestContext, call: &Call, alteration: &ConfigAlteration
         (_, name) => format!("client metrics {}", ottla_machine::quoted(name)),
     };
     let text = match keys.as_slice() {
-        [] => format!(
-            "no config of {of} is set any more, says {}",
-            context.client(call)
-        ),
+        [] => format!("all configs of {of} reset by {}", context.client(call)),
         keys => format!(
             "{} of {of} changed by {}",
             keys.join(", "),

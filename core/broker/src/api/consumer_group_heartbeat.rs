@@ -30,7 +30,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let response = ConsumerGroupHeartbeatResponse {
         error_code: code(context, call.key, ErrorCode::UnsupportedVersion),
         error_message: Some(
-            "This broker does not serve group.protocol=consumer yet; set group.protocol=classic."
+            "This broker does not support group.protocol=consumer yet; set group.protocol=classic."
                 .into(),
         ),
         ..ConsumerGroupHeartbeatResponse::default()

@@ -53,7 +53,7 @@ fn more(wanted: &CreatePartitionsTopic<'_>) -> NewPartitions {
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreatePartitionsRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
@@ -76,7 +76,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             let wanted = request.topics.iter().find(|topic| topic.name == name);
             let count = wanted.map_or(0, |topic| topic.count);
             let client = context.client(&call);
-            let text = format!("topic {name} has {count} partitions now, says {client}");
+            let text = format!("topic {name} was expanded to {count} partitions by {client}");
             context.note(Level::Info, text);
         }
         response.results.push(CreatePartitionsTopicResult {

@@ -92,7 +92,7 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer
     }
     let PendingRequest { call, answers, .. } = pending;
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreateTopicsRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
@@ -117,7 +117,7 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer
         } else {
             Err((
                 ErrorCode::InvalidRequest,
-                "The request names this topic more than once.".to_owned(),
+                "Duplicate topic name.".to_owned(),
             ))
         };
         if let Ok(created) = &result

@@ -74,7 +74,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 
 /// Rejects every topic of the request.
 fn all(call: &Call, refusal: &ApiError) -> Vec<DeletedTopic> {
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let topics = read(call).unwrap_or_default();
     let refused = topics
         .into_iter()

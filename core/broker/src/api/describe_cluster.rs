@@ -47,15 +47,15 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
         known if known == own_type => None,
         CONTROLLERS => Some((
             ErrorCode::MismatchedEndpointType,
-            "This is a listener for clients, not for controllers.",
+            "This is a broker listener, but the request is for controller endpoints.",
         )),
         BROKERS => Some((
             ErrorCode::MismatchedEndpointType,
-            "This is a listener for controllers, not for clients.",
+            "This is a controller listener, but the request is for broker endpoints.",
         )),
         _ => Some((
             ErrorCode::UnsupportedEndpointType,
-            "Endpoint types 1 (brokers) and 2 (controllers) are known here.",
+            "Unsupported endpoint type. Use 1 (brokers) or 2 (controllers).",
         )),
     };
     if let Some((code, why)) = refused {

@@ -48,7 +48,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = DescribeGroupsRequest::decode(&mut Reader::of_request(&body), version) else {
         return Reply::Close;
     };

@@ -73,7 +73,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 /// Rejects the entire request. Version 0 has only per-partition errors.
 fn refuse(context: &mut RequestContext, call: &Call, refusal: &ApiError) -> Reply {
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ElectLeadersRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;

@@ -324,12 +324,12 @@ fn fill(bytes: Bytes, holes: &[Hole], pieces: Vec<Parts>) -> Parts {
     assert_eq!(
         holes.len(),
         pieces.len(),
-        "F2: a hole for every partition with data"
+        "the response has a hole for every partition with data"
     );
     let mut parts = Parts::default();
     let mut at = 0;
     for (hole, piece) in holes.iter().zip(pieces) {
-        assert_eq!(hole.len, piece.len(), "F2: a hole is as large as its data");
+        assert_eq!(hole.len, piece.len(), "each hole is as large as its data");
         parts.push(Part::Bytes(bytes.slice(at..hole.at)));
         piece.0.into_iter().for_each(|part| parts.push(part));
         at = hole.at;

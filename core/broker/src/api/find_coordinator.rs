@@ -101,7 +101,7 @@ fn find<'a>(
         )),
         None => Err((
             ErrorCode::InvalidRequest,
-            "No coordinator of this type is served.",
+            "Unsupported coordinator key type.",
         )),
     };
     match found {

@@ -165,7 +165,7 @@ fn placed(call: &Call, error_code: i16, done: bool) -> AssignReplicasToDirsRespo
         ..AssignReplicasToDirsResponse::default()
     };
     let mut reader = Reader::of_request(&call.body);
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = AssignReplicasToDirsRequest::decode(&mut reader, call.version) else {
         return response;
     };

@@ -75,7 +75,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let call = pending.call.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok((wanted, validate_only)) = read(&call) else {
         return Reply::Close;
     };

@@ -171,7 +171,7 @@ fn on_lease(context: &mut RequestContext, now: Now, answer: Option<Answer>) {
             Ok(Outcome::Now(reply)) => context.reply(home, reply),
             Ok(Outcome::Later(waiter)) => context.waits(home, Some(waiter)),
             Ok(Outcome::Parked) => {}
-            Err(_) => unreachable!("it was read once before"),
+            Err(_) => unreachable!("the request was decoded before"),
         }
     }
     lease(context, now);

@@ -79,7 +79,7 @@ fn host(context: &RequestContext, call: &Call) -> String {
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = JoinGroupRequest::decode(&mut Reader::of_request(&body), call.version) else {
         return Reply::Close;
     };

@@ -73,7 +73,7 @@ fn pattern(request: &ListTransactionsRequest<'_>) -> Result<Option<regex_lite::R
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ListTransactionsRequest::decode(&mut Reader::of_request(&body), version)
     else {
         return Reply::Close;

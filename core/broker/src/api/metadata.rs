@@ -113,7 +113,7 @@ fn awaited(
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let call = pending.call;
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = MetadataRequest::decode(&mut Reader::of_request(&body), call.version) else {
         return Reply::Close;
     };

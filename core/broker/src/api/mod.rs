@@ -237,7 +237,7 @@ pub(crate) fn start(
         context.forwarded.add(call);
         return Ok(Outcome::Parked);
     }
-    let api = find(call.key, of_controller).expect("a call is made of what is served");
+    let api = find(call.key, of_controller).expect("only served APIs are started");
     (api.start)(context, now, call)
 }
 
@@ -248,7 +248,7 @@ pub(crate) fn finish(
     pending: PendingRequest<Answer>,
 ) -> Reply {
     let of_controller = context.config.is_controllers(pending.call.listener);
-    let api = find(pending.call.key, of_controller).expect("a call is made of what is served");
+    let api = find(pending.call.key, of_controller).expect("only served APIs are started");
     (api.finish)(context, now, pending)
 }
 
@@ -295,7 +295,7 @@ fn refused(error: ErrorCode, message: Option<&str>) -> Answer {
 
 /// The error when the controller has not responded in time.
 fn late() -> ApiError {
-    let why = "The controller has not answered in time.";
+    let why = "The controller did not respond in time.";
     (ErrorCode::RequestTimedOut, why.to_owned())
 }
 

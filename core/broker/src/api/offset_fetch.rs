@@ -118,7 +118,7 @@ struct Said {
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = OffsetFetchRequest::decode(&mut Reader::of_request(&body), version) else {
         return Reply::Close;
     };

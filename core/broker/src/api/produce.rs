@@ -112,7 +112,7 @@ fn judge(
     if cluster::is_internal_id(&context.image, id.topic_id) {
         return Err((
             ErrorCode::InvalidTopicException,
-            Some("This topic is written by the cluster itself."),
+            Some("Cannot produce to an internal topic."),
         ));
     }
     if !matches!(acks, -1..=1) {
@@ -124,7 +124,7 @@ fn judge(
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ProduceRequest::decode(&mut Reader::of_request(&body), call.version) else {
         return Reply::Close;
     };
@@ -179,7 +179,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             plant!(context.switch, "acks-0-error-does-not-close" => return Reply::Silent);
             context.note(
                 Level::Info,
-                format!("a connection was closed: {code} for a batch with acks=0"),
+                format!(
+                    "closed a connection because its produce request with acks=0 failed: {code}"
+                ),
             );
             Reply::Close
         }

@@ -127,7 +127,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         plant!(context.switch, "txn-commit-gets-produce-errors" => let translated = if *error == ErrorCode::NotEnoughReplicas { *error } else { translated });
         *error = translated;
     }
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)
     else {
         return Reply::Close;

@@ -27,7 +27,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let request = UnregisterBrokerRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let broker = NodeId(request.broker_id);
     let client = context.client(&call);
-    let text = format!("broker {broker} is to be forgotten, says {client}");
+    let text = format!("{client} requested to unregister broker {broker}");
     context.note(Level::Info, text);
     let pending = context.pending.open(call, None);
     let ticket = context.pending.expect(pending);

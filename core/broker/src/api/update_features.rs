@@ -88,7 +88,7 @@ fn updates(
         };
         let served = highest(&FEATURES).unwrap_or(context.image.feature(name));
         if level > served && highest(READABLE_FEATURES) >= Some(level) {
-            return invalid("What it brings is not served here yet.".to_owned());
+            return invalid("Ottla does not support this feature level yet.".to_owned());
         }
         let change = match (version, wanted.upgrade_type) {
             (0, _) if wanted.allow_downgrade => FeatureChange::SafeDowngrade,
@@ -112,7 +112,7 @@ fn updates(
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
     let PendingRequest { call, answers, .. } = pending;
     let body = call.body.clone();
-    // It was read once before, so it can be read again.
+    // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = UpdateFeaturesRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;

@@ -21,8 +21,8 @@ pub struct MetaProperties {
 impl MetaProperties {
     /// Parses the file, or returns an error message.
     pub fn parse(bytes: &[u8]) -> Result<MetaProperties, String> {
-        let text =
-            std::str::from_utf8(bytes).map_err(|_| "meta.properties is not text".to_owned())?;
+        let text = std::str::from_utf8(bytes)
+            .map_err(|_| "meta.properties is not valid UTF-8".to_owned())?;
         let parsed = properties::parse(text)
             .map_err(|(line, why)| format!("meta.properties line {line}: {why}"))?;
         let pairs: BTreeMap<&str, &str> = parsed
@@ -38,21 +38,19 @@ impl MetaProperties {
         let version = pairs.get("version").copied().unwrap_or("0");
         if version != "1" {
             return Err(format!(
-                "meta.properties has version {version}, this server reads version 1"
+                "meta.properties has version {version}, but only version 1 is supported"
             ));
         }
         let node_id = need("node.id")?;
         let directory_id = need("directory.id")?;
         Ok(MetaProperties {
             cluster_id: need("cluster.id")?.to_owned(),
-            node_id: NodeId(
-                node_id
-                    .parse()
-                    .map_err(|_| format!("meta.properties: node.id={node_id} is no number"))?,
-            ),
-            directory_id: directory_id
-                .parse()
-                .map_err(|_| format!("meta.properties: directory.id={directory_id} is no id"))?,
+            node_id: NodeId(node_id.parse().map_err(|_| {
+                format!("meta.properties has an invalid node.id: {node_id} is not an integer")
+            })?),
+            directory_id: directory_id.parse().map_err(|_| {
+                format!("meta.properties has an invalid directory.id: {directory_id} is not a UUID")
+            })?,
         })
     }
 

@@ -222,7 +222,7 @@ impl Boot {
                     );
                     self.go(Stage::Judging)
                 }
-                other => refused(format!("{META} cannot be read ({other:?})")),
+                other => refused(format!("cannot read {META}: {other:?}")),
             },
             Stage::Judging => self.on_listed(result, fx),
             Stage::EnteringMetadata => self.on_entered(result, fx),
@@ -231,7 +231,7 @@ impl Boot {
                 Progress::Pending => self.go(Stage::Formatting(rewrite)),
                 Progress::Done => self.format_next(fx),
                 Progress::Failed(fault) => refused(format!(
-                    "the directory cannot be formatted ({fault:?}): check room and permissions"
+                    "cannot format the directory ({fault:?}): check disk space and permissions"
                 )),
             },
             Stage::Marker(mut load) => match load.on_done(result, fx) {
@@ -239,7 +239,7 @@ impl Boot {
                 loaded => self.on_marker(loaded, fx),
             },
             Stage::Removing | Stage::Syncing { .. } if result.is_err() => refused(format!(
-                "{} cannot be removed ({result:?}): check room and permissions",
+                "cannot remove {} ({result:?}): check disk space and permissions",
                 clean_shutdown::FILE
             )),
             Stage::Removing => self.sync(true, fx),
@@ -292,10 +292,7 @@ impl Boot {
                 self.disk(fx, marker);
                 self.go(Stage::Removing)
             }
-            other => refused(format!(
-                "{} cannot be read ({other:?})",
-                clean_shutdown::FILE
-            )),
+            other => refused(format!("cannot read {}: {other:?}", clean_shutdown::FILE)),
         }
     }
 
@@ -348,14 +345,14 @@ impl Boot {
                 Err(why) => Err(format!("{BOOTSTRAP} {why}")),
             },
             Loading::Failed(Fault::Gone) => Ok(self.settings.features.clone()),
-            other => Err(format!("{BOOTSTRAP} cannot be read ({other:?})")),
+            other => Err(format!("cannot read {BOOTSTRAP}: {other:?}")),
         }
     }
 
     fn on_identity(&mut self, bytes: &[u8], fx: &mut impl Emit) -> Booting {
         match MetaProperties::parse(bytes) {
             Ok(meta) if meta.node_id != self.settings.node => refused(format!(
-                "{META} says node.id={}, the configuration says node.id={}: use that node's directory or configuration",
+                "{META} has node.id={}, but the configuration has node.id={}: use the directory and the configuration of the same node",
                 meta.node_id, self.settings.node
             )),
             Ok(meta) => {
@@ -370,14 +367,14 @@ impl Boot {
     /// Checks that the log directory contains at most a partial format.
     fn on_listed(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Booting {
         let Ok(DiskOutput::Listed(entries)) = result else {
-            return refused(format!("the directory cannot be listed ({result:?})"));
+            return refused(format!("cannot list the directory: {result:?}"));
         };
         if let Some(entry) = entries
             .iter()
             .find(|entry| !HALF_MADE.contains(&entry.name.as_str()))
         {
             return refused(format!(
-                "the directory has no {META} but holds {:?}: it is no data directory; choose an empty one, or restore {META}",
+                "the directory contains {:?} but no {META}, so it is not a data directory: choose an empty one, or restore {META}",
                 entry.name
             ));
         }
@@ -395,7 +392,7 @@ impl Boot {
     fn on_entered(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Booting {
         if let Err(fault) = result {
             return refused(format!(
-                "{METADATA_DIR} cannot be made ({fault:?}): check room and permissions"
+                "cannot create {METADATA_DIR} ({fault:?}): check disk space and permissions"
             ));
         }
         self.disk(
@@ -417,15 +414,15 @@ impl Boot {
         fx: &mut impl Emit,
     ) -> Booting {
         let Ok(DiskOutput::Listed(entries)) = result else {
-            return refused(format!("{METADATA_DIR} cannot be listed ({result:?})"));
+            return refused(format!("cannot list {METADATA_DIR}: {result:?}"));
         };
         if let Some(entry) = entries.iter().find(|entry| !format::is_leftover(entry)) {
             return refused(format!(
-                "the directory has no {META} but {METADATA_DIR} holds {:?}: restore {META} from a backup",
+                "the directory has no {META}, but {METADATA_DIR} contains {:?}: restore {META} from a backup",
                 entry.name
             ));
         }
-        sometimes!(fx, "a half made directory was formatted again", if !entries.is_empty());
+        sometimes!(fx, "a partly formatted directory was formatted again", if !entries.is_empty());
         if let Some(Err(why)) = self
             .settings
             .cluster_id
@@ -444,7 +441,10 @@ impl Boot {
     /// Formats the directory for the cluster that discovery has found, or founds a new one if
     /// `cluster_id` is `None`.
     pub fn belongs(&mut self, now: Now, cluster_id: Option<String>, fx: &mut impl Emit) -> Booting {
-        assert!(matches!(self.stage, Stage::Asking), "it was asked for");
+        assert!(
+            matches!(self.stage, Stage::Asking),
+            "the boot is waiting for cluster discovery"
+        );
         self.format(now, cluster_id, fx)
     }
 
@@ -546,7 +546,7 @@ fn owner() -> Owner {
 }
 
 fn name(text: &str) -> Name {
-    Name::new(text).expect("our own file names are names")
+    Name::new(text).expect("the broker's file names are valid")
 }
 
 fn refused(why: String) -> Booting {

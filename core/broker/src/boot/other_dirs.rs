@@ -50,7 +50,7 @@ impl Boot {
     pub(super) fn next_other(&mut self, fx: &mut impl Emit) -> Booting {
         if self.others.is_empty() {
             let booted = self.booted.take();
-            return Booting::Ready(booted.expect("the first directory came first"));
+            return Booting::Ready(booted.expect("the first directory has been checked"));
         }
         let load = self.load_other(META, fx);
         self.look(Looking::Identity(load))
@@ -73,7 +73,7 @@ impl Boot {
                     self.disk(fx, DiskOp::List { dir, after, most });
                     self.look(Looking::Judging)
                 }
-                other => self.leave_out(format!("{META} cannot be read ({other:?})"), fx),
+                other => self.leave_out(format!("cannot read {META}: {other:?}"), fx),
             },
             Looking::Judging => match result {
                 Ok(DiskOutput::Listed(entries)) => {
@@ -81,26 +81,29 @@ impl Boot {
                     let foreign = entries.iter().find(|entry| !known(entry.name.as_str()));
                     match foreign {
                         Some(entry) => self.refuse_other(&format!(
-                            "it has no {META} but holds {:?}: name an empty one, or restore {META}",
+                            "it contains {:?} but no {META}: choose an empty one, or restore {META}",
                             entry.name
                         )),
                         None => self.format_other(fx),
                     }
                 }
-                other => self.leave_out(format!("it cannot be listed ({other:?})"), fx),
+                other => self.leave_out(format!("cannot list it: {other:?}"), fx),
             },
             Looking::Formatting(id, mut rewrite) => match rewrite.on_done(seq, result, fx) {
                 Progress::Pending => self.look(Looking::Formatting(id, rewrite)),
                 Progress::Done => self.know(Ok(id), true, fx),
                 Progress::Failed(fault) => {
-                    self.leave_out(format!("it cannot be formatted ({fault:?})"), fx)
+                    self.leave_out(format!("cannot format it: {fault:?}"), fx)
                 }
             },
             Looking::Marker(id, mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.look(Looking::Marker(id, load)),
                 Loading::Failed(Fault::Gone) => self.sync_other(id, false, fx),
                 Loading::Done(bytes) => {
-                    let booted = self.booted.as_mut().expect("the first directory is known");
+                    let booted = self
+                        .booted
+                        .as_mut()
+                        .expect("the first directory has been checked");
                     if clean_shutdown::parse(&bytes) != booted.stopped_epoch {
                         // One directory is older than the others, and lacks what was acknowledged
                         // since.
@@ -112,12 +115,12 @@ impl Boot {
                 }
                 other => {
                     let file = clean_shutdown::FILE;
-                    self.leave_out(format!("{file} cannot be read ({other:?})"), fx)
+                    self.leave_out(format!("cannot read {file}: {other:?}"), fx)
                 }
             },
             Looking::Removing(_) | Looking::Syncing(..) if result.is_err() => {
                 let file = clean_shutdown::FILE;
-                self.leave_out(format!("{file} cannot be removed ({result:?})"), fx)
+                self.leave_out(format!("cannot remove {file}: {result:?}"), fx)
             }
             Looking::Removing(id) => self.sync_other(id, true, fx),
             Looking::Syncing(id, clean) => self.know(Ok(id), clean, fx),
@@ -129,7 +132,10 @@ impl Boot {
             Ok(meta) => meta,
             Err(why) => return self.refuse_other(&why),
         };
-        let booted = self.booted.as_ref().expect("the first directory is known");
+        let booted = self
+            .booted
+            .as_ref()
+            .expect("the first directory has been checked");
         let first = &booted.meta;
         if meta.node_id != first.node_id || meta.cluster_id != first.cluster_id {
             return self.refuse_other(&format!(
@@ -138,7 +144,9 @@ impl Boot {
             ));
         }
         if booted.directories().any(|id| id == meta.directory_id) {
-            let why = format!("it is a copy: another one has its directory.id, too, in {META}");
+            let why = format!(
+                "its directory.id in {META} duplicates that of another log directory: remove the copy from log.dirs"
+            );
             return self.refuse_other(&why);
         }
         let load = self.load_other(clean_shutdown::FILE, fx);
@@ -146,9 +154,12 @@ impl Boot {
     }
 
     fn format_other(&mut self, fx: &mut impl Emit) -> Booting {
-        sometimes!(fx, "a node was given a further log directory");
+        sometimes!(fx, "an additional log directory was formatted");
         let id = format::random_id(&mut self.rng);
-        let booted = self.booted.as_ref().expect("the first directory is known");
+        let booted = self
+            .booted
+            .as_ref()
+            .expect("the first directory has been checked");
         let meta = MetaProperties {
             directory_id: id,
             ..booted.meta.clone()
@@ -177,16 +188,22 @@ impl Boot {
     }
 
     fn know(&mut self, id: Result<Uuid, String>, clean: bool, fx: &mut impl Emit) -> Booting {
-        let (dir, _) = self.others.pop_front().expect("one was looked at");
-        let booted = self.booted.as_mut().expect("the first directory is known");
+        let (dir, _) = self
+            .others
+            .pop_front()
+            .expect("a directory is being checked");
+        let booted = self
+            .booted
+            .as_mut()
+            .expect("the first directory has been checked");
         booted.stopped_epoch = booted.stopped_epoch.filter(|_| clean);
         booted.others.push(OtherDir { dir, id, clean });
         self.next_other(fx)
     }
 
     fn refuse_other(&self, why: &str) -> Booting {
-        let (_, name) = self.others.front().expect("one is looked at");
-        refused(format!("the further log directory {name}: {why}"))
+        let (_, name) = self.others.front().expect("a directory is being checked");
+        refused(format!("log directory {name}: {why}"))
     }
 
     fn look(&mut self, looking: Looking) -> Booting {
@@ -195,6 +212,6 @@ impl Boot {
 
     /// The directory that is being checked.
     fn other(&self) -> Dir {
-        self.others.front().expect("one is looked at").0
+        self.others.front().expect("a directory is being checked").0
     }
 }

@@ -331,7 +331,7 @@ fn another_nodes_directory_is_refused() {
         node: NodeId(2),
         ..settings()
     };
-    untouched(disk, other, &[META, "node.id=1", "node.id=2", "use that"]);
+    untouched(disk, other, &[META, "node.id=1", "node.id=2", "same node"]);
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn an_identity_that_cannot_be_read_is_refused() {
     }
     let mut disk = disk;
     disk.put("", META, &[0xff; 10]);
-    untouched(disk, settings(), &[META, "not text"]);
+    untouched(disk, settings(), &[META, "UTF-8"]);
 }
 
 #[test]

@@ -165,6 +165,6 @@ impl MarkerQueue {
 
     fn unwritten(&mut self, key: Decision) -> &mut Unwritten {
         let unwritten = self.unwritten.get_mut(&key);
-        unwritten.expect("U1: a decision is removed only between its attempts")
+        unwritten.expect("a decision is removed only between its attempts")
     }
 }

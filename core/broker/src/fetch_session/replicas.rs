@@ -65,7 +65,7 @@ impl Sessions {
     pub fn on_elected(&mut self, now: Time) {
         let until = now.after_ms(limits::AFTER_ELECTION_MS);
         if now < std::mem::replace(&mut self.replicas.brief_until, until) {
-            return; // all of them wait briefly already
+            return; // their waits are already short
         }
         for (index, life) in (0..).zip(&mut self.lives) {
             if let Some(session) = life.session.as_mut().filter(|it| it.follower().is_some()) {

@@ -162,7 +162,7 @@ impl Session {
             | Answer::Producers(_)
             | Answer::Group(_)
             | Answer::Transaction(_) => {
-                unreachable!("W1: a read is answered as a read")
+                unreachable!("the shard responds to a read with records or an error")
             }
         }
     }
@@ -321,18 +321,18 @@ impl Session {
     pub(super) fn check(&self) {
         for slot in self.slots.values() {
             let interest = self.interests[*slot as usize].as_ref();
-            let interest = interest.expect("F1: a slot that is named is taken");
+            let interest = interest.expect("a listed slot is occupied");
             let visited = || {
                 let round = self.round.as_ref();
                 round.is_some_and(|round| round.order.contains(slot))
             };
             assert!(
                 interest.queued || interest.watched.is_some() || visited(),
-                "F1: slot {slot}"
+                "slot {slot} is ready, being read or watched"
             );
             assert!(
                 !interest.queued || self.ready.contains(slot),
-                "F1: slot {slot}"
+                "slot {slot} is marked as queued but is not in the ready queue"
             );
         }
     }

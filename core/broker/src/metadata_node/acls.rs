@@ -13,12 +13,11 @@ impl MetadataNode {
         let given_up = self.settings.statics.configured("authorizer.class.name") == Some("");
         let tells = if given_up {
             MetadataNodeEvent::Warning(format!(
-                "the cluster's metadata holds ACLs ({acls}) that protect nothing: everybody can do everything, as authorizer.class.name= says"
+                "the cluster metadata contains ACLs ({acls}), which are not enforced because authorizer.class.name is empty: every client has full access"
             ))
         } else {
             MetadataNodeEvent::Refused(format!(
-                "the cluster's metadata holds ACLs ({acls}) and this server has no authorizer yet: everybody could do everything; \
-                 set authorizer.class.name to nothing (--override authorizer.class.name=) to serve it without"
+                "the cluster metadata contains ACLs ({acls}), but Ottla has no authorizer, so every client would have full access; to serve anyway, set authorizer.class.name to an empty value (--override authorizer.class.name=)"
             ))
         };
         self.tells.push_back(tells);
@@ -31,7 +30,7 @@ impl MetadataNode {
         if let Some(acls) = self.new_acls() {
             self.acls_told = true;
             self.tells.push_back(MetadataNodeEvent::Warning(format!(
-                "the cluster has ACLs now ({acls}), which this server does not enforce: here everybody can do everything"
+                "the cluster now has ACLs ({acls}), which Ottla does not enforce: every client has full access on this broker"
             )));
         }
     }

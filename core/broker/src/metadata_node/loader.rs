@@ -45,13 +45,13 @@ impl MetadataNode {
         if !batch.control {
             let records = batch.records().map_err(|why| {
                 format!(
-                    "the metadata log cannot be read at offset {}: {why}",
+                    "cannot read the metadata log at offset {}: {why}",
                     batch.base_offset
                 )
             })?;
             for (offset, _, value) in records {
                 self.fold.apply(offset, batch.epoch, &value).map_err(|unfit| {
-                    format!("the metadata log does not fit together at offset {}: {}; restore the directory from a backup", unfit.offset, unfit.why)
+                    format!("the metadata log is inconsistent at offset {}: {}; restore the directory from a backup", unfit.offset, unfit.why)
                 })?;
             }
         }
@@ -65,7 +65,7 @@ impl MetadataNode {
 
 fn does_not_fit(unfit: ReplayError) -> String {
     format!(
-        "the snapshot of the metadata does not fit together at its record {}: {}; restore the directory from a backup",
+        "the metadata snapshot is inconsistent at record {}: {}; restore the directory from a backup",
         unfit.offset, unfit.why
     )
 }

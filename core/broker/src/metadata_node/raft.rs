@@ -126,7 +126,7 @@ impl MetadataNode {
                 }
                 QuorumEvent::Committed(batch) => self.on_committed(&batch),
                 QuorumEvent::Leading(epoch) => {
-                    let text = format!("this node leads the cluster's metadata in epoch {epoch}");
+                    let text = format!("this node is the active controller in epoch {epoch}");
                     fx.note(Level::Info, text);
                     self.on_leading(now, fx)
                 }
@@ -148,7 +148,7 @@ impl MetadataNode {
                 }
                 QuorumEvent::Resigned(epoch) => {
                     let text =
-                        format!("this node leads the cluster's metadata no longer (epoch {epoch})");
+                        format!("this node is no longer the active controller (epoch {epoch})");
                     fx.note(Level::Info, text);
                     self.on_resigned(now, fx);
                     Ok(())
@@ -195,7 +195,7 @@ impl MetadataNode {
         self.elsewhere = leader.map(|leader| leader.endpoint);
         if let Some(at) = &self.elsewhere {
             self.controllers += 1;
-            let text = format!("the cluster's metadata is led from {}:{}", at.host, at.port);
+            let text = format!("the active controller is at {}:{}", at.host, at.port);
             fx.note(Level::Info, text);
             self.join(now, fx);
         }

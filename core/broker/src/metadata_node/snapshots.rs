@@ -112,7 +112,7 @@ impl Snapshots {
         let first = !std::mem::replace(&mut self.warned, true);
         first.then(|| {
             format!(
-                "a snapshot of the metadata was given up: {why}; it is tried again, and the metadata log grows until then"
+                "aborted a metadata snapshot: {why}; the metadata log keeps growing until a retry succeeds"
             )
         })
     }
@@ -195,7 +195,7 @@ impl MetadataNode {
             let switch = fx.switch();
             let slice = records.slice(most.of(switch), most_bytes.of(switch));
             let over = records.is_finished();
-            sometimes!(fx, "a snapshot was printed in several slices", if !over);
+            sometimes!(fx, "a metadata snapshot was written in several slices", if !over);
             self.quorum.snapshot_records(&slice, over, fx);
             self.snapshots.holds(&slice);
             if over {
@@ -212,7 +212,7 @@ impl MetadataNode {
             epoch: image.epoch,
         };
         let grown = self.snapshots.bytes < self.snapshots.most_bytes && self.snapshots.has_grown();
-        sometimes!(fx, "the metadata's log had outgrown what it adds up to", if grown);
+        sometimes!(fx, "log growth triggered a metadata snapshot", if grown);
         plant!(fx, "snapshot-of-uncommitted-metadata" => let image = self.runtime.state().image());
         let records = image.records(fx.switch());
         if !self.quorum.begin_snapshot(now, id, fx) {
@@ -258,7 +258,7 @@ mod tests {
     fn snapshots(settings: &[(&str, &str)]) -> Snapshots {
         let mut statics = StaticConfig::new();
         for (name, value) in settings {
-            statics.set(name, value).expect("a setting of Kafka's");
+            statics.set(name, value).expect("a valid setting");
         }
         let mut snapshots = Snapshots::new(&statics, Switch::default());
         snapshots.since = Some(at(5).mono);
@@ -313,7 +313,7 @@ mod tests {
         pass(&mut snapshots, 1);
         for time in [100, 200] {
             snapshots.bytes = 0;
-            let said = snapshots.on_given_up(at(time), "there is no room for it");
+            let said = snapshots.on_given_up(at(time), "the disk is full");
             assert_eq!(said.is_some(), time == 100);
             assert_eq!(snapshots.due(), Some(at(time + 10).mono));
         }
@@ -329,7 +329,7 @@ mod tests {
             ("metadata.log.segment.bytes", "8388608", 8 << 20),
             ("internal.metadata.log.segment.bytes", "1000", 1000),
         ] {
-            statics.set(name, value).expect("a setting of Kafka's");
+            statics.set(name, value).expect("a valid setting");
             assert_eq!(MetadataNode::log_settings(&statics).segment_bytes, bytes);
         }
     }

@@ -53,7 +53,7 @@ impl MetadataNode {
             return Ok(());
         }
         if self.upgrade.is_some() {
-            let why = "The voters are being written to the log already; ask again.";
+            let why = "A kraft.version upgrade is already in progress; retry later.";
             return Err((ErrorCode::RequestTimedOut, why.to_owned()));
         }
         self.quorum.upgraded().map_err(refused)?;

@@ -110,18 +110,18 @@ impl Broker {
                  If a majority of the voters has lost its disks, see docs/controllers.md"
             }
             Waits::ForAController if serves => {
-                "the cluster has no controller: topics do not change, and partitions get no new leaders, until more than half of its voters are there"
+                "the cluster has no controller: topic changes and leader elections are impossible until a majority of the voters is up"
             }
             Waits::ForAController => {
-                "this node does not serve yet: the cluster has no controller, for which more than half of its voters have to be there"
+                "this node does not serve yet: the cluster has no controller, which needs a majority of the voters to be up"
             }
             Waits::ForSuccessors => {
                 let Life::HandingOver(until) = self.life else {
-                    unreachable!("it waits for others to lead its partitions");
+                    unreachable!("the node is handing over its partitions");
                 };
                 let seconds = until.since(now.mono).as_secs();
                 return format!(
-                    "this node is to stop, and leads partitions for which no other broker is ready: it waits for one, {seconds} seconds at most"
+                    "controlled shutdown is waiting for other replicas to catch up and take over this broker's partitions, for at most {seconds} seconds"
                 );
             }
         };
@@ -148,7 +148,7 @@ impl Broker {
         if unreached.is_empty() {
             return text.to_owned();
         }
-        format!("{text}. Not reached: {}", unreached.join(", "))
+        format!("{text}. Unreachable controllers: {}", unreached.join(", "))
     }
 
     /// The controller addresses that are unreachable, each with the reason.
@@ -190,7 +190,7 @@ impl Broker {
             let (level, text) = if !broker.fenced {
                 match self.absences.gone.remove(&id) {
                     true => (Level::Warn, format!("broker {id} is back")),
-                    false => (Level::Info, format!("broker {id} is there")),
+                    false => (Level::Info, format!("broker {id} is online")),
                 }
             } else if stops || broker.in_controlled_shutdown {
                 (Level::Info, format!("broker {id} has stopped"))
@@ -199,7 +199,7 @@ impl Broker {
                 let at = broker.endpoints.first();
                 let at = at.map_or(String::new(), |at| format!(" ({}:{})", at.host, at.port));
                 let text = format!(
-                    "broker {id}{at} is gone and was not stopped: its process has ended, or cannot be reached"
+                    "broker {id}{at} is gone: it was fenced without a controlled shutdown, because its process has ended or it is unreachable"
                 );
                 (Level::Warn, text)
             };
@@ -210,12 +210,10 @@ impl Broker {
 
 fn word(why: Failure) -> &'static str {
     match why {
-        Failure::Refused => "nobody listens there",
-        Failure::Disconnected => "no connection comes about: is the name right?",
-        Failure::TimedOut | Failure::QueueFull => "no answer",
-        Failure::Unsupported { offered: Some(_) } => "its release is not supported",
-        Failure::Unsupported { offered: None } | Failure::Malformed => {
-            "that is no controller's listener"
-        }
+        Failure::Refused => "connection refused",
+        Failure::Disconnected => "cannot connect; check the host name and the network",
+        Failure::TimedOut | Failure::QueueFull => "timed out",
+        Failure::Unsupported { offered: Some(_) } => "unsupported release",
+        Failure::Unsupported { offered: None } | Failure::Malformed => "not a controller listener",
     }
 }

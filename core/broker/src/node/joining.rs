@@ -40,7 +40,7 @@ impl Broker {
             .map(|at| format!("{}:{}", at.host, at.port))
             .collect();
         let text = format!(
-            "the data directory is new: {} are asked to which cluster it belongs",
+            "the data directory is new: requesting the cluster id from {}",
             named.join(", ")
         );
         fx.note(Level::Info, text);
@@ -109,14 +109,11 @@ impl Broker {
                 return self.on_bootstrap_servers_checked(&cluster, fx);
             }
             Verdict::Joins(cluster) => {
-                fx.note(
-                    Level::Info,
-                    format!("this node joins the cluster {cluster}"),
-                );
+                fx.note(Level::Info, format!("joining cluster {cluster}"));
                 Some(cluster)
             }
             Verdict::Founds => {
-                fx.note(Level::Info, "this node founds a cluster".to_owned());
+                fx.note(Level::Info, "creating a new cluster".to_owned());
                 None
             }
         };

@@ -34,7 +34,7 @@ impl Broker {
             return;
         }
         self.keeping.epoch = epoch;
-        let start = self.start.as_ref().expect("it was started");
+        let start = self.start.as_ref().expect("the broker has started");
         // With several directories, one of them may return in an older state than the others.
         let [(dir, _)] = self.dirs[..] else { return };
         let alone = !start.quorum.is_multi_node() || start.dirs.len() > 1;
@@ -46,8 +46,8 @@ impl Broker {
             slot: 0,
             generation: 0,
         };
-        let name =
-            Name::new(clean_shutdown::DURABLE_EPOCH_FILE).expect("our own file names are names");
+        let name = Name::new(clean_shutdown::DURABLE_EPOCH_FILE)
+            .expect("the broker's file names are valid");
         let bytes = clean_shutdown::print(epoch).into();
         let (seq, names) = (self.keeping.next_seq, &mut self.names);
         self.keeping.rewrite = Some(Rewrite::begin(owner, seq, dir, name, bytes, names, fx));
@@ -64,7 +64,7 @@ impl Broker {
         let rewrite = self.keeping.rewrite.as_mut();
         let progress = rewrite.map(|rewrite| rewrite.on_done(op.seq, result, fx));
         if !matches!(progress, Some(Progress::Pending)) {
-            sometimes!(fx, "a broker's epoch was kept for the time after a crash");
+            sometimes!(fx, "the durable broker epoch was written");
             self.keeping.rewrite = None;
         }
     }

@@ -29,7 +29,7 @@ impl Broker {
         self.quorum_contact = QuorumContact::new(&start.quorum);
         self.detector = FailureDetector::new(fx.switch());
         let Some(root) = start.dirs.first().copied() else {
-            let why = "no log directory is configured: name one in log.dirs";
+            let why = "no log directory is configured: set log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
         };
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());
@@ -119,7 +119,7 @@ impl Broker {
                 Err(why) => {
                     let name = self.dir_name(other.dir);
                     let text = format!(
-                        "the log directory {name} cannot be used: {why}; what lies in it is not served until it is mended and the node restarted"
+                        "log directory {name} is offline: {why}. Its partitions are unavailable on this broker until you repair the disk and restart the node"
                     );
                     fx.note(Level::Error, text);
                 }
@@ -178,7 +178,7 @@ impl Broker {
         }
         self.life = Life::Serving;
         self.on_image(now, Arc::clone(&self.image));
-        sometimes!(fx, "a connection came before there was a front", if !self.early.is_empty());
+        sometimes!(fx, "a connection arrived before the broker had started", if !self.early.is_empty());
         self.front_mut().serve(now, fx);
         for event in std::mem::take(&mut self.early) {
             self.on_connection(now, event, fx);

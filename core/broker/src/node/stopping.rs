@@ -72,7 +72,7 @@ impl Broker {
     pub(super) fn answer_the_last(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.front_mut().stop();
         let owes = self.front_mut().owes();
-        sometimes!(fx, "a stop waited for answers", if owes);
+        sometimes!(fx, "a shutdown waited for pending requests", if owes);
         let is_alone = self.image.brokers().count() < 2;
         let most_ms = match is_alone {
             true => limits::ANSWERING_MS,
@@ -147,7 +147,7 @@ impl Broker {
         let Some((dir, _)) = self.dirs.iter().rev().nth(marked).copied() else {
             return self.end(StopReason::Requested { clean: true }, fx);
         };
-        let name = Name::new(clean_shutdown::FILE).expect("our own file names are names");
+        let name = Name::new(clean_shutdown::FILE).expect("the broker's file names are valid");
         let bytes = clean_shutdown::print(self.metadata_node_mut().broker_epoch()).into();
         let rewrite = Rewrite::begin(
             owner,

@@ -32,7 +32,7 @@ pub(super) fn key(request: &Request) -> ApiKey {
         Request::AlterPartition { .. } => ApiKey::AlterPartition,
         Request::CreateTopics { .. } => ApiKey::CreateTopics,
         Request::AllocateProducerIds { .. } => ApiKey::AllocateProducerIds,
-        other => unreachable!("{other:?} is no wish of a node"),
+        other => unreachable!("{other:?} is not a request between nodes"),
     }
 }
 
@@ -107,7 +107,7 @@ pub(super) fn write_request(
             };
             request.encode(w, version)
         }
-        other => unreachable!("{other:?} is no wish of a node"),
+        other => unreachable!("{other:?} is not a request between nodes"),
     }
 }
 
@@ -338,7 +338,7 @@ fn judged(error_code: i16, message: Option<&str>) -> Result<(), ApiError> {
         ErrorCode::None => Ok(()),
         code => {
             let why = message.map_or_else(
-                || format!("the controller has refused this node: {code}"),
+                || format!("the controller rejected this node's request: {code}"),
                 str::to_owned,
             );
             Err((code, why))

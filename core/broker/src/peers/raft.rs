@@ -113,7 +113,7 @@ fn write_vote(
         pre_vote,
     } = request
     else {
-        unreachable!("it was looked at");
+        unreachable!("the caller has matched the request type");
     };
     let partition = vote_request::PartitionData {
         partition_index: 0,
@@ -149,7 +149,7 @@ fn write_begin(
         endpoints,
     } = request
     else {
-        unreachable!("it was looked at");
+        unreachable!("the caller has matched the request type");
     };
     let partition = begin::PartitionData {
         partition_index: 0,
@@ -189,7 +189,7 @@ fn write_end(
         endpoints,
     } = request
     else {
-        unreachable!("it was looked at");
+        unreachable!("the caller has matched the request type");
     };
     let candidates = preferred_candidates.iter();
     let partition = end::PartitionData {
@@ -236,7 +236,7 @@ fn write_fetch_snapshot(
         max_bytes,
     } = request
     else {
-        unreachable!("it was looked at");
+        unreachable!("the caller has matched the request type");
     };
     let partition = fetch_snapshot_request::PartitionSnapshot {
         partition: 0,
@@ -276,7 +276,7 @@ fn write_fetch(
         max_bytes,
     } = request
     else {
-        unreachable!("it is a fetch");
+        unreachable!("the caller has matched the request type");
     };
     let partition = fetch_request::FetchPartition {
         partition: 0,

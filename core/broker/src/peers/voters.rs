@@ -81,7 +81,7 @@ pub(super) fn write_request(
             };
             request.encode(w, version)
         }
-        other => unreachable!("{other:?} changes no voters"),
+        other => unreachable!("{other:?} is not a voter change"),
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) fn write_response(
     let why = match &response.body {
         ResponseBody::Rejected(why) => Some(Cow::Borrowed(why.as_str())),
         _ if response.error == ErrorCode::BrokerNotAvailable => Some(
-            "the quorum of this node is closed: say where its controller listens, by listeners and controller.listener.names".into(),
+            "this node's quorum is closed to other nodes: configure a controller listener with listeners and controller.listener.names".into(),
         ),
         _ => None,
     };

@@ -115,17 +115,17 @@ impl Quorum {
     fn may_change(&self) -> Result<(), Refusal> {
         let refuse = |error, why: &str| Err((error, why.to_owned()));
         let Role::Leader(leadership) = &self.others.role else {
-            let why = "this node does not lead the cluster's metadata";
+            let why = "this node is not the quorum leader";
             return refuse(ErrorCode::NotLeaderOrFollower, why);
         };
         if self.voters.kraft_version < KRAFT_VERSION {
-            let why = "the voters are those of controller.quorum.voters (kraft.version 0): raise it to 1 first (kafka-features.sh upgrade --feature kraft.version=1)";
+            let why = "the quorum is static (controller.quorum.voters, kraft.version 0): upgrade it first with kafka-features.sh upgrade --feature kraft.version=1";
             return refuse(ErrorCode::UnsupportedVersion, why);
         }
         let early = self.epoch_start.is_some();
         let busy = !leadership.changes.is_empty() || self.has_uncommitted_voters();
         if early || busy {
-            let why = "another change of the voters is not committed yet; ask again";
+            let why = "an earlier voter change is not committed yet; retry later";
             return refuse(ErrorCode::RequestTimedOut, why);
         }
         Ok(())
@@ -149,17 +149,17 @@ impl Quorum {
         let key = key_of(&voter);
         let (id, epoch) = (voter.id, self.state.epoch);
         if self.voters.voters.iter().any(|known| known.id == id) {
-            let why = format!("node {id} is a voter already");
+            let why = format!("node {id} is already a voter");
             return Err((ErrorCode::DuplicateVoter, why));
         }
         let endpoint = self.endpoint_of(&voter.endpoints);
         let Some(endpoint) = endpoint.filter(|_| id.0 >= 0 && !key.directory_id.is_zero()) else {
-            let why = "a voter has a number, a directory's id and a listener".to_owned();
+            let why = "a voter needs a node id, a directory id and a listener".to_owned();
             return Err((ErrorCode::InvalidRequest, why));
         };
         if !self.is_close(now, key) {
             let why = format!(
-                "node {id} with directory {} has not fetched all of the metadata yet; ask again",
+                "node {id} with directory id {} has not caught up with the metadata log yet; retry later",
                 key.directory_id
             );
             return Err((ErrorCode::RequestTimedOut, why));
@@ -226,14 +226,14 @@ impl Quorum {
             }
             Some(error) => {
                 let why = format!(
-                    "who listens there is not node {} with that directory ({error})",
+                    "the node at that endpoint is not node {} with the given directory id ({error})",
                     voter.id
                 );
                 Err((ErrorCode::InvalidRequest, why))
             }
             None => {
                 let why = format!(
-                    "node {} cannot be reached where it says that it listens; ask again",
+                    "cannot reach node {} at the given endpoint; check its listener and retry",
                     voter.id
                 );
                 Err((ErrorCode::RequestTimedOut, why))
@@ -256,13 +256,13 @@ impl Quorum {
         let voters = &self.voters.voters;
         if !voters.iter().any(|known| key_of(known) == voter) {
             let why = format!(
-                "no voter is node {} with directory {}",
+                "node {} with directory id {} is not a voter",
                 voter.id, voter.directory_id
             );
             return Err((ErrorCode::VoterNotFound, why));
         }
         if voters.len() == 1 {
-            let why = "it is the only voter: add another one first".to_owned();
+            let why = "cannot remove the only voter: add another one first".to_owned();
             return Err((ErrorCode::InvalidRequest, why));
         }
         self.note_change(Some(ticket), Step::Confirming(voter, now.mono));
@@ -309,7 +309,7 @@ impl Quorum {
         let appended = if has_live_majority {
             leadership.changes.clear();
             sometimes!(fx, "a leader removed itself from the voters", if voter == me);
-            let text = format!("node {} is no voter any more", voter.id);
+            let text = format!("node {} was removed from the voters", voter.id);
             self.append_voters(now, remaining, text, fx)
         } else if since.after_ms(timeout) <= now.mono {
             leadership.changes.clear();
@@ -337,17 +337,23 @@ impl Quorum {
         fx: &mut impl Emit,
     ) -> Result<(), Refusal> {
         if let Some(error) = self.refuses_as_leader(epoch) {
-            return Err((error, "this node does not lead in that epoch".to_owned()));
+            return Err((
+                error,
+                "this node is not the quorum leader in that epoch".to_owned(),
+            ));
         }
         self.may_change()?;
         let mut voters = self.voters.voters.clone();
         let own = voters.iter_mut().find(|known| key_of(known) == voter);
         let Some(own) = own.filter(|_| !endpoints.is_empty()) else {
-            let why = format!("node {} is no voter with that directory", voter.id);
+            let why = format!(
+                "node {} with the given directory id is not a voter",
+                voter.id
+            );
             return Err((ErrorCode::VoterNotFound, why));
         };
         own.endpoints = endpoints;
-        let text = format!("the voter {} listens elsewhere", voter.id);
+        let text = format!("updated the endpoints of voter {}", voter.id);
         let offset = self.append_voters(now, voters, text, fx)?;
         self.note_change(Some(ticket), Step::Appended(offset));
         Ok(())
@@ -383,7 +389,7 @@ impl Quorum {
             .collect();
         let batch = control_batch(self.settings(base.0), now.wall.0, &records);
         if self.append_batch(now, batch).is_err() {
-            let why = format!("{DIR} has no room");
+            let why = format!("cannot append to {DIR} because the disk is full");
             return Err((ErrorCode::KafkaStorageError, why));
         }
         self.replace_voters(base, after);

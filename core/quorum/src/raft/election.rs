@@ -58,7 +58,10 @@ impl Quorum {
 
     fn become_candidate(&mut self, now: Now, fx: &mut impl Emit) {
         let Some(next) = self.state.epoch.0.checked_add(1) else {
-            fx.note(Level::Error, "there is no later epoch than this".to_owned());
+            fx.note(
+                Level::Error,
+                "cannot start an election: the leader epoch has reached its maximum".to_owned(),
+            );
             return;
         };
         self.state.epoch = LeaderEpoch(next);
@@ -98,12 +101,13 @@ impl Quorum {
                 return self.lead(now, fx, out);
             }
         } else if pre_vote && (over || rejected > voters - majority) {
-            sometimes!(fx, "a node would not have been elected, and did not stand");
+            sometimes!(fx, "a pre-vote failed");
             let leader = ballot.leader.take();
             match leader {
                 Some(leader) => {
                     self.follow(now, leader, out);
-                    self.act(now, fx, out); // it fetches now, not when it would give the leader up again
+                    // Fetch immediately, instead of after another fetch timeout.
+                    self.act(now, fx, out);
                 }
                 None => {
                     let until = self.election_timeout(now);

@@ -192,7 +192,7 @@ impl Quorum {
         }
         self.hear(now, response.epoch, leader, fx, out);
         if asked.epoch != self.state.epoch || !self.is_member() {
-            sometimes!(fx, "an answer came when its epoch was over");
+            sometimes!(fx, "a quorum response arrived after its epoch");
             return;
         }
         let from_leader = match &self.others.role {

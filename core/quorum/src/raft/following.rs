@@ -77,7 +77,7 @@ impl Quorum {
         }
         if following.until <= now.mono {
             if self.may_stand() {
-                sometimes!(fx, "a follower gave its leader up");
+                sometimes!(fx, "a metadata follower's fetch timed out");
                 self.become_prospective(now, Some(leader), fx);
             } else {
                 self.detach(now, out);
@@ -276,7 +276,7 @@ impl Quorum {
         for batch in Batches::new(records) {
             let batch = batch.map(|batch| CommittedBatch::new(records.slice_ref(batch.bytes())));
             let Ok(Ok(batch)) = batch else {
-                break; // The rest was cut off to fit.
+                break; // The size limit has truncated the last batch.
             };
             // A leader that is deposed during a read may send records that its successor wrote.
             let strange = batch.epoch > self.state.epoch || batch.base_offset != self.tail().1;
@@ -285,13 +285,19 @@ impl Quorum {
             }
             let log = self.log.as_mut().expect("a member's log is open");
             if let Err(refusal) = log.append_as_follower(now, batch.bytes.clone()) {
-                let text = format!("{DIR}: {}; it is fetched again", refusal.message);
+                let text = format!(
+                    "cannot append a fetched batch to {DIR}: {}; fetching it again",
+                    refusal.message
+                );
                 fx.note(Level::Warn, text);
                 self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                 break;
             }
             if let Err(why) = self.note_voters(&batch) {
-                return self.offline(format!("the leader's record is not readable: {why}"), out);
+                return self.offline(
+                    format!("cannot decode a control record from the quorum leader: {why}"),
+                    out,
+                );
             }
             self.pending.push_back(batch);
         }
@@ -328,7 +334,7 @@ impl Quorum {
         };
         if to < self.high_watermark {
             let found = format!("its log diverges at offset {to}");
-            return self.reject_history(&found, out); // R4
+            return self.reject_history(&found, out);
         }
         self.cut(now, to, fx, out);
     }

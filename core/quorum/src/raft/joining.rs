@@ -43,7 +43,7 @@ impl Quorum {
         let Some(request) = request else {
             return;
         };
-        sometimes!(fx, "a node asked for its place among the voters");
+        sometimes!(fx, "a controller requested a voter change for itself");
         let again = now.mono.after_ms(limits::VOTER_CHANGE_RETRY_MS);
         if let Role::Follower(following) = &mut self.others.role {
             following.join_at = Some(again);

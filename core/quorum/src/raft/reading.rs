@@ -27,10 +27,7 @@ impl Quorum {
         match log.read(blocks, from, log.written(), most, true) {
             Ok(slice) => match file_range(&slice) {
                 Some((file, at, len)) => {
-                    sometimes!(
-                        fx,
-                        "a follower was so far behind that files were read for it"
-                    );
+                    sometimes!(fx, "a metadata fetch was read from disk");
                     self.read_for(fetch, None, DiskOp::Read { file, at, len }, fx);
                 }
                 None => self.answer_records(&fetch, slice.parts.leading_bytes(), fx, out),

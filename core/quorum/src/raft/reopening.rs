@@ -27,7 +27,7 @@ impl Quorum {
             // Segments are being deleted, and must not vanish while recovery reads them.
             return self.pause_fetching(now, 0);
         }
-        sometimes!(fx, "what another leader had left was cut off");
+        sometimes!(fx, "the metadata log was truncated");
         self.forget_from(to);
         out.push(QuorumEvent::Truncated(to));
         self.close_for(Reopening::Cut(to), now, fx);
@@ -42,8 +42,10 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
-        sometimes!(fx, "a voter had no room for metadata");
-        let text = format!("{DIR} has no room to grow from offset {from} on");
+        sometimes!(fx, "the disk of a voter's metadata log was full");
+        let text = format!(
+            "cannot append to {DIR} at offset {from} because the disk is full: free disk space in the log directory"
+        );
         fx.note(Level::Warn, text);
         self.forget_from(from);
         if let Some(log) = &mut self.log {
@@ -137,7 +139,7 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
-        let log = self.log.as_mut().expect("it has just been opened");
+        let log = self.log.as_mut().expect("the log has just been opened");
         if log.assigned() == Offset(0) && self.high_watermark > Offset(0) {
             // A snapshot has replaced the log.
             return self.close_for(Reopening::Begin, now, fx);

@@ -23,7 +23,7 @@ use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 impl Quorum {
     /// Starts replacing the log with a snapshot. The log must not be open.
     pub(crate) fn replace_log(&mut self, id: SnapshotId, fx: &mut impl Emit) {
-        sometimes!(fx, "a leader's snapshot took the place of a log");
+        sometimes!(fx, "a leader's snapshot replaced the metadata log");
         self.look_for_log(id, None, fx);
     }
 
@@ -47,8 +47,7 @@ impl Quorum {
         let id = replacing.id;
         let next = match (replacing.step, result) {
             (_, Err(fault)) => {
-                let why =
-                    format!("{DIR} cannot be replaced by the leader's snapshot of it; {fault}");
+                let why = format!("cannot replace {DIR} with the leader's snapshot: {fault}");
                 return self.offline(why, out);
             }
             (Step::Looking, Ok(DiskOutput::Listed(entries))) => {

@@ -82,7 +82,7 @@ impl Quorum {
             return;
         };
         if self.resigns_at(leadership) <= now.mono {
-            sometimes!(fx, "a leader that nobody heard resigned");
+            sometimes!(fx, "a quorum leader without a majority resigned");
             return self.resign(now, fx, out);
         }
         if leadership.begin_at <= now.mono {

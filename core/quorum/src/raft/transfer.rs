@@ -173,18 +173,18 @@ impl Quorum {
                 let over = position + bytes.len() as u64 >= size;
                 if !self.write_piece(bytes, over, fx, out) {
                     let text = format!(
-                        "the leader's snapshot {} came damaged",
+                        "snapshot {} from the leader is corrupt; fetching it again",
                         snapshot.file_name()
                     );
                     fx.note(Level::Warn, text);
                     self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
-                    self.give_up_snapshot("it came damaged", fx, out);
+                    self.give_up_snapshot("the download is corrupt", fx, out);
                 }
             }
             _ => {
-                sometimes!(fx, "a leader had no longer the snapshot that it had named");
+                sometimes!(fx, "the leader no longer had the snapshot that it offered");
                 self.pause_fetching(now, 0);
-                self.give_up_snapshot("the leader has it no longer", fx, out);
+                self.give_up_snapshot("the leader no longer has it", fx, out);
             }
         }
     }

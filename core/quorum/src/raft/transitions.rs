@@ -163,7 +163,7 @@ impl Quorum {
                 return matches!(self.others.role, Role::Leader(_) | Role::Resigned { .. });
             }
             if self.state.leader.is_some() && self.state.leader != id {
-                return false; // R1
+                return false; // an epoch has only one leader
             }
             // After a restart, this node may have known the leader's id but not its address.
             let seeks = matches!(self.others.role, Role::Unattached { .. });

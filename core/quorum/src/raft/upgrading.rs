@@ -19,11 +19,17 @@ impl Quorum {
         endpoints: Vec<VoterEndpoint>,
     ) -> Result<(), Refusal> {
         if let Some(error) = self.refuses_as_leader(epoch) {
-            return Err((error, "this node does not lead in that epoch".to_owned()));
+            return Err((
+                error,
+                "this node is not the quorum leader in that epoch".to_owned(),
+            ));
         }
         let votes = self.electorate().iter().any(|known| is(known, voter));
         if !votes || voter.directory_id.is_zero() || endpoints.is_empty() {
-            let why = format!("node {} is no voter, or does not say who it is", voter.id);
+            let why = format!(
+                "node {} is not a voter, or sent no directory id or endpoint",
+                voter.id
+            );
             return Err((ErrorCode::VoterNotFound, why));
         }
         if let Role::Leader(leadership) = &mut self.others.role {
@@ -40,7 +46,7 @@ impl Quorum {
     /// The voter set that the upgrade would write, or an error message if it is not possible yet.
     pub fn upgraded(&self) -> Result<VoterSet, String> {
         let Role::Leader(leadership) = &self.others.role else {
-            return Err("This node does not lead the cluster's metadata.".to_owned());
+            return Err("This node is not the quorum leader.".to_owned());
         };
         let me = self.me();
         let own = Voter {
@@ -54,7 +60,9 @@ impl Quorum {
         };
         let voters: Result<Vec<Voter>, _> = self.electorate().iter().map(known).collect();
         let voters = voters.map_err(|id| {
-            format!("All voters have to be there, and node {id} has not been heard of since this node leads.")
+            format!(
+                "All voters must be running, but node {id} has not contacted the current leader."
+            )
         })?;
         Ok(VoterSet {
             voters,
@@ -66,7 +74,7 @@ impl Quorum {
     pub fn upgrade(&mut self, now: Now, fx: &mut impl Emit) -> Result<Offset, String> {
         let after = self.upgraded()?;
         let records = after.records();
-        let text = "the metadata log says who votes from now on, not controller.quorum.voters";
+        let text = "upgraded to kraft.version 1: the metadata log now defines the voters, instead of controller.quorum.voters";
         let appended = self.append_voter_set(now, after, &records, text.to_owned(), fx);
         appended.map_err(|(_, why)| format!("{why}."))
     }

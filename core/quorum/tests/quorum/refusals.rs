@@ -144,7 +144,7 @@ fn voters_that_cannot_be_read() {
     };
     bytes.extend_from_slice(&control_batch(settings, 1, &[(KRAFT_VOTERS, b"junk")]));
     disk.put(DIR, &log, &bytes);
-    judge(disk.media, identity(), &[DIR, "cannot be read", "restore"]);
+    judge(disk.media, identity(), &[DIR, "corrupt batch", "restore"]);
 }
 
 #[test]

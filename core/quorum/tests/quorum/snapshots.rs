@@ -314,12 +314,12 @@ fn without_a_whole_snapshot_that_the_log_reaches_it_is_refused_in_a_sentence() {
     let mut both = disk.clone();
     spoil(&mut both, newest);
     spoil(&mut both, before);
-    refused(&both, &[&newest.file_name(), "damaged at byte", "restore"]);
+    refused(&both, &[&newest.file_name(), "corrupt at byte", "restore"]);
     let mut none = disk.clone();
     for id in [newest, before] {
         none.media.unlink(&path(id)).expect("it is there");
     }
-    refused(&none, &[DIR, "begins at offset", "restore"]);
+    refused(&none, &[DIR, "starts at offset", "restore"]);
     // The log has lost its end, which the corrupt newest snapshot must not hide.
     let mut short = disk.clone();
     spoil(&mut short, newest);

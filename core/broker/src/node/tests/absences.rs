@@ -43,7 +43,7 @@ fn a_voter_that_is_alone_says_once_a_minute_whom_it_misses() {
     world.pass(50_000);
     let said = world.warnings();
     assert_eq!(said.len(), 1, "{said:?}");
-    let missed = "three:9093 (nobody listens there), two:9093 (nobody listens there)";
+    let missed = "three:9093 (connection refused), two:9093 (connection refused)";
     assert!(
         said[0].starts_with("this node does not serve yet") && said[0].ends_with(missed),
         "{said:?}"

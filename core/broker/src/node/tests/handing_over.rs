@@ -115,7 +115,7 @@ fn who_stops_serves_while_nobody_else_has_everything_but_not_for_ever() {
     assert_eq!(two.world.now.mono, stopped_at.after_ms(patience));
     let said = two.world.warnings();
     assert!(
-        matches!(&said[..], [one] if one.contains("no other broker is ready")),
+        matches!(&said[..], [one] if one.contains("waiting for other replicas")),
         "{said:?}"
     );
 }
