@@ -2,9 +2,10 @@
 //! operations.
 
 /// The value of authorized operations that the client did not request.
-pub(crate) const NOT_ASKED: i32 = i32::MIN;
+pub(crate) const NOT_REQUESTED: i32 = i32::MIN;
 
-/// On a topic: read, write, create, delete, alter, describe, describe and alter its configuration (bits 3 to 8, 10, 11).
+/// On a topic: read, write, create, delete, alter, describe, describe and alter its configuration
+/// (bits 3 to 8, 10, 11).
 pub(crate) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 
 /// On the cluster: create, alter, describe, cluster action, describe and alter its configuration,

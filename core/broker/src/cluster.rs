@@ -138,8 +138,8 @@ pub(crate) fn leader(
     Some((leader, partition.leader_epoch.0))
 }
 
-/// The replicas that clients of `listener` cannot use: the broker is unregistered, is fenced or does
-/// not have that listener, or the replica's log directory has failed.
+/// The replicas that clients of `listener` cannot use: the broker is unregistered, is fenced or
+/// does not have that listener, or the replica's log directory has failed.
 pub(crate) fn offline_replicas(
     context: &RequestContext,
     listener: u16,
@@ -184,7 +184,7 @@ pub(crate) fn nodes(context: &RequestContext, listener: u16, fenced: bool) -> Ve
 
 /// The controller id for clients. Any broker forwards admin requests, so this prefers the local
 /// one: the client has just reached it, while another may be about to be fenced.
-pub(crate) fn passes_on(context: &RequestContext, nodes: &[Node]) -> i32 {
+pub(crate) fn controller_for_clients(context: &RequestContext, nodes: &[Node]) -> i32 {
     let own = context.config.node_id;
     let rank = |node: &&Node| {
         let broker = context.image.broker(NodeId(node.id));
@@ -214,7 +214,7 @@ pub(crate) fn node(context: &RequestContext, listener: u16, id: i32) -> Option<N
 
 /// A broker's address on `inter.broker.listener.name`. The default is this node's first listener
 /// or, if it has none, that broker's first.
-pub(crate) fn between_brokers(
+pub(crate) fn inter_broker_endpoint(
     config: &BrokerConfig,
     image: &Image,
     node: NodeId,
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_would_be_other_directories_are_none() {
+    fn invalid_topic_names_are_rejected() {
         for bad in [
             "",
             ".",

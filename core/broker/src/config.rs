@@ -49,7 +49,7 @@ impl BrokerConfig {
     }
 
     /// Whether a listener is the controller's, which is numbered after the client listeners.
-    pub fn is_controllers(&self, listener: u16) -> bool {
+    pub fn is_controller_listener(&self, listener: u16) -> bool {
         usize::from(listener) >= self.listeners.len()
     }
 

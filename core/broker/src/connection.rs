@@ -5,17 +5,18 @@
 //!
 //! | state of a response slot | event | next |
 //! |---|---|---|
-//! | (none) | [`Connection::take`] gives its frame | Working |
-//! | Working | [`Connection::answer`] | Answered |
-//! | Answered, first in the queue | [`Connection::leave`] | (removed: sent, silent, or closing) |
+//! | (none) | [`Connection::take`] gives its frame | InProgress |
+//! | InProgress | [`Connection::complete`] | Completed |
+//! | Completed, first in the queue | [`Connection::drain_completed`] | (removed: sent, silent, or closing) |
 //!
-//! - C1: responses are sent in slot order, regardless of completion order.
-//! - C2: a request starts after all earlier ones have completed, except that consecutive requests
-//!   of an overlapping kind (Produce, OffsetCommit) run concurrently.
-//! - C3: at most one `Receive` is outstanding, and none while a complete frame is unread, except
-//!   under [`Connection::watch_for_close`].
-//! - C4: a length prefix is validated before buffer space is requested for its frame.
-//! - C5: the kernel never accepts more bytes than were queued.
+//! - Response order: responses are sent in slot order, regardless of completion order.
+//! - Request order: a request starts after all earlier ones have completed, except that consecutive
+//!   requests of an overlapping kind (Produce, OffsetCommit) run concurrently.
+//! - One read: at most one `Receive` is outstanding, and none while a complete frame is unread,
+//!   except under [`Connection::watch_for_close`].
+//! - Validated lengths: a length prefix is validated before buffer space is requested for its
+//!   frame.
+//! - Sent bytes: the kernel never accepts more bytes than were queued.
 
 use std::collections::VecDeque;
 
@@ -28,7 +29,7 @@ use crate::waiter::Waiter;
 
 /// The result of taking the next frame from the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Taken {
+pub(crate) enum NextFrame {
     /// No request can start: the frame is incomplete, or must wait for earlier requests.
     Nothing,
     /// The length prefix is zero, negative or above the limit.
@@ -50,13 +51,13 @@ pub(crate) enum Reply {
 
 #[derive(Clone, Debug)]
 enum ResponseSlot {
-    Working(Option<Waiter>),
-    Answered(Reply),
+    InProgress(Option<Waiter>),
+    Completed(Reply),
 }
 
 /// The state of a connection's output after completed responses were moved to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum OutputState {
     /// Nothing was ready.
     Nothing,
     /// Bytes are waiting in `output`.
@@ -84,7 +85,7 @@ pub(crate) struct Connection {
     /// When data was last received, queued for sending or sent.
     pub active: Time,
     /// When the outstanding `Receive` was issued.
-    pub asked_at: Time,
+    pub receive_at: Time,
     /// Nothing more is read, started or sent.
     pub ended: bool,
     /// Whether it is in the queue of connections that may have a request to start.
@@ -93,14 +94,14 @@ pub(crate) struct Connection {
     pub dirty: bool,
     /// Whether it is in each of the two queues that wait for buffer space: within a frame, and
     /// between frames.
-    pub hungry: [bool; 2],
+    pub starved: [bool; 2],
     /// The size of the buffer that the input is part of.
     pub buffer: usize,
     input: Bytes,
     /// Whether the last frame was large. The next prefix is then read alone, so that another large
     /// frame needs no copy.
     large: bool,
-    asked: Option<usize>,
+    receiving: Option<usize>,
     /// Whether to keep reading although a complete frame waits.
     watches_close: bool,
     /// How many bytes of the outstanding `Receive`'s carry have been taken as frames.
@@ -129,15 +130,15 @@ impl Connection {
             client: None,
             client_id: Box::default(),
             active: now,
-            asked_at: now,
+            receive_at: now,
             ended: false,
             runnable: false,
             dirty: false,
-            hungry: [false; 2],
+            starved: [false; 2],
             buffer: 0,
             input: Bytes::new(),
             large: false,
-            asked: None,
+            receiving: None,
             watches_close: false,
             carry_taken: 0,
             pinned: 0,
@@ -155,10 +156,10 @@ impl Connection {
 
     /// The next read, if any, and the bytes to charge for it. Frames have at most `most` bytes.
     pub fn want(&self, most: i32) -> Option<(Want, usize)> {
-        if self.ended || self.asked.is_some() {
+        if self.ended || self.receiving.is_some() {
             return None;
         }
-        let (least, ahead) = match self.announced() {
+        let (least, ahead) = match self.frame_length() {
             None if self.large => (4, 0),
             None => (4, limits::READ_AHEAD.of(self.switch)),
             Some(length) if length <= 0 || length > most => return None,
@@ -183,29 +184,33 @@ impl Connection {
 
     /// Keeps reading if the next request is one that must not run after its sender has closed the
     /// connection. The driver reports a close only to a `Receive`, and the close drops all requests
-    /// that have not started. Other requests, such as produces with acks=0, still run after a close.
+    /// that have not started. Other requests, such as produces with acks=0, still run after a
+    /// close.
     pub fn watch_for_close(&mut self, is_unsafe_late: impl Fn(&[u8]) -> bool) {
         self.watches_close = self.input.get(4..).is_some_and(is_unsafe_late);
     }
 
     /// Records that a `Receive` was issued.
-    pub fn asked(&mut self, charge: usize, now: Time) {
-        assert!(self.asked.is_none(), "at most one Receive is outstanding");
-        self.asked = Some(charge);
-        self.asked_at = now;
+    pub fn on_receive_issued(&mut self, charge: usize, now: Time) {
+        assert!(
+            self.receiving.is_none(),
+            "at most one Receive is outstanding"
+        );
+        self.receiving = Some(charge);
+        self.receive_at = now;
         self.carry_taken = 0;
         self.pinned = 0;
     }
 
     /// The charge of the outstanding `Receive`.
-    pub fn asked_charge(&self) -> usize {
-        self.asked.unwrap_or(0)
+    pub fn receive_charge(&self) -> usize {
+        self.receiving.unwrap_or(0)
     }
 
     /// Handles received bytes. Returns the charged bytes that are released and those that are newly
     /// held.
     pub fn on_received(&mut self, bytes: Bytes, now: Time) -> (usize, usize) {
-        let released = self.asked.take().unwrap_or(0);
+        let released = self.receiving.take().unwrap_or(0);
         self.active = now;
         if self.ended {
             return (released, 0);
@@ -224,46 +229,46 @@ impl Connection {
 
     /// Takes the next request and assigns it a response slot, if it may start. `overlaps` returns
     /// the API key of a frame that may run concurrently with others of that key.
-    pub fn take(&mut self, most: i32, overlaps: impl Fn(&[u8]) -> Option<i16>) -> Taken {
+    pub fn take(&mut self, most: i32, overlaps: impl Fn(&[u8]) -> Option<i16>) -> NextFrame {
         if self.ended || self.is_full() {
-            return Taken::Nothing;
+            return NextFrame::Nothing;
         }
-        let Some(length) = self.announced() else {
-            return Taken::Nothing;
+        let Some(length) = self.frame_length() else {
+            return NextFrame::Nothing;
         };
         if length <= 0 || length > most {
             return if self.working == 0 {
-                Taken::BadLength(length)
+                NextFrame::BadLength(length)
             } else {
-                Taken::Nothing
+                NextFrame::Nothing
             };
         }
         let whole = 4 + length as usize;
         if self.input.len() < whole {
-            return Taken::Nothing;
+            return NextFrame::Nothing;
         }
         let overlapping = overlaps(&self.input[4..whole]);
         let together = overlapping.is_some()
             && self.overlapping == overlapping
             && self.working < limits::OVERLAP.of(self.switch);
         if self.working > 0 && !together {
-            return Taken::Nothing;
+            return NextFrame::Nothing;
         }
         let frame = self.input.split_to(whole).slice(4..);
-        if self.asked.is_some() {
+        if self.receiving.is_some() {
             self.carry_taken += whole;
         }
         self.overlapping = overlapping;
         self.large = whole > limits::LARGE_FRAME.of(self.switch);
-        Taken::Frame(self.sit(), frame)
+        NextFrame::Frame(self.assign_slot(), frame)
     }
 
-    fn sit(&mut self) -> u64 {
+    fn assign_slot(&mut self) -> u64 {
         let slot = self.first + self.slots.len() as u64;
-        self.slots.push_back(ResponseSlot::Working(None));
+        self.slots.push_back(ResponseSlot::InProgress(None));
         self.working += 1;
         // The buffer is charged until the last request that starts in it completes.
-        let next = self.announced();
+        let next = self.frame_length();
         let last = next.is_none_or(|length| 4 + i64::from(length) > self.input.len() as i64);
         if last && self.pinned > 0 {
             self.charges
@@ -277,28 +282,28 @@ impl Connection {
         self.pinned
     }
 
-    fn announced(&self) -> Option<i32> {
+    fn frame_length(&self) -> Option<i32> {
         self.input
             .first_chunk()
             .map(|prefix| i32::from_be_bytes(*prefix))
     }
 
     /// Records what the request in this slot waits for. `None` means that it is parked elsewhere.
-    pub fn waits(&mut self, slot: u64, waiter: Option<Waiter>) {
-        if let Some(ResponseSlot::Working(waiting)) = self.slot(slot) {
+    pub fn set_waiter(&mut self, slot: u64, waiter: Option<Waiter>) {
+        if let Some(ResponseSlot::InProgress(waiting)) = self.slot(slot) {
             *waiting = waiter;
         }
     }
 
     /// Completes the request in this slot.
-    pub fn answer(&mut self, slot: u64, reply: Reply) {
+    pub fn complete(&mut self, slot: u64, reply: Reply) {
         plant!(self.switch, "responses-out-of-order" => let slot = if self.ended { slot } else { self.first });
         let Some(place) = self.slot(slot) else { return };
         assert!(
-            matches!(place, ResponseSlot::Working(_)),
+            matches!(place, ResponseSlot::InProgress(_)),
             "each response slot is filled once"
         );
-        *place = ResponseSlot::Answered(reply);
+        *place = ResponseSlot::Completed(reply);
         self.working -= 1;
     }
 
@@ -309,13 +314,13 @@ impl Connection {
 
     /// Moves the completed responses at the front of the queue to the output. Also returns the
     /// charged bytes that this frees.
-    pub fn leave(&mut self) -> (Left, usize) {
-        let (mut left, mut free) = (Left::Nothing, 0);
+    pub fn drain_completed(&mut self) -> (OutputState, usize) {
+        let (mut left, mut free) = (OutputState::Nothing, 0);
         if self.ended {
             return (left, free);
         }
-        while let Some(ResponseSlot::Answered(_)) = self.slots.front() {
-            let Some(ResponseSlot::Answered(reply)) = self.slots.pop_front() else {
+        while let Some(ResponseSlot::Completed(_)) = self.slots.front() {
+            let Some(ResponseSlot::Completed(reply)) = self.slots.pop_front() else {
                 break;
             };
             while let Some(&(slot, bytes)) = self.charges.front() {
@@ -330,12 +335,12 @@ impl Connection {
                 Reply::Parts(parts) => {
                     self.queued += parts.len() as u64;
                     self.output.0.extend(parts.0);
-                    left = Left::Output;
+                    left = OutputState::Output;
                 }
                 Reply::Silent => {}
                 Reply::Close => {
                     self.ended = true;
-                    return (Left::Ended, free);
+                    return (OutputState::Ended, free);
                 }
             }
         }
@@ -368,23 +373,23 @@ impl Connection {
     }
 
     /// Whether a request other than a fetch is in progress.
-    pub fn is_owed(&self) -> bool {
+    pub fn has_pending_response(&self) -> bool {
         self.slots.iter().any(|slot| match slot {
-            ResponseSlot::Working(Some(waiting)) => !waiting.is_fetch(),
-            ResponseSlot::Working(None) => true,
-            ResponseSlot::Answered(_) => false,
+            ResponseSlot::InProgress(Some(waiting)) => !waiting.is_fetch(),
+            ResponseSlot::InProgress(None) => true,
+            ResponseSlot::Completed(_) => false,
         })
     }
 
     /// The total bytes charged to the connection.
     pub fn charged(&self) -> usize {
         let requests: usize = self.charges.iter().map(|(_, bytes)| *bytes).sum();
-        self.asked.unwrap_or(0) + self.pinned + requests
+        self.receiving.unwrap_or(0) + self.pinned + requests
     }
 
     /// Panics if an invariant is violated.
     pub fn check(&self) {
-        let working = |slot: &&ResponseSlot| matches!(slot, ResponseSlot::Working(_));
+        let working = |slot: &&ResponseSlot| matches!(slot, ResponseSlot::InProgress(_));
         assert_eq!(
             self.working,
             self.slots.iter().filter(working).count(),
@@ -413,8 +418,8 @@ impl Connection {
             .slots
             .drain(..)
             .filter_map(|slot| match slot {
-                ResponseSlot::Working(pending) => pending,
-                ResponseSlot::Answered(_) => None,
+                ResponseSlot::InProgress(pending) => pending,
+                ResponseSlot::Completed(_) => None,
             })
             .collect();
         (charged, waiting)

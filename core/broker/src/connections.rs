@@ -3,12 +3,13 @@
 //! `Front` supplies the inputs. Only this module emits their socket effects (`Receive`, `Send`,
 //! `Close`).
 //!
-//! - N1: all connections share one budget for request bytes. Beyond it reading stops, except that
-//!   one connection at a time may finish a partial frame; otherwise partial frames could deadlock.
-//!   A connection without a partial frame never blocks that one, whose memory may be what stalls
-//!   the others.
-//! - N2: a connection's output in one turn is one `Send`.
-//! - N3: during shutdown no connection is read, and each closes after its last pending response.
+//! - Memory budget: all connections share one budget for request bytes. Beyond it reading stops,
+//!   except that one connection at a time may finish a partial frame; otherwise partial frames
+//!   could deadlock. A connection without a partial frame never blocks that one, whose memory may
+//!   be what stalls the others.
+//! - One send: a connection's output in one turn is one `Send`.
+//! - Draining: during shutdown no connection is read, and each closes after its last pending
+//!   response.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,10 +21,10 @@ use ottla_machine::{
 
 use crate::Broker;
 use crate::config::BrokerConfig;
-use crate::connection::{Connection, Left, Reply, Taken};
+use crate::connection::{Connection, NextFrame, OutputState, Reply};
 use crate::counters::Client;
 use crate::limits;
-use crate::repeated_notes::RepeatedNotes;
+use crate::log_throttle::LogThrottle;
 use crate::waiter::Waiter;
 
 /// The accepted connections and their shared budget.
@@ -36,12 +37,12 @@ pub(crate) struct Connections {
     runnable: VecDeque<Conn>,
     dirty: VecDeque<Conn>,
     /// The connections that wait for buffer space: within a frame, and between frames.
-    hungry: [VecDeque<Conn>; 2],
+    starved: [VecDeque<Conn>; 2],
     exceeding: Option<Conn>,
     /// Whether the node is shutting down.
     stopping: bool,
     /// The connections whose responses the shutdown waits for.
-    owed: BTreeSet<Conn>,
+    awaited: BTreeSet<Conn>,
     stall_check: Option<Time>,
     held: usize,
     most_held: usize,
@@ -51,7 +52,7 @@ pub(crate) struct Connections {
     bytes_in: u64,
     bytes_out: u64,
     accepted: u64,
-    repeated: RepeatedNotes,
+    repeated: LogThrottle,
     switch: Switch,
 }
 
@@ -64,10 +65,10 @@ impl Connections {
             idle: Timers::default(),
             runnable: VecDeque::new(),
             dirty: VecDeque::new(),
-            hungry: Default::default(),
+            starved: Default::default(),
             exceeding: None,
             stopping: false,
-            owed: BTreeSet::new(),
+            awaited: BTreeSet::new(),
             stall_check: None,
             held: 0,
             most_held: config.queued_max_request_bytes,
@@ -80,7 +81,7 @@ impl Connections {
             bytes_in: 0,
             bytes_out: 0,
             accepted: 0,
-            repeated: RepeatedNotes::default(),
+            repeated: LogThrottle::default(),
             switch,
         }
     }
@@ -179,7 +180,7 @@ impl Connections {
             return Vec::new();
         };
         self.idle.set(conn, None);
-        self.owed.remove(&conn);
+        self.awaited.remove(&conn);
         if self.exceeding == Some(conn) {
             self.exceeding = None;
         }
@@ -213,10 +214,10 @@ impl Connections {
     }
 
     /// The next request of a connection, with its response slot.
-    pub fn take(&mut self, conn: Conn, overlaps: impl Fn(&[u8]) -> Option<i16>) -> Taken {
+    pub fn take(&mut self, conn: Conn, overlaps: impl Fn(&[u8]) -> Option<i16>) -> NextFrame {
         match self.all.get_mut(&conn) {
             Some(connection) => connection.take(self.most_frame, overlaps),
-            None => Taken::Nothing,
+            None => NextFrame::Nothing,
         }
     }
 
@@ -229,24 +230,24 @@ impl Connections {
     }
 
     /// See [`Connection::set_waiter`].
-    pub fn waits(&mut self, conn: Conn, slot: u64, waiter: Option<Waiter>) {
+    pub fn set_waiter(&mut self, conn: Conn, slot: u64, waiter: Option<Waiter>) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.waits(slot, waiter);
+            connection.set_waiter(slot, waiter);
         }
     }
 
     /// Completes a request. Its response is sent at the end of the turn, after the earlier ones.
-    pub fn answer(&mut self, conn: Conn, slot: u64, reply: Reply) {
+    pub fn complete(&mut self, conn: Conn, slot: u64, reply: Reply) {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        connection.answer(slot, reply);
-        let (left, free) = connection.leave();
+        connection.complete(slot, reply);
+        let (left, free) = connection.drain_completed();
         self.held -= free;
         if self.stopping && !connection.is_busy() {
             return self.end(conn);
         }
-        if left != Left::Nothing && !connection.dirty {
+        if left != OutputState::Nothing && !connection.dirty {
             connection.dirty = true;
             self.dirty.push_back(conn);
         }
@@ -269,14 +270,14 @@ impl Connections {
             format!("closed the connection from {}: {why}", connection.peer),
         );
         match slot {
-            Some(slot) => self.answer(conn, slot, Reply::Close),
+            Some(slot) => self.complete(conn, slot, Reply::Close),
             None => self.end(conn),
         }
     }
 
     /// Closes the connection after its completed responses.
     pub fn end(&mut self, conn: Conn) {
-        self.owed.remove(&conn);
+        self.awaited.remove(&conn);
         if let Some(connection) = self.all.get_mut(&conn)
             && !connection.ended
         {
@@ -304,7 +305,7 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        if self.exceeding == Some(conn) && connection.asked_charge() == 0 {
+        if self.exceeding == Some(conn) && connection.receive_charge() == 0 {
             self.exceeding = None;
         }
         let Some((want, charge)) = connection.want(self.most_frame) else {
@@ -314,10 +315,10 @@ impl Connections {
         let fits = others + charge < self.most_held;
         if !fits && (charge == 0 || self.exceeding.is_some()) {
             let place = usize::from(charge == 0);
-            if !connection.hungry[place] {
+            if !connection.starved[place] {
                 sometimes!(fx, "a connection waited for buffer space");
-                connection.hungry[place] = true;
-                self.hungry[place].push_back(conn);
+                connection.starved[place] = true;
+                self.starved[place].push_back(conn);
                 self.stall_check
                     .get_or_insert(now.mono.after_ms(limits::STALL_CHECK_MS));
             }
@@ -327,7 +328,7 @@ impl Connections {
             self.exceeding = Some(conn);
         }
         self.held = others + charge;
-        connection.asked(charge, now.mono);
+        connection.on_receive_issued(charge, now.mono);
         fx.receive(conn, want);
     }
 
@@ -346,25 +347,25 @@ impl Connections {
                 fx.close(conn, CloseMode::Drained);
             }
         }
-        for place in 0..self.hungry.len() {
-            self.read_hungry(place, now, fx);
+        for place in 0..self.starved.len() {
+            self.read_starved(place, now, fx);
         }
         self.close_idle(now, fx);
         self.close_stalled(now, fx);
     }
 
     /// Resumes the connections that wait for buffer space, in arrival order.
-    fn read_hungry(&mut self, place: usize, now: Now, fx: &mut Effects<Broker>) {
-        for _ in 0..self.hungry[place].len() {
-            let Some(conn) = self.hungry[place].pop_front() else {
+    fn read_starved(&mut self, place: usize, now: Now, fx: &mut Effects<Broker>) {
+        for _ in 0..self.starved[place].len() {
+            let Some(conn) = self.starved[place].pop_front() else {
                 break;
             };
             if let Some(connection) = self.all.get_mut(&conn) {
-                connection.hungry[place] = false;
+                connection.starved[place] = false;
             }
             self.read(now, conn, fx);
-            if self.all.get(&conn).is_some_and(|c| c.hungry[place]) {
-                self.hungry[place].rotate_right(1);
+            if self.all.get(&conn).is_some_and(|c| c.starved[place]) {
+                self.starved[place].rotate_right(1);
                 break;
             }
         }
@@ -395,16 +396,16 @@ impl Connections {
             return;
         }
         self.stall_check = None;
-        if self.hungry.iter().all(VecDeque::is_empty) {
+        if self.starved.iter().all(VecDeque::is_empty) {
             return;
         }
         self.stall_check = Some(now.mono.after_ms(limits::STALL_CHECK_MS));
         let stalled = self
             .all
             .iter()
-            .filter(|(_, c)| !c.ended && c.asked_charge() > 0)
-            .min_by_key(|(_, c)| c.asked_at)
-            .filter(|(_, c)| c.asked_at.after_ms(limits::FRAME_STALL_MS) <= now.mono)
+            .filter(|(_, c)| !c.ended && c.receive_charge() > 0)
+            .min_by_key(|(_, c)| c.receive_at)
+            .filter(|(_, c)| c.receive_at.after_ms(limits::FRAME_STALL_MS) <= now.mono)
             .map(|(conn, _)| *conn);
         let Some(conn) = stalled else { return };
         let Some(connection) = self.all.get_mut(&conn) else {
@@ -458,13 +459,13 @@ impl Connections {
     /// data.
     pub fn stop(&mut self) {
         self.stopping = true;
-        let owed = |(conn, connection): (&Conn, &Connection)| {
-            (!connection.ended && connection.is_owed()).then_some(*conn)
+        let awaited = |(conn, connection): (&Conn, &Connection)| {
+            (!connection.ended && connection.has_pending_response()).then_some(*conn)
         };
         let clients = || self.all.iter().filter(|(_, it)| !it.of_node);
-        self.owed = clients().filter_map(owed).collect();
+        self.awaited = clients().filter_map(awaited).collect();
         let rest = clients().map(|(conn, _)| conn);
-        let rest = rest.filter(|conn| !self.owed.contains(conn));
+        let rest = rest.filter(|conn| !self.awaited.contains(conn));
         for conn in rest.copied().collect::<Vec<_>>() {
             self.end(conn);
         }
@@ -472,7 +473,7 @@ impl Connections {
 
     /// Closes the connections that the shutdown still waits for.
     pub fn give_up(&mut self) {
-        for conn in std::mem::take(&mut self.owed) {
+        for conn in std::mem::take(&mut self.awaited) {
             self.end(conn);
         }
     }
@@ -484,8 +485,8 @@ impl Connections {
     }
 
     /// Whether the shutdown still waits for responses.
-    pub fn owe(&self) -> bool {
-        !self.owed.is_empty()
+    pub fn has_pending_responses(&self) -> bool {
+        !self.awaited.is_empty()
     }
 
     /// Whether all client connections are closed.

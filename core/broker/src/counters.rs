@@ -2,8 +2,8 @@
 //! by client id; and successful responses by client (software name and version, or id), API and
 //! version. `Front` and the APIs write them, and `inspect` reads them.
 //!
-//! - K1: an API counts a response's errors in the step that encodes it, with no other response in
-//!   between. So an error belongs to that API's next response.
+//! - Error attribution: an API counts a response's errors in the step that encodes it, with no
+//!   other response in between. So an error belongs to that API's next response.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use ottla_machine::{Inspect, Time};
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::limits;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct OfApi {
@@ -126,8 +126,8 @@ impl Counters {
 
     /// Counts a response that is about to be encoded. Every response is timed, but only successful
     /// ones are counted by client.
-    pub fn answered(&mut self, client: Option<Client>, call: &Call) {
-        let Call {
+    pub fn count_response(&mut self, client: Option<Client>, call: &ApiCall) {
+        let ApiCall {
             key,
             version,
             since,
@@ -188,7 +188,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::pending_request::Home;
+    use crate::pending_request::ReplyTarget;
 
     #[derive(Default)]
     struct Shown(Vec<String>);
@@ -204,9 +204,9 @@ mod tests {
         fn gauge(&mut self, _: &'static str, _: &[(&'static str, &str)], _: i64) {}
     }
 
-    fn call(key: ApiKey, version: i16, since: Time) -> Call {
-        Call {
-            home: Home::Nobody,
+    fn call(key: ApiKey, version: i16, since: Time) -> ApiCall {
+        ApiCall {
+            reply_to: ReplyTarget::Internal,
             key,
             version,
             since,
@@ -219,12 +219,12 @@ mod tests {
     }
 
     #[test]
-    fn what_requests_take_is_counted_by_api() {
+    fn request_durations_are_counted_by_api() {
         let mut counters = Counters::default();
         let since = Time::ZERO.after_ms(7);
         for ms in [0, 1, 2, 5000, 5001] {
             counters.now = since.after_ms(ms);
-            counters.answered(None, &call(ApiKey::Fetch, 12, since));
+            counters.count_response(None, &call(ApiKey::Fetch, 12, since));
         }
         let durations = counters.apis[&ApiKey::Fetch].durations;
         assert_eq!(durations.buckets, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1]);
@@ -239,19 +239,19 @@ mod tests {
     }
 
     #[test]
-    fn answers_without_an_error_are_counted_by_client_api_and_version() {
+    fn successful_responses_are_counted_by_client_api_and_version() {
         let mut counters = Counters::default();
         let one = counters.client("one 1.0");
         let two = counters.client("two");
         assert_eq!(counters.client("one 1.0"), one);
-        counters.answered(Some(one), &call(ApiKey::Fetch, 12, Time::ZERO));
-        counters.answered(Some(one), &call(ApiKey::Fetch, 12, Time::ZERO));
-        counters.answered(Some(two), &call(ApiKey::Fetch, 12, Time::ZERO));
+        counters.count_response(Some(one), &call(ApiKey::Fetch, 12, Time::ZERO));
+        counters.count_response(Some(one), &call(ApiKey::Fetch, 12, Time::ZERO));
+        counters.count_response(Some(two), &call(ApiKey::Fetch, 12, Time::ZERO));
         counters.error(ApiKey::Fetch, ErrorCode::NotLeaderOrFollower);
-        counters.answered(Some(two), &call(ApiKey::Fetch, 13, Time::ZERO));
+        counters.count_response(Some(two), &call(ApiKey::Fetch, 13, Time::ZERO));
         counters.error(ApiKey::Fetch, ErrorCode::None);
-        counters.answered(Some(two), &call(ApiKey::Fetch, 14, Time::ZERO));
-        counters.answered(None, &call(ApiKey::Metadata, 9, Time::ZERO));
+        counters.count_response(Some(two), &call(ApiKey::Fetch, 14, Time::ZERO));
+        counters.count_response(None, &call(ApiKey::Metadata, 9, Time::ZERO));
         assert_eq!(
             shown(&counters),
             [
@@ -264,14 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn clients_without_room_for_their_name_are_counted_together() {
+    fn clients_beyond_the_limit_are_counted_together() {
         let mut counters = Counters::default();
         for number in 0..limits::CLIENTS + 3 {
             let client = counters.client(&format!("client {number}"));
-            counters.answered(Some(client), &call(ApiKey::Fetch, 12, Time::ZERO));
+            counters.count_response(Some(client), &call(ApiKey::Fetch, 12, Time::ZERO));
         }
         let long = counters.client(&"x".repeat(limits::CLIENT_NAME_BYTES + 1));
-        counters.answered(Some(long), &call(ApiKey::Fetch, 12, Time::ZERO));
+        counters.count_response(Some(long), &call(ApiKey::Fetch, 12, Time::ZERO));
         let shown = shown(&counters);
         assert_eq!(shown.len(), limits::CLIENTS + 1);
         assert_eq!(shown[0], "Fetch 12 4");

@@ -15,7 +15,7 @@ use ottla_machine::{Emit, NodeId, Time, sometimes};
 use ottla_metadata::Image;
 
 use crate::limits;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 
 /// Recently failed brokers, and the requests that wait for their successors.
 #[derive(Clone, Debug, Default)]
@@ -24,18 +24,18 @@ pub(crate) struct Departures {
     missed: BTreeMap<NodeId, Time>,
     /// Fenced brokers that stay in the broker list until this time.
     named: BTreeMap<NodeId, Time>,
-    waiting: Vec<Call>,
+    waiting: Vec<ApiCall>,
     /// When the waiting requests are retried.
-    again_at: Option<Time>,
+    retry_at: Option<Time>,
 }
 
 impl Departures {
     /// Records whether a fetch from a leader succeeded.
-    pub fn on_fetched(&mut self, now: Time, leader: NodeId, answered: bool) {
-        if !answered {
+    pub fn on_fetched(&mut self, now: Time, leader: NodeId, succeeded: bool) {
+        if !succeeded {
             self.miss(now, leader);
         } else if self.missed.remove(&leader).is_some() {
-            self.ask_again();
+            self.retry_now();
         }
     }
 
@@ -48,7 +48,7 @@ impl Departures {
     /// Handles a new image, in which a fenced broker no longer leads any partition.
     pub fn on_image(&mut self, now: Time, before: &Image, image: &Image) {
         let serves = |image: &Image, id| image.broker(id).is_some_and(|it| !it.fenced);
-        let until = now.after_ms(limits::NAMED_MS);
+        let until = now.after_ms(limits::FENCED_BROKER_LISTED_MS);
         let fenced = image.brokers().filter(|broker| broker.fenced);
         let fenced = fenced.filter(|broker| serves(before, broker.id));
         self.named.extend(fenced.map(|broker| (broker.id, until)));
@@ -56,7 +56,7 @@ impl Departures {
         let missed = self.missed.len();
         self.missed.retain(|id, _| serves(image, *id));
         if self.missed.len() < missed {
-            self.ask_again();
+            self.retry_now();
         }
     }
 
@@ -77,33 +77,33 @@ impl Departures {
     }
 
     /// Holds a request, at most until `until`.
-    pub fn wait(&mut self, call: Call, until: Time) {
+    pub fn wait(&mut self, call: ApiCall, until: Time) {
         self.waiting.push(call);
-        self.again_at = Some(self.again_at.map_or(until, |at| at.min(until)));
+        self.retry_at = Some(self.retry_at.map_or(until, |at| at.min(until)));
     }
 
     /// Takes the requests that are due to be retried.
-    pub fn due(&mut self, now: Time, fx: &mut impl Emit) -> Vec<Call> {
-        if self.again_at.is_none_or(|at| at > now) {
+    pub fn due(&mut self, now: Time, fx: &mut impl Emit) -> Vec<ApiCall> {
+        if self.retry_at.is_none_or(|at| at > now) {
             return Vec::new();
         }
         sometimes!(fx, "a request waited for a leader election");
-        self.again_at = None;
+        self.retry_at = None;
         std::mem::take(&mut self.waiting)
     }
 
     /// When the waiting requests are due.
     pub fn deadline(&self) -> Option<Time> {
-        self.again_at
+        self.retry_at
     }
 
     /// Stops waiting for elections.
     pub fn give_up(&mut self) {
         self.missed.clear();
-        self.ask_again();
+        self.retry_now();
     }
 
-    fn ask_again(&mut self) {
-        self.again_at = (!self.waiting.is_empty()).then_some(Time::ZERO);
+    fn retry_now(&mut self) {
+        self.retry_at = (!self.waiting.is_empty()).then_some(Time::ZERO);
     }
 }

@@ -5,10 +5,13 @@
 //! suspects all brokers when it takes over. It then probes again, and fences the broker only if
 //! every trusted address refuses the connection. In every other case the session decides.
 //!
-//! D1: an address is trusted only if that very broker responded there recently, in its current
-//!     epoch. A firewall or a loopback address that always refuses therefore proves nothing.
-//! D2: one listener that still responds saves the broker: clients may be writing through it.
-//! D3: a heartbeat ends the suspicion, and no probe for a suspicion is sent right after one.
+//! - Trusted addresses: an address is trusted only if that very broker responded there recently, in
+//!   its current epoch. A firewall or a loopback address that always refuses therefore proves
+//!   nothing.
+//! - Any listener: one listener that still responds saves the broker: clients may be writing
+//!   through it.
+//! - Heartbeats win: a heartbeat ends the suspicion, and no probe for a suspicion is sent right
+//!   after one.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +25,10 @@ pub(crate) const PROBE_CLIENT: &str = "ottla-controller-probe";
 const PROBE_INTERVAL_MS: i64 = 10_000;
 /// The backoff after a failed probe. It doubles up to [`PROBE_INTERVAL_MS`].
 const RETRY_BACKOFF_MS: i64 = 100;
-/// How long an address stays trusted after a response (D1). It outlasts one failed probe, so that a
+/// How long an address stays trusted after a response. It outlasts one failed probe, so that a
 /// standby that happens to probe a dead broker still trusts the address when it takes over.
 const TRUST_MS: i64 = 25_000;
-/// How long after a heartbeat the broker counts as alive (D3).
+/// How long after a heartbeat the broker counts as alive.
 const HEARTBEAT_GRACE_MS: i64 = 200;
 /// How long a suspicion lasts. All refusals must fall into this time.
 const SUSPICION_MS: i64 = 2_000;
@@ -205,7 +208,7 @@ impl Monitored {
         }
     }
 
-    /// D3.
+    /// Until when the last heartbeat proves that the broker is alive.
     fn alive_until(&self) -> Time {
         self.last_heartbeat
             .map_or(Time::ZERO, |it| it.after_ms(HEARTBEAT_GRACE_MS))
@@ -251,7 +254,7 @@ impl Monitored {
                 }
             }
             ProbeResult::Stranger => drop(self.addresses.remove(&probe.address)),
-            // A probe from before the suspicion must not move the one that is to confirm it (D3).
+            // A probe from before the suspicion must not move the one that is to confirm it.
             _ if self.suspicion.is_some() && address.needs_refusal && !confirms => {}
             _ => address.back_off(now),
         }

@@ -17,13 +17,13 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::limits;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 
 /// A client's request on its way to the controller.
 #[derive(Clone, Debug)]
 pub(crate) struct Forwarded {
     /// The request as the client sent it.
-    pub call: Call,
+    pub call: ApiCall,
     /// The body that the controller gets.
     pub body: Bytes,
     /// The config resources that were left out of `body`, in the order of the request.
@@ -32,7 +32,7 @@ pub(crate) struct Forwarded {
 
 impl Forwarded {
     /// Forwards a request unchanged.
-    pub fn whole(call: Call) -> Forwarded {
+    pub fn whole(call: ApiCall) -> Forwarded {
         Forwarded {
             body: call.body.clone(),
             call,
@@ -53,30 +53,30 @@ pub(crate) struct Rejected {
 /// The requests that wait to be forwarded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forwarding {
-    ready: VecDeque<Call>,
+    ready: VecDeque<ApiCall>,
     /// Requests in their retry backoff, the earliest first.
-    later: VecDeque<(Time, Call)>,
+    later: VecDeque<(Time, ApiCall)>,
 }
 
 impl Forwarding {
     /// Queues a request.
-    pub fn add(&mut self, call: Call) {
+    pub fn add(&mut self, call: ApiCall) {
         self.ready.push_back(call);
     }
 
     /// Takes the next request that is due.
-    pub fn next(&mut self, now: Now) -> Option<Call> {
+    pub fn next(&mut self, now: Now) -> Option<ApiCall> {
         let due = self.later.pop_front_if(|(at, _)| *at <= now.mono);
         due.map(|(_, call)| call).or_else(|| self.ready.pop_front())
     }
 
     /// Schedules a retry of a request that no controller served. Returns the request instead if it
     /// has timed out.
-    pub fn again(&mut self, now: Now, call: Call) -> Option<Call> {
-        if call.since.after_ms(limits::FORWARDED_PATIENCE_MS) <= now.mono {
+    pub fn again(&mut self, now: Now, call: ApiCall) -> Option<ApiCall> {
+        if call.since.after_ms(limits::FORWARDED_TIMEOUT_MS) <= now.mono {
             return Some(call);
         }
-        let at = now.mono.after_ms(limits::FORWARD_AGAIN_MS);
+        let at = now.mono.after_ms(limits::FORWARD_BACKOFF_MS);
         self.later.push_back((at, call));
         None
     }
@@ -88,7 +88,7 @@ impl Forwarding {
 }
 
 /// Whether a response reports that its sender is not the controller.
-pub(crate) fn is_of_another(call: &Call, body: &[u8]) -> bool {
+pub(crate) fn is_not_controller(call: &ApiCall, body: &[u8]) -> bool {
     let r = &mut Reader::new(body);
     // The quorum's APIs use another error code.
     let none = match call.key {
@@ -146,12 +146,12 @@ mod tests {
     use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 
     use super::*;
-    use crate::pending_request::Home;
+    use crate::pending_request::ReplyTarget;
 
     #[test]
-    fn who_is_no_controller_may_have_refused_some_of_it_for_what_it_is() {
-        let call = Call {
-            home: Home::Nobody,
+    fn not_controller_is_detected_among_other_errors() {
+        let call = ApiCall {
+            reply_to: ReplyTarget::Internal,
             key: ApiKey::CreateTopics,
             version: 7,
             since: Time::ZERO,
@@ -172,7 +172,7 @@ mod tests {
             };
             let mut w = Writer::new();
             response.encode(&mut w, 7).expect("an answer");
-            is_of_another(&call, &w.finish().0)
+            is_not_controller(&call, &w.finish().0)
         };
         assert!(says(&[ErrorCode::InvalidRequest, ErrorCode::NotController]));
         assert!(!says(&[ErrorCode::InvalidRequest, ErrorCode::None]));

@@ -4,7 +4,8 @@
 //! images. The effects are socket operations. Requests for the shard and the controller are queued
 //! on the [`RequestContext`], and [`crate::Broker`] delivers them in the same step.
 //!
-//! - A0: every started request gets exactly one reply: bytes, silence, or a closed connection.
+//! - One reply: every started request gets exactly one reply: bytes, silence, or a closed
+//!   connection.
 
 use std::sync::Arc;
 
@@ -22,15 +23,15 @@ use crate::Broker;
 use crate::api::{self, Outcome};
 use crate::cluster;
 use crate::config::BrokerConfig;
-use crate::connection::Taken;
-use crate::fetch_session::Verdict;
-use crate::foreign::Foreign;
+use crate::connection::NextFrame;
+use crate::fetch_session::FetchStatus;
+use crate::foreign_protocol::ForeignProtocol;
 use crate::forwarding;
 use crate::limits;
-use crate::pending_request::{Call, Home, PendingRequest, RequestId};
+use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget, RequestId};
 use crate::reconfiguration;
-use crate::request_context::{Answer, RequestContext};
-use crate::request_faults::{Fate, RequestFault, RequestFaults};
+use crate::request_context::{PartResult, RequestContext};
+use crate::request_faults::{FaultOutcome, RequestFault, RequestFaults};
 use crate::waiter::Waiter;
 
 /// The client-facing side of the broker.
@@ -46,16 +47,16 @@ pub(crate) struct Front {
     /// The injected faults. Allocated on first use.
     faults: Option<Box<RequestFaults>>,
     /// The work budget of a step or settle, and what remains of it.
-    share: Share,
-    left: Share,
+    budget: WorkBudget,
+    left: WorkBudget,
 }
 
 /// A work budget.
 #[derive(Clone, Copy, Debug)]
-struct Share {
+struct WorkBudget {
     requests: usize,
     reads: usize,
-    asks: usize,
+    commands: usize,
     batches: usize,
 }
 
@@ -68,10 +69,10 @@ impl Front {
         rng: Rng,
         switch: Switch,
     ) -> Front {
-        let share = Share {
+        let budget = WorkBudget {
             requests: limits::REQUESTS_AT_ONCE.of(switch),
             reads: limits::READS_AT_ONCE.of(switch),
-            asks: limits::ASKS_AT_ONCE.of(switch),
+            commands: limits::COMMANDS_AT_ONCE.of(switch),
             batches: limits::BATCHES_AT_ONCE.of(switch),
         };
         Front {
@@ -79,8 +80,8 @@ impl Front {
             serving: false,
             serves_nodes: false,
             faults: None,
-            share,
-            left: share,
+            budget,
+            left: budget,
         }
     }
 
@@ -101,7 +102,9 @@ impl Front {
         self.serving = false;
         self.heal();
         self.context.departures.give_up();
-        self.context.asks.push_back(ShardCommand::AbortRebalances);
+        self.context
+            .shard_commands
+            .push_back(ShardCommand::AbortRebalances);
         self.context.connections.stop();
     }
 
@@ -123,8 +126,8 @@ impl Front {
     }
 
     /// Whether shutdown still has responses to send.
-    pub fn owes(&self) -> bool {
-        self.context.connections.owe()
+    pub fn has_pending_responses(&self) -> bool {
+        self.context.connections.has_pending_responses()
     }
 
     /// Abandons the remaining responses at the shutdown timeout.
@@ -133,7 +136,7 @@ impl Front {
     }
 
     /// Whether every connection is closed.
-    pub fn is_deserted(&self) -> bool {
+    pub fn has_no_clients(&self) -> bool {
         self.context.connections.is_empty()
     }
 
@@ -141,7 +144,7 @@ impl Front {
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let listener = peer.listener;
         self.context.connections.on_opened(now, conn, peer, fx);
-        let of_node = self.context.config.is_controllers(listener);
+        let of_node = self.context.config.is_controller_listener(listener);
         if self.serving || (self.serves_nodes && of_node) {
             self.context.connections.read(now, conn, fx);
         }
@@ -177,18 +180,18 @@ impl Front {
     }
 
     /// Handles a shard reply, or returns it if it does not concern clients.
-    pub fn on_shard(&mut self, now: Now, tell: ShardReply) -> Option<ShardReply> {
-        match tell {
+    pub fn on_shard(&mut self, now: Now, reply: ShardReply) -> Option<ShardReply> {
+        match reply {
             ShardReply::Answer(ticket, answer) => match Waiter::of(ticket) {
                 Waiter::Session(index) => {
-                    self.context.sessions.on_answer(index, ticket, answer);
+                    self.context.sessions.on_result(index, ticket, answer);
                 }
-                Waiter::Request(_) => self.on_answer(now, ticket, Answer::Shard(answer)),
+                Waiter::Request(_) => self.on_result(now, ticket, PartResult::Shard(answer)),
             },
             ShardReply::Ready(key) => self.context.sessions.on_ready(key),
             ShardReply::Elected => self.context.sessions.on_elected(now.mono),
             ShardReply::Call(id, call) => {
-                api::own_calls::on_call(&mut self.context, now, id, call);
+                api::partition_calls::on_call(&mut self.context, now, id, call);
             }
             other => return Some(other),
         }
@@ -203,18 +206,18 @@ impl Front {
             .on_image(now.mono, &context.image, &image);
         reconfiguration::on_image(context, &image);
         context.image = image;
-        api::own_calls::markers::on_image(context, now);
+        api::partition_calls::markers::on_image(context, now);
     }
 
     /// Handles the quorum's response to another node.
     pub fn on_raft(&mut self, now: Now, ticket: Ticket, response: PeerResponse) {
-        self.on_answer(now, ticket, Answer::Raft(Box::new(response)));
+        self.on_result(now, ticket, PartResult::Raft(Box::new(response)));
     }
 
     /// Handles the remote controller's response to a forwarded request. The controller may be
     /// unreachable or replaced.
-    pub fn on_forwarded(&mut self, now: Now, call: Call, body: Option<Bytes>) {
-        let body = body.filter(|body| !forwarding::is_of_another(&call, body));
+    pub fn on_forwarded(&mut self, now: Now, call: ApiCall, body: Option<Bytes>) {
+        let body = body.filter(|body| !forwarding::is_not_controller(&call, body));
         let call = match body {
             Some(_) => call,
             None => match self.context.forwarded.again(now, call) {
@@ -222,66 +225,66 @@ impl Front {
                 None => return,
             },
         };
-        let home = call.home;
+        let reply_to = call.reply_to;
         let reply = match body {
             Some(body) => api::forwarded::relay(&mut self.context, &call, &body),
-            None => api::forwarded::refuse(&mut self.context, &call),
+            None => api::forwarded::reject(&mut self.context, &call),
         };
-        self.context.reply(home, reply);
+        self.context.reply(reply_to, reply);
     }
 
     /// Handles the outcome of a partition's call to another node.
     pub fn on_called(&mut self, now: Now, id: RequestId, response: Option<(i16, Bytes)>) {
         let response = response.as_ref().map(|(version, body)| (*version, &**body));
-        api::own_calls::on_response(&mut self.context, now, id, response);
+        api::partition_calls::on_response(&mut self.context, now, id, response);
     }
 
     /// Whether the request is from another node, which must be told if this one is not the
     /// controller.
     pub fn is_of_node(&self, ticket: Ticket) -> bool {
         let call = self.context.pending.call(ticket);
-        call.is_some_and(|call| self.context.config.is_controllers(call.listener))
+        call.is_some_and(|call| self.context.config.is_controller_listener(call.listener))
     }
 
     /// Handles a controller response.
     pub fn on_controller(&mut self, now: Now, ticket: Ticket, response: Response) {
-        self.on_answer(now, ticket, Answer::Controller(response));
+        self.on_result(now, ticket, PartResult::Controller(response));
     }
 
-    fn on_answer(&mut self, now: Now, ticket: Ticket, answer: Answer) {
-        if let Some(pending) = self.context.pending.answer(ticket, answer) {
+    fn on_result(&mut self, now: Now, ticket: Ticket, answer: PartResult) {
+        if let Some(pending) = self.context.pending.fill(ticket, answer) {
             self.finish(now, pending);
         }
     }
 
-    fn finish(&mut self, now: Now, pending: PendingRequest<Answer>) {
+    fn finish(&mut self, now: Now, pending: PendingRequest<PartResult>) {
         if self.had_no_controller(&pending) {
             // Forward the request to the next controller.
-            self.context.waits(pending.call.home, None);
+            self.context.set_waiter(pending.call.reply_to, None);
             return self.on_forwarded(now, pending.call, None);
         }
-        let home = pending.call.home;
+        let reply_to = pending.call.reply_to;
         let reply = api::finish(&mut self.context, now, pending);
-        self.context.reply(home, reply);
+        self.context.reply(reply_to, reply);
     }
 
     /// Whether a client's request failed because this node is no longer the controller.
-    fn had_no_controller(&self, pending: &PendingRequest<Answer>) -> bool {
+    fn had_no_controller(&self, pending: &PendingRequest<PartResult>) -> bool {
         let call = &pending.call;
-        let is_client = !self.context.config.is_controllers(call.listener);
-        let refused = |answer: &Option<Answer>| {
+        let is_client = !self.context.config.is_controller_listener(call.listener);
+        let refused = |answer: &Option<PartResult>| {
             matches!(
                 answer,
-                Some(Answer::Controller(Response::Refused((
+                Some(PartResult::Controller(Response::Refused((
                     ErrorCode::NotController,
                     _
                 ))))
             )
         };
         is_client
-            && call.home.conn().is_some()
-            && api::forwarded::is_controllers(call.key)
-            && pending.answers.first().is_some_and(refused)
+            && call.reply_to.conn().is_some()
+            && api::forwarded::is_controller_api(call.key)
+            && pending.results.first().is_some_and(refused)
     }
 
     /// Starts ready requests and advances fetches. Called until no message is left to deliver.
@@ -295,7 +298,7 @@ impl Front {
         while let Some(call) = self.faults.as_mut().and_then(|it| it.due(now.mono)) {
             self.perform(now, call, fx);
         }
-        self.ask_again(now, fx);
+        self.retry_after_election(now, fx);
         self.serve_own(now);
         self.fetches(now);
         for Note { level, text } in self.context.notes.drain(..) {
@@ -312,23 +315,24 @@ impl Front {
             .min(limits::REQUESTS_IN_A_ROW.of(self.context.switch))
         {
             match self.context.connections.take(conn, api::overlaps) {
-                Taken::Nothing => {
+                NextFrame::Nothing => {
                     let connections = &mut self.context.connections;
                     connections.watch_for_close(conn, api::write_txn_markers::is_request);
                     return connections.read(now, conn, fx);
                 }
-                Taken::BadLength(length) if self.is_foreign(now, conn, length) => {
+                NextFrame::BadLength(length) if self.is_foreign(now, conn, length) => {
                     return self.context.connections.end(conn);
                 }
-                Taken::BadLength(length) => {
+                NextFrame::BadLength(length) => {
                     sometimes!(fx, "a frame announced an impossible length");
                     let most = self.context.config.socket_request_max_bytes;
                     let why = format!(
-                        "invalid request size of {length} bytes; the size must be from 1 to {most} (socket.request.max.bytes)"
+                        "invalid request size of {length} bytes; the size must be from 1 to \
+                         {most} (socket.request.max.bytes)"
                     );
                     return self.context.connections.malformed(conn, None, &why, fx);
                 }
-                Taken::Frame(slot, frame) => self.start(now, conn, slot, frame, fx),
+                NextFrame::Frame(slot, frame) => self.start(now, conn, slot, frame, fx),
             }
             self.left.requests -= 1;
         }
@@ -337,7 +341,7 @@ impl Front {
 
     /// Whether the first bytes belong to another protocol. If so, this logs the remedy.
     fn is_foreign(&mut self, now: Now, conn: Conn, length: i32) -> bool {
-        let Some(protocol) = Foreign::of(length.to_be_bytes()) else {
+        let Some(protocol) = ForeignProtocol::of(length.to_be_bytes()) else {
             return false;
         };
         let peer = self.context.connections.get(conn).map(|it| &*it.peer);
@@ -346,7 +350,7 @@ impl Front {
             peer.unwrap_or_default(),
             protocol.why()
         );
-        self.context.warn_sometimes(now, protocol.name(), text);
+        self.context.warn_throttled(now, protocol.name(), text);
         true
     }
 
@@ -358,19 +362,19 @@ impl Front {
                 return connections.malformed(conn, Some(slot), &why, fx);
             }
         };
-        let fate = match &mut self.faults {
-            Some(faults) => faults.meet(now, &mut self.context, call),
-            None => Fate::Done(call),
+        let outcome = match &mut self.faults {
+            Some(faults) => faults.apply(now, &mut self.context, call),
+            None => FaultOutcome::Proceed(call),
         };
-        match fate {
-            Fate::Done(call) => self.perform(now, call, fx),
-            Fate::Answered(home, reply) => self.context.reply(home, reply),
-            Fate::Delayed => {}
+        match outcome {
+            FaultOutcome::Proceed(call) => self.perform(now, call, fx),
+            FaultOutcome::Respond(reply_to, reply) => self.context.reply(reply_to, reply),
+            FaultOutcome::Delayed => {}
         }
     }
 
     /// Retries the requests that were waiting for a leader election.
-    fn ask_again(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn retry_after_election(&mut self, now: Now, fx: &mut Effects<Broker>) {
         for call in self.context.departures.due(now.mono, fx) {
             self.perform(now, call, fx);
         }
@@ -379,25 +383,25 @@ impl Front {
     /// Serves this node's requests to itself, and delivers their responses.
     fn serve_own(&mut self, now: Now) {
         while let Some(call) = self.context.calls.own.pop_front() {
-            let home = call.home;
+            let reply_to = call.reply_to;
             match api::start(&mut self.context, now, call) {
-                Ok(Outcome::Now(reply)) => self.context.reply(home, reply),
+                Ok(Outcome::Now(reply)) => self.context.reply(reply_to, reply),
                 Ok(Outcome::Later(_) | Outcome::Parked) => {}
                 Err(error) => unreachable!("a node's request to itself is well formed: {error}"),
             }
         }
-        api::own_calls::take_answered(&mut self.context, now);
+        api::partition_calls::handle_local_responses(&mut self.context, now);
     }
 
     /// Passes a request to its API.
-    pub fn perform(&mut self, now: Now, call: Call, fx: &mut Effects<Broker>) {
-        let (home, name) = (call.home, call.key);
-        let (Home::Slot(conn, slot) | Home::Unheard(conn, slot)) = home else {
+    pub fn perform(&mut self, now: Now, call: ApiCall, fx: &mut Effects<Broker>) {
+        let (reply_to, name) = (call.reply_to, call.key);
+        let (ReplyTarget::Slot(conn, slot) | ReplyTarget::Dropped(conn, slot)) = reply_to else {
             unreachable!("a client's request has a connection");
         };
         match api::start(&mut self.context, now, call) {
-            Ok(Outcome::Now(reply)) => self.context.reply(home, reply),
-            Ok(Outcome::Later(waiting)) => self.context.waits(home, Some(waiting)),
+            Ok(Outcome::Now(reply)) => self.context.reply(reply_to, reply),
+            Ok(Outcome::Later(waiting)) => self.context.set_waiter(reply_to, Some(waiting)),
             Ok(Outcome::Parked) => {
                 sometimes!(fx, "a producer waited for a block of producer ids", if name == ApiKey::InitProducerId);
             }
@@ -410,12 +414,12 @@ impl Front {
         }
     }
 
-    fn read_header(&mut self, conn: Conn, slot: u64, frame: &Bytes) -> Result<Call, String> {
+    fn read_header(&mut self, conn: Conn, slot: u64, frame: &Bytes) -> Result<ApiCall, String> {
         let found = self.context.connections.get(conn);
         let (listener, pins) = found.map_or((0, 0), |connection| {
             (connection.listener, connection.buffer)
         });
-        let of_controller = self.context.config.is_controllers(listener);
+        let of_controller = self.context.config.is_controller_listener(listener);
         let mut reader = Reader::new(frame);
         let header = RequestHeader::read(&mut reader)
             .map_err(|error| format!("its request header is malformed: {error}"))?;
@@ -429,14 +433,14 @@ impl Front {
         };
         if found.is_some_and(|connection| connection.client.is_none()) {
             let name = header.client_id.as_deref().unwrap_or("");
-            self.context.name(Home::Slot(conn, slot), name);
+            self.context.name(ReplyTarget::Slot(conn, slot), name);
             self.context.connections.identify(conn, name);
         }
         self.context
             .counters
             .request(key, header.client_id.as_deref(), frame.len());
-        Ok(Call {
-            home: Home::Slot(conn, slot),
+        Ok(ApiCall {
+            reply_to: ReplyTarget::Slot(conn, slot),
             key,
             version: header.request_api_version,
             since: self.context.counters.now,
@@ -457,19 +461,19 @@ impl Front {
                 return;
             };
             let image = Arc::clone(&self.context.image);
-            let before = self.context.asks.len();
+            let before = self.context.shard_commands.len();
             let verdict = self.context.sessions.advance(
                 now.mono,
                 index,
                 self.left.reads,
                 |topic, partition| cluster::find(&image, topic, partition),
-                &mut self.context.asks,
+                &mut self.context.shard_commands,
             );
-            self.left.reads -= self.context.asks.len() - before;
+            self.left.reads -= self.context.shard_commands.len() - before;
             match verdict {
-                Verdict::Waits => {}
-                Verdict::GoesOn => self.context.sessions.go_on_later(index),
-                Verdict::Done => api::fetch::answer(&mut self.context, index),
+                FetchStatus::Waiting => {}
+                FetchStatus::Yielded => self.context.sessions.requeue(index),
+                FetchStatus::Done => api::fetch::respond(&mut self.context, index),
             }
         }
     }
@@ -477,36 +481,36 @@ impl Front {
     /// Resets the work budget at the start of a step or settle.
     pub fn begin(&mut self, now: Now) {
         self.context.counters.now = now.mono;
-        self.left = self.share;
+        self.left = self.budget;
     }
 
     /// The next shard command. A request for many partitions is sent in slices, one per step or
     /// settle.
-    pub fn next_ask(&mut self, fx: &mut Effects<Broker>) -> Option<ShardCommand> {
-        let done = self.left.asks == 0 || self.left.batches == 0;
-        sometimes!(fx, "shard commands waited for the next step", if done && !self.context.asks.is_empty());
+    pub fn next_shard_command(&mut self, fx: &mut Effects<Broker>) -> Option<ShardCommand> {
+        let done = self.left.commands == 0 || self.left.batches == 0;
+        sometimes!(fx, "shard commands waited for the next step", if done && !self.context.shard_commands.is_empty());
         if done {
             return None;
         }
-        let ask = self.context.asks.pop_front()?;
-        self.left.asks -= 1;
+        let command = self.context.shard_commands.pop_front()?;
+        self.left.commands -= 1;
         fx.spend(Spend::Partitions, 1);
-        if let ShardCommand::Append(_, append) = &ask {
+        if let ShardCommand::Append(_, append) = &command {
             let bytes = append.records.len();
             self.left.batches = self.left.batches.saturating_sub(bytes);
             fx.spend(Spend::Bytes, bytes);
         }
-        Some(ask)
+        Some(command)
     }
 
     /// Handles expired fetches and pending requests, and watches to cancel.
     pub fn on_time(&mut self, now: Now) {
-        api::own_calls::markers::retry(&mut self.context, now);
+        api::partition_calls::markers::retry(&mut self.context, now);
         self.context.sessions.on_time(now.mono);
         let at_once = limits::UNWATCHES_AT_ONCE.of(self.context.switch);
         self.context
             .sessions
-            .give_up(at_once, &mut self.context.asks);
+            .cancel_watches(at_once, &mut self.context.shard_commands);
         while let Some((pending, unanswered)) = self.context.pending.due(now.mono) {
             self.context.forget(unanswered);
             self.finish(now, pending);
@@ -520,7 +524,7 @@ impl Front {
 
     /// The next deadline.
     pub fn deadline(&self) -> Option<Time> {
-        if !self.context.asks.is_empty() {
+        if !self.context.shard_commands.is_empty() {
             return Some(Time::ZERO);
         }
         [

@@ -6,12 +6,13 @@
 //! the owner's commands drive startup and shutdown. A turn ends by settling the front (expired
 //! fetches), the shard (group commit), and the front again to send the responses.
 //!
-//! - K1: after a step or a settle, no message between the front and the shard is undelivered, in
-//!   either direction.
+//! - Immediate delivery: after a step or a settle, no message between the front and the shard is
+//!   undelivered, in either direction.
 #![forbid(unsafe_code)]
 
 mod api;
 mod auth;
+mod auto_creation;
 mod boot;
 mod calls;
 mod cluster;
@@ -19,27 +20,26 @@ pub mod config;
 mod connection;
 mod connections;
 mod counters;
-mod creating;
 mod departures;
 mod envelope;
 mod failure_detector;
 mod fetch_session;
-mod foreign;
+mod foreign_protocol;
 mod forwarding;
 mod front;
 pub mod limits;
+mod log_throttle;
 mod messages;
 mod metadata_node;
 mod metrics;
 mod node;
-mod partial_refusal;
+mod partial_rejection;
 mod peers;
 mod pending_request;
 mod producer_ids;
 mod quorum_contact;
 mod quorum_view;
 mod reconfiguration;
-mod repeated_notes;
 mod request_context;
 mod request_faults;
 #[cfg(test)]

@@ -36,19 +36,19 @@ pub const READS_AT_ONCE: Limit =
     Limit::new("reads at once", ottla_machine::limits::STEP_PARTITIONS, 1);
 
 /// How long a stopping node waits for other brokers to take over its partitions.
-pub const HANDING_OVER_MS: i64 = 30_000;
+pub const CONTROLLED_SHUTDOWN_MS: i64 = 30_000;
 
 /// How long shutdown waits for requests in progress, capped at half its timeout. Clients give up
 /// after the same time (`request.timeout.ms`).
-pub const ANSWERING_MS: i64 = 30_000;
+pub const PENDING_REQUESTS_MS: i64 = 30_000;
 
 /// The same wait when there are other brokers, which take over leadership and clients. Requests
 /// that wait for replication can no longer complete, and would delay all others.
-pub const ANSWERING_AMONG_OTHERS_MS: i64 = 2_000;
+pub const PENDING_REQUESTS_IN_CLUSTER_MS: i64 = 2_000;
 
 /// The same wait when all brokers stop together. Requests between brokers cannot complete, but
 /// local syncs do.
-pub const ANSWERING_TOGETHER_MS: i64 = 200;
+pub const PENDING_REQUESTS_ALL_STOPPING_MS: i64 = 200;
 
 /// How long a node that has stopped serving waits for the controller's permission to shut down.
 pub const LEAVING_MS: i64 = 5_000;
@@ -61,7 +61,7 @@ pub const DRAINING_MS: i64 = 1_000;
 pub const REQUESTS_IN_A_ROW: Limit = Limit::new("requests in a row", 32, 1);
 
 /// Queries sent to the shard per step or settle, within the budget for partition visits.
-pub const ASKS_AT_ONCE: Limit = Limit::new(
+pub const COMMANDS_AT_ONCE: Limit = Limit::new(
     "questions at once",
     ottla_machine::limits::STEP_PARTITIONS,
     1,
@@ -104,7 +104,7 @@ pub const WAITING_PRODUCERS: usize = 1_000;
 
 /// The minimum log size since the last snapshot that justifies a new one when the log has grown to
 /// twice the snapshot. It is about 5,000 records, which replay in as many microseconds.
-pub const FOLDED_BYTES: Limit =
+pub const MIN_BYTES_BETWEEN_SNAPSHOTS: Limit =
     Limit::new("bytes of metadata worth a snapshot", 256 << 10, 4 << 10);
 
 /// Metadata snapshot records serialized per settle, within the step budget.
@@ -122,14 +122,14 @@ pub const SNAPSHOT_BYTES: Limit = Limit::new(
 );
 
 /// The minimum interval between log messages of one kind that clients can trigger.
-pub const REPEATED_NOTES_MS: i64 = 60_000;
+pub const LOG_THROTTLE_MS: i64 = 60_000;
 
 /// How often a node checks whether it is waiting for other nodes.
-pub const ABSENCES_LOOK_MS: i64 = 1_000;
+pub const STATUS_CHECK_MS: i64 = 1_000;
 
 /// How long a node waits for others before it logs that. Nodes started together find each other
 /// sooner.
-pub const ABSENCES_SILENCE_MS: i64 = 5_000;
+pub const STATUS_LOG_DELAY_MS: i64 = 5_000;
 
 /// How long a Metadata request waits for auto-created topics. A longer wait would stall the
 /// client's other topics.
@@ -140,7 +140,7 @@ pub const CREATION_MS: i64 = 1_000;
 pub const ELECTION_MS: i64 = 500;
 
 /// How long a fenced broker stays in the broker list, so that its clients can find the new leaders.
-pub const NAMED_MS: i64 = 5_000;
+pub const FENCED_BROKER_LISTED_MS: i64 = 5_000;
 
 /// Metadata requests that wait for one batch of new topics. Further ones report the topics as
 /// unknown immediately.
@@ -158,7 +158,7 @@ pub const CLIENT_NAME_BYTES: usize = 128;
 
 /// The timeout of quorum requests, in addition to a fetch's wait
 /// (`controller.quorum.request.timeout.ms`).
-pub const RAFT_PATIENCE_MS: i64 = 2_000;
+pub const RAFT_TIMEOUT_MS: i64 = 2_000;
 
 /// The most groups, and pairs of group and topic, that a scrape reports.
 pub const SHOWN_GROUPS: usize = 1000;
@@ -174,20 +174,20 @@ pub const END_OFFSETS_WAIT_MS: u32 = 1_000;
 pub const UNUSED_CHANNEL_MS: i64 = 300_000;
 
 /// The timeout of a node's requests to the controller.
-pub const CONTROLLER_PATIENCE_MS: i64 = 5_000;
+pub const CONTROLLER_TIMEOUT_MS: i64 = 5_000;
 
 /// The timeout of forwarded client requests (`request.timeout.ms`).
-pub const FORWARDED_PATIENCE_MS: i64 = 30_000;
+pub const FORWARDED_TIMEOUT_MS: i64 = 30_000;
 
 /// How long a leader may take to replicate transaction markers (`request.timeout.ms`). It exceeds
 /// the time in which an unresponsive follower is fenced, so that markers are rarely sent twice.
 pub const MARKERS_TIMEOUT_MS: i64 = 30_000;
 
 /// The backoff before a request is forwarded again when no node was the controller.
-pub const FORWARD_AGAIN_MS: i64 = 50;
+pub const FORWARD_BACKOFF_MS: i64 = 50;
 
 /// The retry backoff of a partition's call when its target has no leader or is loading.
-pub const CALL_AGAIN_MS: i64 = 50;
+pub const CALL_BACKOFF_MS: i64 = 50;
 
 /// The backoff after a partition has rejected a marker with an error that is not retriable.
 pub const REJECTED_MARKER_BACKOFF_MS: i64 = 1_000;

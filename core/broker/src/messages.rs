@@ -22,7 +22,8 @@ pub enum BrokerCommand {
     /// Runs retention and offset expiration now.
     Upkeep,
     /// Query other brokers for the end offsets that consumer lag needs. A scrape sends this first,
-    /// and waits for [`Broker::has_refreshed_end_offsets`](crate::Broker::has_refreshed_end_offsets).
+    /// and waits for
+    /// [`Broker::has_refreshed_end_offsets`](crate::Broker::has_refreshed_end_offsets).
     RefreshEndOffsets,
     /// Injects a fault into matching requests.
     Fail(Box<RequestFault>),

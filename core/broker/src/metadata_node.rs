@@ -12,19 +12,19 @@
 //!   when its term starts.
 
 mod acls;
-mod altering;
+mod alter_partition;
 mod controller;
 mod controller_channel;
 mod history;
+mod kraft_upgrade;
 mod lifecycle;
 mod loader;
-mod look;
 mod membership;
 mod raft;
 mod snapshots;
-mod upgrading;
+mod view;
 
-pub use look::MetadataLogView;
+pub use view::MetadataLogView;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -42,12 +42,12 @@ use ottla_replicated::Runtime;
 use crate::boot::Booted;
 use crate::config::ListenerAddress;
 use crate::peers::PeerCall;
-use altering::{Altered, Altering};
+use alter_partition::{Altered, IsrProposals};
 use history::SnapshotCheck;
+use kraft_upgrade::Upgrade;
 use membership::Membership;
-use raft::Shown;
-use snapshots::Snapshots;
-use upgrading::Upgrade;
+use raft::ViewKey;
+use snapshots::SnapshotSchedule;
 
 /// The part that receives the completions of the quorum's own files.
 pub(crate) const QUORUM: u16 = 4;
@@ -60,7 +60,7 @@ pub(crate) enum MetadataNodeEvent {
     /// The new committed metadata.
     Image(Arc<Image>),
     /// The controller's response.
-    Answer(Ticket, Response),
+    Response(Ticket, Response),
     /// This broker is registered and unfenced.
     Serving,
     /// This broker leads no partition any more and is fenced.
@@ -74,7 +74,7 @@ pub(crate) enum MetadataNodeEvent {
     /// The node must stop, with an error message.
     Offline(String),
     /// A request to send to another node.
-    Ask(Endpoint, PeerCall),
+    SendRequest(Endpoint, PeerCall),
     /// The quorum's response to another node.
     Raft(Ticket, PeerResponse),
     /// This node is the controller now.
@@ -101,7 +101,7 @@ pub(crate) struct MetadataNode {
     quorum: Quorum,
     runtime: Runtime<Controller>,
     view: ControllerView,
-    fold: ImageBuilder,
+    builder: ImageBuilder,
     /// Whether the metadata has changed since the last image was published.
     stale: bool,
     membership: Membership,
@@ -110,26 +110,26 @@ pub(crate) struct MetadataNode {
     /// The controller has unfenced this node, and `report_serving` waits for that record.
     serving_deferred: bool,
     /// The address of the active controller, if it is another node.
-    elsewhere: Option<Endpoint>,
+    remote_controller: Option<Endpoint>,
     /// The number of controller changes that this node has seen.
     controllers: u32,
-    altering: Altering,
+    isr_proposals: IsrProposals,
     /// Failed log directories that have not been reported to the controller yet.
     failed: Vec<Uuid>,
-    snapshots: Snapshots,
+    snapshots: SnapshotSchedule,
     upgrade: Option<Upgrade>,
     /// The controllers that were reported to belong to another cluster.
-    strangers: BTreeSet<Endpoint>,
+    foreign_controllers: BTreeSet<Endpoint>,
     /// The check of the snapshot that is being downloaded from the leader.
     offered: SnapshotCheck,
     /// Whether the warning about ACLs has been logged.
-    acls_told: bool,
+    acls_reported: bool,
     /// The number of snapshot records replayed so far.
-    told: i64,
+    snapshot_records_seen: i64,
     /// The state behind the last published quorum view, and when it was published.
-    shown: Option<(Shown, Time)>,
+    published: Option<(ViewKey, Time)>,
     events: Vec<QuorumEvent>,
-    tells: VecDeque<MetadataNodeEvent>,
+    outbox: VecDeque<MetadataNodeEvent>,
     /// When `settle` is due. Any input makes it due immediately.
     due: Option<Time>,
 }
@@ -174,25 +174,25 @@ impl MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
             join_deferred: false,
             serving_deferred: false,
-            elsewhere: None,
+            remote_controller: None,
             controllers: 0,
-            altering: Altering::default(),
+            isr_proposals: IsrProposals::default(),
             failed: Vec::new(),
-            snapshots: Snapshots::new(&settings.statics, fx.switch()),
+            snapshots: SnapshotSchedule::new(&settings.statics, fx.switch()),
             upgrade: None,
-            strangers: BTreeSet::new(),
+            foreign_controllers: BTreeSet::new(),
             offered: SnapshotCheck::default(),
-            acls_told: false,
-            told: 0,
+            acls_reported: false,
+            snapshot_records_seen: 0,
             settings,
             quorum,
             runtime: Runtime::new(Controller::new(), Offset(0)),
             view,
-            fold: ImageBuilder::new(),
+            builder: ImageBuilder::new(),
             stale: false,
-            shown: None,
+            published: None,
             events: Vec::new(),
-            tells: VecDeque::new(),
+            outbox: VecDeque::new(),
             due: Some(Time::ZERO),
         }
     }
@@ -224,21 +224,22 @@ impl MetadataNode {
     }
 
     /// Takes the next event for the broker.
-    pub(crate) fn tell(&mut self) -> Option<MetadataNodeEvent> {
+    pub(crate) fn next_event(&mut self) -> Option<MetadataNodeEvent> {
         // No image is published during replay, because the next change would have to copy the
         // shared parts.
         if self.stale && self.events.is_empty() && self.membership.has_served() {
             self.stale = false;
             self.warn_of_acls();
-            let image = Arc::new(self.fold.image().clone());
+            let image = Arc::new(self.builder.image().clone());
             // A broker in controlled shutdown waits until all brokers report that they know the new
             // leaders.
             let leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
-            if image.brokers().any(|broker| leaving(broker)) && self.membership.has_news() {
+            if image.brokers().any(|broker| leaving(broker)) && self.membership.expedite_heartbeat()
+            {
                 self.due = Some(Time::ZERO);
             }
-            self.tells.push_front(MetadataNodeEvent::Image(image));
+            self.outbox.push_front(MetadataNodeEvent::Image(image));
         }
-        self.tells.pop_front()
+        self.outbox.pop_front()
     }
 }

@@ -6,25 +6,26 @@
 //! | state | event | next |
 //! |---|---|---|
 //! | New | `Start` | Booting |
-//! | Booting | the directory is new, and other nodes know the cluster | Booting (`joining`) |
+//! | Booting | the directory is new, and other nodes know the cluster | Booting (`discovery`) |
 //! | Booting | the directory may start | Opening (metadata node and shard read their files) |
 //! | Opening | the shard has started, the metadata node serves | Serving: replies `Ready` |
-//! | Opening | `Stop` | Leaving (partitions are given up) |
+//! | Opening | `Stop` | Leaving (the node leaves the cluster) |
 //! | Serving | `Stop`, and other brokers are up or may return | HandingOver (its partitions get other leaders, it keeps serving) |
-//! | Serving | `Stop` | Answering (no new requests; pending ones wait for their flush) |
-//! | HandingOver | the metadata node has left, or a timeout | Answering |
-//! | Answering | all requests have completed, or a timeout | Draining (responses are sent) |
+//! | Serving | `Stop` | CompletingRequests (no new requests; pending ones wait for their flush) |
+//! | HandingOver | the metadata node has left, or a timeout | CompletingRequests |
+//! | CompletingRequests | all requests have completed, or a timeout | Draining (responses are sent) |
 //! | Draining | every connection is closed, or a timeout | Leaving |
-//! | Leaving | the metadata node has left, or a timeout | Parting (the shard flushes and closes) |
-//! | Parting | the shard has stopped | Closing (the metadata log closes) |
+//! | Leaving | the metadata node has left, or a timeout | ClosingShard (the shard flushes and closes) |
+//! | ClosingShard | the shard has stopped | Closing (the metadata log closes) |
 //! | Closing | closed | Marking when all of it was clean, else Ended |
 //! | Marking | the marker is durable | Ended: replies `Stopped` |
 //! | any | startup rejected, offline, or `Stop` times out | Ended: replies `Stopped` |
 //!
-//! - N1: clients see only committed metadata: the front and the shard use the same image.
-//! - N2: the clean shutdown marker is written last, and only if everything closed cleanly.
-//! - N3: clients are served only while the node is a live broker, because librdkafka never recovers
-//!   from an empty broker list.
+//! - Committed metadata: clients see only committed metadata: the front and the shard use the same
+//!   image.
+//! - Marker last: the clean shutdown marker is written last, and only if everything closed cleanly.
+//! - Live broker: clients are served only while the node is a live broker, because librdkafka never
+//!   recovers from an empty broker list.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ use ottla_protocol::Uuid;
 use ottla_replicated::AppendRejection;
 use ottla_shard::{Shard, ShardCommand, ShardReply};
 
-use crate::boot::founding::Founding;
+use crate::boot::cluster_discovery::ClusterDiscovery;
 use crate::boot::{BOOT, Boot};
 use crate::failure_detector::FailureDetector;
 use crate::front::Front;
@@ -52,20 +53,20 @@ use crate::metrics::end_offsets::EndOffsets;
 use crate::peers::Peers;
 use crate::peers::replicas::FetchSettings;
 use crate::quorum_contact::QuorumContact;
-use absences::Absences;
-use keeping::Keeping;
+use durable_epoch::DurableEpoch;
+use status_log::StatusLog;
 
 #[derive(Clone)]
-enum Life {
+enum NodeState {
     New,
     Booting(Box<Boot>),
     Opening,
     Serving,
     HandingOver(Time),
-    Answering(Time),
+    CompletingRequests(Time),
     Draining(Time),
     Leaving(Time),
-    Parting,
+    ClosingShard,
     Closing,
     /// The number of log directories that have their marker, and the write of the next one.
     Marking(usize, Rewrite),
@@ -75,7 +76,7 @@ enum Life {
 /// One broker.
 #[derive(Clone)]
 pub struct Broker {
-    life: Life,
+    state: NodeState,
     start: Option<Box<StartBroker>>,
     front: Option<Front>,
     /// Connection events that arrived before the front existed.
@@ -88,7 +89,7 @@ pub struct Broker {
     peers: Option<Peers>,
     detector: FailureDetector,
     /// The queries that determine this node's cluster.
-    founding: Option<Founding>,
+    discovery: Option<ClusterDiscovery>,
     image: Arc<Image>,
     /// The online log directories with their ids. The first one holds the metadata log.
     dirs: Vec<(Dir, Uuid)>,
@@ -96,8 +97,8 @@ pub struct Broker {
     metadata_node_serves: bool,
     shard_clean: bool,
     names: Names,
-    keeping: Keeping,
-    absences: Absences,
+    durable_epoch: DurableEpoch,
+    status_log: StatusLog,
     quorum_contact: QuorumContact,
     end_offsets: EndOffsets,
     stop_by: Option<Time>,
@@ -106,7 +107,7 @@ pub struct Broker {
 impl Default for Broker {
     fn default() -> Broker {
         Broker {
-            life: Life::New,
+            state: NodeState::New,
             start: None,
             front: None,
             early: VecDeque::new(),
@@ -116,15 +117,15 @@ impl Default for Broker {
             metadata_node: None,
             peers: None,
             detector: FailureDetector::default(),
-            founding: None,
+            discovery: None,
             image: Arc::new(Image::new()),
             dirs: Vec::new(),
             shard_started: false,
             metadata_node_serves: false,
             shard_clean: false,
             names: Names::new(BROKER_FILES),
-            keeping: Keeping::default(),
-            absences: Absences::default(),
+            durable_epoch: DurableEpoch::default(),
+            status_log: StatusLog::default(),
             quorum_contact: QuorumContact::default(),
             end_offsets: EndOffsets::default(),
             stop_by: None,
@@ -138,11 +139,11 @@ impl Broker {
         Broker::default()
     }
 
-    fn on_ask(&mut self, now: Now, ask: BrokerCommand, fx: &mut Effects<Broker>) {
-        match ask {
+    fn on_command(&mut self, now: Now, command: BrokerCommand, fx: &mut Effects<Broker>) {
+        match command {
             BrokerCommand::Start(start) => self.on_start(start, fx),
             BrokerCommand::Stop { by } => self.on_stop(now, by, fx),
-            BrokerCommand::Upkeep => self.ask_shard(now, ShardCommand::Upkeep),
+            BrokerCommand::Upkeep => self.command_shard(now, ShardCommand::Upkeep),
             BrokerCommand::RefreshEndOffsets => self.refresh_end_offsets(now),
             BrokerCommand::Fail(fault) => self.front_mut().fail(*fault),
             BrokerCommand::Heal => self.front_mut().heal(),
@@ -152,45 +153,48 @@ impl Broker {
 
     fn on_image(&mut self, now: Now, image: Arc<Image>) {
         self.image = Arc::clone(&image);
-        if !matches!(self.life, Life::New | Life::Booting(_) | Life::Opening) {
-            self.ask_shard(now, ShardCommand::Image(Arc::clone(&image)));
+        if !matches!(
+            self.state,
+            NodeState::New | NodeState::Booting(_) | NodeState::Opening
+        ) {
+            self.command_shard(now, ShardCommand::Image(Arc::clone(&image)));
             self.peers_mut().on_image(&image);
             self.monitor_brokers(now);
             self.front_mut().on_image(now, image);
         }
     }
 
-    fn on_metadata_node(&mut self, now: Now, tell: MetadataNodeEvent, fx: &mut Effects<Broker>) {
-        match tell {
+    fn on_metadata_node(&mut self, now: Now, event: MetadataNodeEvent, fx: &mut Effects<Broker>) {
+        match event {
             MetadataNodeEvent::Image(image) => {
-                self.tell_brokers(&image, fx);
+                self.log_broker_changes(&image, fx);
                 self.on_image(now, image);
             }
-            MetadataNodeEvent::Answer(ticket, response) => {
+            MetadataNodeEvent::Response(ticket, response) => {
                 self.front_mut().on_controller(now, ticket, response)
             }
             MetadataNodeEvent::Serving => self.metadata_node_serves = true,
             MetadataNodeEvent::Left => {
-                if matches!(self.life, Life::HandingOver(_)) {
+                if matches!(self.state, NodeState::HandingOver(_)) {
                     self.metadata_node_mut().resign(now, fx);
-                    self.answer_the_last(now, fx);
-                } else if matches!(self.life, Life::Leaving(_)) {
-                    self.life = Life::Parting;
-                    self.ask_shard(now, ShardCommand::Stop);
+                    self.stop_serving(now, fx);
+                } else if matches!(self.state, NodeState::Leaving(_)) {
+                    self.state = NodeState::ClosingShard;
+                    self.command_shard(now, ShardCommand::Stop);
                 }
             }
             MetadataNodeEvent::Closed => self.on_closed(fx),
             MetadataNodeEvent::Refused(why) => self.end(StopReason::Refused(why), fx),
             MetadataNodeEvent::Warning(text) => fx.note(Level::Warn, text),
             MetadataNodeEvent::Offline(why) => self.end(StopReason::Offline(why), fx),
-            MetadataNodeEvent::Ask(to, call) => self.peers_mut().ask(now, &to, call),
+            MetadataNodeEvent::SendRequest(to, call) => self.peers_mut().send(now, &to, call),
             MetadataNodeEvent::Leading => {
                 self.front_mut().context.controller_is_elsewhere = false;
                 self.detector.on_leading(now.mono);
                 self.check_bootstrap_servers(now);
             }
             MetadataNodeEvent::Altered((partition, epoch, answer)) => {
-                self.ask_shard(now, ShardCommand::Altered(partition, epoch, answer));
+                self.command_shard(now, ShardCommand::Altered(partition, epoch, answer));
             }
             MetadataNodeEvent::Raft(ticket, response) => {
                 self.front_mut().on_raft(now, ticket, response);
@@ -198,8 +202,8 @@ impl Broker {
         }
     }
 
-    fn on_shard(&mut self, now: Now, tell: ShardReply, fx: &mut Effects<Broker>) {
-        match self.front_mut().on_shard(now, tell) {
+    fn on_shard(&mut self, now: Now, event: ShardReply, fx: &mut Effects<Broker>) {
+        match self.front_mut().on_shard(now, event) {
             Some(ShardReply::Started) => self.shard_started = true,
             Some(ShardReply::Placed(placed)) => {
                 let placed = placed.iter();
@@ -212,7 +216,7 @@ impl Broker {
             Some(ShardReply::Offline(dir, why)) => self.on_dir_failed(now, dir, why, fx),
             Some(ShardReply::Stopped { clean }) => {
                 self.shard_clean = clean;
-                self.life = Life::Closing;
+                self.state = NodeState::Closing;
                 self.metadata_node_mut().close(now, fx);
             }
             Some(
@@ -234,7 +238,8 @@ impl Broker {
                 let (_, id) = self.dirs.remove(at);
                 let name = self.dir_name(dir);
                 let text = format!(
-                    "log directory {name} is offline: {why}. Its partitions are unavailable on this broker until you repair the disk and restart the node"
+                    "log directory {name} is offline: {why}. Its partitions are unavailable on \
+                     this broker until you repair the disk and restart the node"
                 );
                 fx.note(Level::Error, text);
                 self.metadata_node_mut().fail(now, id, fx);
@@ -289,17 +294,17 @@ impl Broker {
             (BOOT, _) => self.on_boot_done(now, op, disk, fx),
             (QUORUM | QUORUM_LOG, Some(metadata_node)) => metadata_node.on_done(now, op, disk, fx),
             (QUORUM | QUORUM_LOG, None) => {}
-            (BROKER_FILES, _) => self.on_keeping(op, disk, fx),
+            (BROKER_FILES, _) => self.on_durable_epoch_written(op, disk, fx),
             _ => {
                 self.step_shard(now, Event::Done(op, disk.map(Output::Disk)));
-                return self.shard_says(fx);
+                return self.shard_has_effects(fx);
             }
         }
         true
     }
 
-    fn ask_shard(&mut self, now: Now, ask: ShardCommand) {
-        self.step_shard(now, Event::Command(ask));
+    fn command_shard(&mut self, now: Now, command: ShardCommand) {
+        self.step_shard(now, Event::Command(command));
     }
 
     fn step_shard(&mut self, now: Now, event: Event<Shard>) {
@@ -307,55 +312,59 @@ impl Broker {
     }
 
     /// Delivers messages between the components until none is left.
-    fn carry(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn deliver(&mut self, now: Now, fx: &mut Effects<Broker>) {
         loop {
-            let mut moved = self.carry_shard(now, fx);
-            self.leave_when_answered(now, fx);
+            let mut moved = self.deliver_shard_effects(now, fx);
+            self.poll_shutdown(now, fx);
             let Some(front) = &mut self.front else { return };
             front.work(now, fx);
-            while let Some(ask) = self.front_mut().next_ask(fx) {
-                self.ask_shard(now, ask);
+            while let Some(command) = self.front_mut().next_shard_command(fx) {
+                self.command_shard(now, command);
                 moved = true;
             }
             while let Some((ticket, request)) = self.front_mut().context.requests.pop_front() {
                 moved = true;
-                let travels = request.is_node_request() && !self.front_mut().is_of_node(ticket);
+                let may_forward = request.is_node_request() && !self.front_mut().is_of_node(ticket);
                 let Some(node) = &mut self.metadata_node else {
                     let refused = Response::Refused(refusal(AppendRejection::NotLeader));
                     self.front_mut().on_controller(now, ticket, refused);
                     continue;
                 };
-                node.request(now, ticket, request, travels, fx);
+                node.request(now, ticket, request, may_forward, fx);
                 plant!(fx, "metadata-applied-before-committed" => { let image = node.decided().clone(); self.on_image(now, image.into()) });
             }
-            moved |= self.carry_peers(now, fx);
-            while let Some(tell) = self.metadata_node.as_mut().and_then(MetadataNode::tell) {
-                self.on_metadata_node(now, tell, fx);
+            moved |= self.deliver_peer_messages(now, fx);
+            while let Some(event) = self
+                .metadata_node
+                .as_mut()
+                .and_then(MetadataNode::next_event)
+            {
+                self.on_metadata_node(now, event, fx);
                 moved = true;
             }
             self.serve_when_ready(now, fx);
-            if !moved || matches!(self.life, Life::Ended) {
+            if !moved || matches!(self.state, NodeState::Ended) {
                 return;
             }
         }
     }
 
     /// Whether the shard has effects. This also accounts for the cost of its step.
-    fn shard_says(&mut self, fx: &mut Effects<Broker>) -> bool {
+    fn shard_has_effects(&mut self, fx: &mut Effects<Broker>) -> bool {
         fx.account(&mut self.shard_fx);
         !self.shard_fx.is_empty()
     }
 
     /// Passes the shard's effects on, and handles its replies.
-    fn carry_shard(&mut self, now: Now, fx: &mut Effects<Broker>) -> bool {
-        if !self.shard_says(fx) {
+    fn deliver_shard_effects(&mut self, now: Now, fx: &mut Effects<Broker>) -> bool {
+        if !self.shard_has_effects(fx) {
             return false;
         }
         let spare = std::mem::take(&mut self.spare_fx);
         let mut effects = std::mem::replace(&mut self.shard_fx, spare);
         for effect in effects.drain() {
             match effect {
-                Effect::Reply(tell) => self.on_shard(now, tell, fx),
+                Effect::Reply(event) => self.on_shard(now, event, fx),
                 Effect::Disk(op, what) => fx.disk(op, what),
                 Effect::Work(op, job) => fx.work(op, job),
                 Effect::Note(note) => fx.note(note.level, note.text),
@@ -379,8 +388,8 @@ impl Broker {
         }
         if let Some(front) = &self.front {
             let since = front.context.sessions.reads_since();
-            self.ask_shard(now, ShardCommand::ReadsSince(since));
-            self.carry_shard(now, fx);
+            self.command_shard(now, ShardCommand::ReadsSince(since));
+            self.deliver_shard_effects(now, fx);
         }
     }
 
@@ -409,23 +418,23 @@ impl Machine for Broker {
     type Job = LogJob;
 
     fn step(&mut self, now: Now, event: Event<Broker>, fx: &mut Effects<Broker>) {
-        if matches!(self.life, Life::Ended) {
+        if matches!(self.state, NodeState::Ended) {
             return;
         }
         if let Some(front) = &mut self.front {
             front.begin(now);
         }
         match event {
-            Event::Command(ask) => self.on_ask(now, ask, fx),
+            Event::Command(command) => self.on_command(now, command, fx),
             Event::Done(op, result) => {
                 if !self.on_done(now, op, result, fx) {
                     return;
                 }
             }
-            event if is_peers(&event) => self.on_peer(now, event, fx),
+            event if is_outgoing(&event) => self.on_peer(now, event, fx),
             event => self.on_connection(now, event, fx),
         }
-        self.carry(now, fx);
+        self.deliver(now, fx);
     }
 
     fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
@@ -433,15 +442,15 @@ impl Machine for Broker {
             sometimes!(fx, "a stop ran out of time");
             self.end(StopReason::Requested { clean: false }, fx);
         }
-        if matches!(self.life, Life::Ended) {
+        if matches!(self.state, NodeState::Ended) {
             return;
         }
         if let Some(front) = &mut self.front {
             front.begin(now);
             front.on_time(now);
         }
-        self.go_on_asking(now);
-        self.carry(now, fx);
+        self.poll_discovery(now);
+        self.deliver(now, fx);
         self.shard.settle(now, &mut self.shard_fx);
         if let Some(metadata_node) = &mut self.metadata_node {
             metadata_node.settle(now, fx);
@@ -454,7 +463,7 @@ impl Machine for Broker {
                 context.quorum = view;
             }
         }
-        self.carry(now, fx);
+        self.deliver(now, fx);
         if let Some(peers) = &mut self.peers {
             peers.settle(now, fx);
         }
@@ -462,12 +471,12 @@ impl Machine for Broker {
             front.settle(now, fx);
         }
         self.close_files(now, fx);
-        self.keep_epoch(fx);
-        self.tell_waiting(now, fx);
+        self.write_durable_epoch(fx);
+        self.log_waiting(now, fx);
     }
 
     fn deadline(&self) -> Option<Time> {
-        if matches!(self.life, Life::Ended) {
+        if matches!(self.state, NodeState::Ended) {
             return None;
         }
         [
@@ -476,14 +485,14 @@ impl Machine for Broker {
             self.metadata_node.as_ref().and_then(MetadataNode::deadline),
             self.peers.as_ref().and_then(Peers::deadline),
             self.detector.deadline(),
-            self.founding.as_ref().and_then(Founding::deadline),
+            self.discovery.as_ref().and_then(ClusterDiscovery::deadline),
             self.quorum_contact.deadline(),
             self.stop_by,
-            match self.life {
-                Life::HandingOver(until)
-                | Life::Answering(until)
-                | Life::Draining(until)
-                | Life::Leaving(until) => Some(until),
+            match self.state {
+                NodeState::HandingOver(until)
+                | NodeState::CompletingRequests(until)
+                | NodeState::Draining(until)
+                | NodeState::Leaving(until) => Some(until),
                 _ => None,
             },
         ]
@@ -512,7 +521,7 @@ fn fetch_settings(settings: &StaticConfig) -> FetchSettings {
 }
 
 /// Whether an event belongs to an outgoing connection.
-fn is_peers(event: &Event<Broker>) -> bool {
+fn is_outgoing(event: &Event<Broker>) -> bool {
     match event {
         Event::Opened(conn, _)
         | Event::Received(conn, _)
@@ -525,15 +534,15 @@ fn is_peers(event: &Event<Broker>) -> bool {
 /// The part that receives the completions of the broker's own files.
 const BROKER_FILES: u16 = 6;
 
-mod absences;
+mod discovery;
+mod durable_epoch;
 mod failover;
-mod joining;
-mod keeping;
-mod look;
 mod monitoring;
-mod others;
-mod replicating;
-mod starting;
-mod stopping;
+mod peer_routing;
+mod replication;
+mod shutdown;
+mod startup;
+mod status_log;
 #[cfg(test)]
 mod tests;
+mod view;

@@ -7,11 +7,11 @@
 //! - Isolation: a slow request never delays a vote, a heartbeat or an ISR change; see [`lane`].
 //! - Negotiation: every request uses the newest version that both nodes support.
 
-pub(crate) mod bounds;
-pub(crate) mod clusters;
 pub(crate) mod controller;
+pub(crate) mod describe_cluster;
 pub(crate) mod end_offsets;
 mod lane;
+pub(crate) mod log_bounds;
 mod probes;
 pub(crate) mod raft;
 mod replica_session;
@@ -39,14 +39,14 @@ use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_shard::{FetchRound, Fetched, Follower, PartitionId};
 
-use self::bounds::Bounds;
 use self::end_offsets::EndOffsetsRequest;
 use self::lane::Lane;
+use self::log_bounds::LogBounds;
 use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
 use self::transactions::TransactionRequest;
 use crate::Broker;
-use crate::boot::founding::Belongs;
+use crate::boot::cluster_discovery::ClusterReport;
 use crate::failure_detector::{PROBE_CLIENT, Probe, ProbeResult};
 use crate::forwarding::Forwarded;
 use crate::limits;
@@ -70,14 +70,14 @@ pub(crate) enum PeerCall {
     /// A replica fetch.
     Replicate(ReplicaFetch, Follower),
     /// Queries the leader's log start and end offsets.
-    Bounds(Box<Bounds>),
+    Bounds(Box<LogBounds>),
     /// The high watermarks of partitions that the other node leads, for consumer lag.
     EndOffsets(EndOffsetsRequest),
 }
 
 /// The result of a [`PeerCall`].
 #[derive(Clone, Debug)]
-pub(crate) enum PeerAnswered {
+pub(crate) enum PeerResult {
     Raft(u64, Result<PeerResponse, Unreachable>),
     /// The quorum's leader refused the connection for this fetch.
     LeaderRefused(u64),
@@ -87,19 +87,19 @@ pub(crate) enum PeerAnswered {
     Forwarded(Forwarded, Result<Bytes, Failure>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
     /// The next query after an out-of-range fetch, or the completed fetch.
-    Bounds(Result<Box<Bounds>, (NodeId, u64, Vec<Fetched>)>),
+    Bounds(Result<Box<LogBounds>, (NodeId, u64, Vec<Fetched>)>),
     /// The high watermarks that a leader has reported; none if the request failed.
     EndOffsets(NodeId, Vec<(PartitionId, Offset)>),
     /// The version and the body of the response.
     Called(RequestId, Option<(i16, Bytes)>),
     /// The node's cluster, or `None` if the query failed.
-    Cluster(Endpoint, Option<Belongs>),
+    Cluster(Endpoint, Option<ClusterReport>),
     Probed(Probe, ProbeResult),
 }
 
 /// A call with everything that is needed to send it.
 #[derive(Clone, Debug)]
-struct Said {
+struct PeerEnvelope {
     what: PeerCall,
     to: Endpoint,
     cluster_id: Arc<str>,
@@ -129,8 +129,8 @@ impl PeerCall {
             PeerCall::Forwarded(it) => it.call.version..=it.call.version,
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
-            PeerCall::Cluster(_) => clusters::VERSIONS,
-            PeerCall::Bounds(_) => bounds::VERSIONS,
+            PeerCall::Cluster(_) => describe_cluster::VERSIONS,
+            PeerCall::Bounds(_) => log_bounds::VERSIONS,
             PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
             PeerCall::Probe(_) => probes::VERSIONS,
         }
@@ -139,28 +139,28 @@ impl PeerCall {
     fn timeout_ms(&self, fetches: &FetchSettings) -> i64 {
         match self {
             PeerCall::Raft(_, PeerRequest::Fetch { max_wait_ms, .. }) => {
-                limits::RAFT_PATIENCE_MS + i64::from(*max_wait_ms)
+                limits::RAFT_TIMEOUT_MS + i64::from(*max_wait_ms)
             }
             PeerCall::Raft(_, PeerRequest::AddVoter { .. } | PeerRequest::RemoveVoter { .. }) => {
-                limits::RAFT_PATIENCE_MS + i64::from(voters::TIMEOUT_MS)
+                limits::RAFT_TIMEOUT_MS + i64::from(voters::TIMEOUT_MS)
             }
             PeerCall::Raft(..) | PeerCall::Cluster(_) | PeerCall::Probe(_) => {
-                limits::RAFT_PATIENCE_MS
+                limits::RAFT_TIMEOUT_MS
             }
-            PeerCall::Controller(..) => limits::CONTROLLER_PATIENCE_MS,
-            PeerCall::Forwarded(_) => limits::FORWARDED_PATIENCE_MS,
+            PeerCall::Controller(..) => limits::CONTROLLER_TIMEOUT_MS,
+            PeerCall::Forwarded(_) => limits::FORWARDED_TIMEOUT_MS,
             PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
             PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
-                limits::CONTROLLER_PATIENCE_MS
+                limits::CONTROLLER_TIMEOUT_MS
             }
             PeerCall::Replicate(..) => {
-                limits::FORWARDED_PATIENCE_MS + i64::from(fetches.wait_max_ms)
+                limits::FORWARDED_TIMEOUT_MS + i64::from(fetches.wait_max_ms)
             }
         }
     }
 }
 
-impl OutboundRequest for Said {
+impl OutboundRequest for PeerEnvelope {
     fn key(&self) -> ApiKey {
         self.what.key()
     }
@@ -185,7 +185,7 @@ impl OutboundRequest for Said {
             PeerCall::Replicate(fetch, by) => {
                 replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
-            PeerCall::Cluster(_) => clusters::write_request(w, version),
+            PeerCall::Cluster(_) => describe_cluster::write_request(w, version),
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
             PeerCall::EndOffsets(request) => request.encode(w, version),
             PeerCall::Probe(probe) => probes::write_request(probe, w, version),
@@ -207,17 +207,17 @@ pub(crate) struct Peers {
     fetches: FetchSettings,
     /// The fetch session with each leader.
     sessions: BTreeMap<NodeId, ReplicaSession>,
-    channels: BTreeMap<Key, Channel<Said>>,
+    channels: BTreeMap<Key, Channel<PeerEnvelope>>,
     by_conn: BTreeMap<Conn, Key>,
     /// The APIs of each peer whose lack of a common version has been logged.
     unsupported: BTreeSet<(Endpoint, i16)>,
     /// The number of channels that have been created.
     created: u64,
     names: ConnectionIds,
-    ended: Vec<Completed<Said>>,
+    ended: Vec<Completed<PeerEnvelope>>,
     rng: Rng,
     /// Whether there has been any input since the last settle.
-    stirred: bool,
+    has_input: bool,
     switch: Switch,
 }
 
@@ -242,18 +242,18 @@ impl Peers {
             names: ConnectionIds::default(),
             ended: Vec::new(),
             rng,
-            stirred: false,
+            has_input: false,
             switch,
         }
     }
 
     /// Sets the cluster id for all further requests.
-    pub fn belong(&mut self, cluster_id: Arc<str>) {
+    pub fn set_cluster_id(&mut self, cluster_id: Arc<str>) {
         self.cluster_id = cluster_id;
     }
 
     /// Queues a request for the node at this address. It is sent at the end of the turn.
-    pub fn ask(&mut self, now: Now, to: &Endpoint, what: PeerCall) {
+    pub fn send(&mut self, now: Now, to: &Endpoint, what: PeerCall) {
         let lane = Lane::of(&what);
         let pipelined = lane.is_pipelined();
         let timeout_ms = what.timeout_ms(&self.fetches);
@@ -275,7 +275,7 @@ impl Peers {
             self.created += 1;
             Channel::new(settings(), self.rng.child(self.created))
         });
-        let said = Said {
+        let envelope = PeerEnvelope {
             what,
             to: to.clone(),
             cluster_id: Arc::clone(&self.cluster_id),
@@ -283,8 +283,8 @@ impl Peers {
             versions,
             timeout_ms,
         };
-        channel.call(now, said, &mut self.ended);
-        self.stirred = true;
+        channel.call(now, envelope, &mut self.ended);
+        self.has_input = true;
     }
 
     /// Builds the fetch for a round in the session with its leader. No round may be skipped,
@@ -313,7 +313,7 @@ impl Peers {
 
     /// Handles received bytes.
     pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes, fx: &mut Effects<Broker>) {
-        self.stirred = true;
+        self.has_input = true;
         let Some(key) = self.by_conn.get(&conn) else {
             return;
         };
@@ -324,7 +324,7 @@ impl Peers {
 
     /// Handles a closed connection.
     pub fn on_closed(&mut self, now: Now, conn: Conn, why: CloseReason) {
-        self.stirred = true;
+        self.has_input = true;
         let Some(key) = self.by_conn.remove(&conn) else {
             return;
         };
@@ -333,77 +333,83 @@ impl Peers {
         }
     }
 
-    fn channel(&mut self, conn: Conn) -> Option<&mut Channel<Said>> {
-        self.stirred = true;
+    fn channel(&mut self, conn: Conn) -> Option<&mut Channel<PeerEnvelope>> {
+        self.has_input = true;
         self.channels.get_mut(self.by_conn.get(&conn)?)
     }
 
     /// Takes the result of the next completed call.
-    pub fn answered(&mut self, fx: &mut impl Emit) -> Option<PeerAnswered> {
+    pub fn next_result(&mut self, fx: &mut impl Emit) -> Option<PeerResult> {
         let Completed { call, result } = self.ended.pop()?;
         if let Err(Failure::Unsupported { offered }) = result {
             if let PeerCall::Raft(number, request) = &call.what
                 && let Some(response) = raft::without_pre_vote(request, offered)
             {
-                plant!(fx, "pre-vote-needs-version-2" => return Some(PeerAnswered::Raft(*number, Err(Unreachable))));
-                return Some(PeerAnswered::Raft(*number, Ok(response)));
+                plant!(fx, "pre-vote-needs-version-2" => return Some(PeerResult::Raft(*number, Err(Unreachable))));
+                return Some(PeerResult::Raft(*number, Ok(response)));
             }
             self.log_unsupported(&call, offered, fx);
         }
         Some(match (call.what, result) {
             (PeerCall::Raft(number, PeerRequest::Fetch { .. }), Err(Failure::Refused)) => {
-                PeerAnswered::LeaderRefused(number)
+                PeerResult::LeaderRefused(number)
             }
             (PeerCall::Raft(number, request), result) => {
                 let key = raft::key(&request);
                 let read = result.ok();
                 let read =
                     read.and_then(|(version, body)| raft::read_response(key, version, &body));
-                PeerAnswered::Raft(number, read.ok_or(Unreachable))
+                PeerResult::Raft(number, read.ok_or(Unreachable))
             }
             (PeerCall::Controller(ticket, request), result) => {
                 let read = result.ok();
                 let read = read.and_then(|(version, body)| {
                     controller::read_response(&request, version, &body)
                 });
-                PeerAnswered::Controller(ticket, read)
+                PeerResult::Controller(ticket, read)
             }
             (PeerCall::Forwarded(forwarded), result) => {
-                PeerAnswered::Forwarded(forwarded, result.map(|(_, body)| body))
+                PeerResult::Forwarded(forwarded, result.map(|(_, body)| body))
             }
-            (PeerCall::Called(id, _), result) => PeerAnswered::Called(id, result.ok()),
+            (PeerCall::Called(id, _), result) => PeerResult::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
                 let session = self.sessions.entry(fetch.leader).or_default();
                 let read = result.ok();
                 let read = read.and_then(|(version, body)| {
                     replicas::read_response(&fetch, session, version, &body)
                 });
-                PeerAnswered::Replicated(fetch.leader, fetch.number, read)
+                PeerResult::Replicated(fetch.leader, fetch.number, read)
             }
             (PeerCall::Cluster(at), result) => {
                 let read = result.ok();
-                let read = read.and_then(|(version, body)| clusters::read_response(version, &body));
-                PeerAnswered::Cluster(at, read)
+                let read = read
+                    .and_then(|(version, body)| describe_cluster::read_response(version, &body));
+                PeerResult::Cluster(at, read)
             }
             (PeerCall::EndOffsets(request), result) => {
                 let offsets = result
                     .ok()
                     .and_then(|(version, body)| request.decode(version, &body));
-                PeerAnswered::EndOffsets(request.leader, offsets.unwrap_or_default())
+                PeerResult::EndOffsets(request.leader, offsets.unwrap_or_default())
             }
             (PeerCall::Bounds(bounds), result) => {
                 let (leader, number) = (bounds.leader, bounds.number);
                 let read = bounds.read_response(result.ok());
-                PeerAnswered::Bounds(read.map(Box::new).map_err(|all| (leader, number, all)))
+                PeerResult::Bounds(read.map(Box::new).map_err(|all| (leader, number, all)))
             }
             (PeerCall::Probe(probe), result) => {
-                PeerAnswered::Probed(probe, probes::read_result(result))
+                PeerResult::Probed(probe, probes::read_result(result))
             }
         })
     }
 
     /// Logs, once for each peer and API, that the two nodes have no version in common.
-    fn log_unsupported(&mut self, call: &Said, offered: Option<(i16, i16)>, fx: &mut impl Emit) {
+    fn log_unsupported(
+        &mut self,
+        call: &PeerEnvelope,
+        offered: Option<(i16, i16)>,
+        fx: &mut impl Emit,
+    ) {
         let key = call.key();
         if !self.unsupported.insert((call.to.clone(), key.code())) {
             return;
@@ -411,12 +417,16 @@ impl Peers {
         let (first, last) = call.versions().into_inner();
         let why = match (offered, &call.what) {
             (_, PeerCall::Probe(_)) => return,
-            (None, _) => "it does not serve that API. Check that the address is that of the right listener, and that the node runs Ottla or Apache Kafka 3.9 or later".to_owned(),
+            (None, _) => "it does not serve that API. Check that the address is that of the right \
+                 listener, and that the node runs Ottla or Apache Kafka 3.9 or later"
+                .to_owned(),
             (Some((low, high)), PeerCall::Forwarded(_)) => format!(
-                "it supports versions {low} to {high}, and a client used version {first}. The client is disconnected, so that it negotiates the version again"
+                "it supports versions {low} to {high}, and a client used version {first}. The \
+                 client is disconnected, so that it negotiates the version again"
             ),
             (Some((low, high)), _) => format!(
-                "it supports versions {low} to {high}, and this node needs {first} to {last}. Upgrade the older node; Ottla works with Apache Kafka 3.9 and later"
+                "it supports versions {low} to {high}, and this node needs {first} to {last}. \
+                 Upgrade the older node; Ottla works with Apache Kafka 3.9 and later"
             ),
         };
         let Endpoint { host, port } = &call.to;
@@ -428,10 +438,10 @@ impl Peers {
 
     /// Ends a turn: connects, sends, and expires overdue requests.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
-        if !self.stirred && self.deadline().is_none_or(|due| due > now.mono) {
+        if !self.has_input && self.deadline().is_none_or(|due| due > now.mono) {
             return;
         }
-        self.stirred = false;
+        self.has_input = false;
         for (key, channel) in &mut self.channels {
             let before = channel.conn();
             channel.poll(now, &mut self.names, fx, &mut self.ended);
@@ -442,9 +452,10 @@ impl Peers {
         self.drop_unused_channels(now);
     }
 
-    /// Advertised addresses can change with every restart of a broker, so channels must not pile up.
+    /// Advertised addresses can change with every restart of a broker, so channels must not pile
+    /// up.
     fn drop_unused_channels(&mut self, now: Now) {
-        let is_unused = |channel: &Channel<Said>| {
+        let is_unused = |channel: &Channel<PeerEnvelope>| {
             let since = channel.unused_since();
             since.is_some_and(|it| it.after_ms(limits::UNUSED_CHANNEL_MS) <= now.mono)
         };
@@ -457,7 +468,7 @@ impl Peers {
     }
 
     /// The failure of the last request to the controller at this address, if it failed.
-    pub fn trouble(&self, at: &Endpoint) -> Option<Failure> {
+    pub fn last_failure(&self, at: &Endpoint) -> Option<Failure> {
         let channels = Lane::TO_CONTROLLER.map(|lane| self.channels.get(&(at.clone(), lane)));
         let outcomes = channels.into_iter().flatten().filter_map(Channel::outcome);
         let (_, latest) = outcomes.max_by_key(|(at, result)| (*at, result.is_ok()))?;

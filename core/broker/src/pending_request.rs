@@ -10,8 +10,8 @@
 //! | open | a result that is not the last | open |
 //! | open | the last result, its deadline, or the end of its connection | (free slot, next generation) |
 //!
-//! - G1: a ticket of an earlier generation matches nothing.
-//! - G2: a slot is filled once.
+//! - Stale tickets: a ticket of an earlier generation matches nothing.
+//! - Single result: a slot is filled once.
 
 use bytes::Bytes;
 use ottla_machine::{Conn, Ticket, Time, Timers};
@@ -23,32 +23,36 @@ pub(crate) struct RequestId(pub u64);
 
 /// The destination of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Home {
+pub(crate) enum ReplyTarget {
     /// A response slot of a connection.
     Slot(Conn, u64),
     /// The same, wrapped in an envelope with this correlation id.
     Enveloped(Conn, u64, i32),
     /// An injected fault drops the response, and the connection closes instead.
-    Unheard(Conn, u64),
+    Dropped(Conn, u64),
     /// The partition of this node that made the call.
-    Called(RequestId),
+    PartitionCall(RequestId),
     /// The broker made the request itself, and needs no response.
-    Nobody,
+    Internal,
 }
 
-impl Home {
+impl ReplyTarget {
     /// The connection on which the request arrived.
     pub fn conn(self) -> Option<Conn> {
         match self {
-            Home::Slot(conn, _) | Home::Enveloped(conn, ..) | Home::Unheard(conn, _) => Some(conn),
-            Home::Called(_) | Home::Nobody => None,
+            ReplyTarget::Slot(conn, _)
+            | ReplyTarget::Enveloped(conn, ..)
+            | ReplyTarget::Dropped(conn, _) => Some(conn),
+            ReplyTarget::PartitionCall(_) | ReplyTarget::Internal => None,
         }
     }
 
     /// The same target, with its response dropped.
-    pub fn unheard(self) -> Home {
+    pub fn dropped(self) -> ReplyTarget {
         match self {
-            Home::Slot(conn, slot) | Home::Enveloped(conn, slot, _) => Home::Unheard(conn, slot),
+            ReplyTarget::Slot(conn, slot) | ReplyTarget::Enveloped(conn, slot, _) => {
+                ReplyTarget::Dropped(conn, slot)
+            }
             other => other,
         }
     }
@@ -56,9 +60,9 @@ impl Home {
 
 /// A request in progress: its header fields and its undecoded body.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct ApiCall {
     /// The destination of the response.
-    pub home: Home,
+    pub reply_to: ReplyTarget,
     /// The API.
     pub key: ApiKey,
     /// The API version.
@@ -81,9 +85,9 @@ pub(crate) struct Call {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRequest<A> {
     /// The request.
-    pub call: Call,
+    pub call: ApiCall,
     /// The results, by slot.
-    pub answers: Vec<Option<A>>,
+    pub results: Vec<Option<A>>,
     missing: usize,
 }
 
@@ -113,7 +117,7 @@ impl<A> Default for PendingRequests<A> {
 
 impl<A> PendingRequests<A> {
     /// Opens a pending request without slots, and returns its ticket.
-    pub fn open(&mut self, call: Call, deadline: Option<Time>) -> Ticket {
+    pub fn open(&mut self, call: ApiCall, deadline: Option<Time>) -> Ticket {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
                 generation: 0,
@@ -125,7 +129,7 @@ impl<A> PendingRequests<A> {
         slot.generation = slot.generation.wrapping_add(1);
         slot.pending = Some(PendingRequest {
             call,
-            answers: Vec::new(),
+            results: Vec::new(),
             missing: 0,
         });
         if deadline.is_some() {
@@ -139,7 +143,7 @@ impl<A> PendingRequests<A> {
     }
 
     /// The request to which a ticket belongs.
-    pub fn call(&self, of: Ticket) -> Option<&Call> {
+    pub fn call(&self, of: Ticket) -> Option<&ApiCall> {
         let slot = self.slots.get(of.request as usize)?;
         let pending = slot.pending.as_ref()?;
         (slot.generation == of.generation).then_some(&pending.call)
@@ -148,10 +152,10 @@ impl<A> PendingRequests<A> {
     /// Adds a slot, and returns the ticket that fills it.
     pub fn expect(&mut self, of: Ticket) -> Ticket {
         let pending = self.find(of).expect("the ticket's request is open");
-        pending.answers.push(None);
+        pending.results.push(None);
         pending.missing += 1;
         Ticket {
-            slot: (pending.answers.len() - 1) as u32,
+            slot: (pending.results.len() - 1) as u32,
             ..of
         }
     }
@@ -159,13 +163,13 @@ impl<A> PendingRequests<A> {
     /// Adds a slot whose result is already known.
     pub fn settle(&mut self, of: Ticket, answer: A) {
         let pending = self.find(of).expect("the ticket's request is open");
-        pending.answers.push(Some(answer));
+        pending.results.push(Some(answer));
     }
 
     /// Fills a slot. Returns the request if that was the last one.
-    pub fn answer(&mut self, ticket: Ticket, answer: A) -> Option<PendingRequest<A>> {
+    pub fn fill(&mut self, ticket: Ticket, answer: A) -> Option<PendingRequest<A>> {
         let pending = self.find(ticket)?;
-        let place = pending.answers.get_mut(ticket.slot as usize)?;
+        let place = pending.results.get_mut(ticket.slot as usize)?;
         assert!(place.is_none(), "each slot is filled once");
         *place = Some(answer);
         pending.missing -= 1;
@@ -196,7 +200,7 @@ impl<A> PendingRequests<A> {
         let pending = slot.pending.take()?;
         let generation = slot.generation;
         let unanswered = pending
-            .answers
+            .results
             .iter()
             .enumerate()
             .filter(|(_, answer)| answer.is_none())
@@ -226,7 +230,7 @@ impl<A> PendingRequests<A> {
                 continue;
             };
             let missing = pending
-                .answers
+                .results
                 .iter()
                 .filter(|answer| answer.is_none())
                 .count();

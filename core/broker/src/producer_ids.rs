@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use ottla_machine::ProducerId;
 
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 
 /// The leased ids that are left.
 #[derive(Clone, Debug, Default)]
@@ -17,9 +17,9 @@ pub(crate) struct ProducerIds {
     /// The number of ids in a block.
     pub size: i64,
     /// Whether a lease request is in flight.
-    pub asked: bool,
+    pub is_leasing: bool,
     /// Requests that wait for a block.
-    pub waiting: VecDeque<Call>,
+    pub waiting: VecDeque<ApiCall>,
 }
 
 impl ProducerIds {
@@ -34,6 +34,8 @@ impl ProducerIds {
     /// Whether to lease a block: at most a tenth of the current one is left, and no other is
     /// available or requested.
     pub fn wants_more(&self) -> bool {
-        !self.asked && self.next.is_empty() && (self.left.end - self.left.start) * 10 <= self.size
+        !self.is_leasing
+            && self.next.is_empty()
+            && (self.left.end - self.left.start) * 10 <= self.size
     }
 }

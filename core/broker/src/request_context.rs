@@ -15,26 +15,26 @@ use ottla_protocol::{EncodeError, Reader, RequestHeader, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse};
 use ottla_shard::ShardCommand;
 
-use crate::calls::Calls;
+use crate::auto_creation::AutoCreations;
+use crate::calls::PartitionCalls;
 use crate::config::BrokerConfig;
 use crate::connection::Reply;
 use crate::connections::Connections;
 use crate::counters::Counters;
-use crate::creating::Creating;
 use crate::departures::Departures;
 use crate::envelope;
 use crate::fetch_session::Sessions;
 use crate::forwarding::Forwarding;
-use crate::partial_refusal::Refused;
-use crate::pending_request::{Call, Home, PendingRequests};
+use crate::log_throttle::LogThrottle;
+use crate::partial_rejection::RejectedTopics;
+use crate::pending_request::{ApiCall, PendingRequests, ReplyTarget};
 use crate::producer_ids::ProducerIds;
 use crate::quorum_view::QuorumView;
-use crate::repeated_notes::RepeatedNotes;
 use crate::waiter::Waiter;
 
 /// The result of one part of a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum PartResult {
     /// A result from the shard.
     Shard(ottla_shard::Answer),
     /// A response from the controller.
@@ -59,7 +59,7 @@ pub(crate) struct RequestContext {
     /// The quorum state for DescribeQuorum.
     pub quorum: QuorumView,
     /// Shard commands, delivered in this step.
-    pub asks: VecDeque<ShardCommand>,
+    pub shard_commands: VecDeque<ShardCommand>,
     /// Controller requests, delivered in this step.
     pub requests: VecDeque<(Ticket, Request)>,
     /// Quorum requests from other nodes, delivered in this step.
@@ -73,19 +73,19 @@ pub(crate) struct RequestContext {
     /// The heartbeats that have arrived in this step, for the failure detector.
     pub heartbeats: VecDeque<(NodeId, Conn)>,
     /// Requests that wait for results.
-    pub pending: PendingRequests<Answer>,
+    pub pending: PendingRequests<PartResult>,
     /// The fetch sessions.
     pub sessions: Sessions,
     /// The leased block of producer ids.
     pub producer_ids: ProducerIds,
     /// Topics being auto-created.
-    pub creating: Creating,
+    pub creating: AutoCreations,
     /// Recently failed brokers, and the requests that wait for their successors.
     pub departures: Departures,
     /// The partitions' outgoing calls.
-    pub calls: Calls,
+    pub calls: PartitionCalls,
     /// The rejected entries to add to partially rejected requests' responses.
-    pub refused: BTreeMap<(Conn, u64), Refused>,
+    pub refused: BTreeMap<(Conn, u64), RejectedTopics>,
     /// The accepted connections.
     pub connections: Connections,
     /// Counters for metrics.
@@ -93,7 +93,7 @@ pub(crate) struct RequestContext {
     /// The messages to log in this step.
     pub notes: Vec<Note>,
     /// The rate limit of messages that clients can trigger.
-    pub repeated: RepeatedNotes,
+    pub repeated: LogThrottle,
     /// The planted bug switch.
     pub switch: Switch,
 }
@@ -115,7 +115,7 @@ impl RequestContext {
             log_dirs: Vec::new(),
             cluster_id,
             quorum: QuorumView::default(),
-            asks: VecDeque::new(),
+            shard_commands: VecDeque::new(),
             requests: VecDeque::new(),
             raft: VecDeque::new(),
             forwarded: Forwarding::default(),
@@ -124,60 +124,64 @@ impl RequestContext {
             heartbeats: VecDeque::new(),
             pending: PendingRequests::default(),
             producer_ids: ProducerIds::default(),
-            creating: Creating::default(),
+            creating: AutoCreations::default(),
             departures: Departures::default(),
-            calls: Calls::default(),
+            calls: PartitionCalls::default(),
             refused: BTreeMap::new(),
             counters: Counters::default(),
             notes: Vec::new(),
-            repeated: RepeatedNotes::default(),
+            repeated: LogThrottle::default(),
             switch,
         }
     }
 
     /// Completes a request.
-    pub fn reply(&mut self, home: Home, reply: Reply) {
-        match home {
-            Home::Slot(conn, slot) | Home::Enveloped(conn, slot, _) => {
+    pub fn reply(&mut self, reply_to: ReplyTarget, reply: Reply) {
+        match reply_to {
+            ReplyTarget::Slot(conn, slot) | ReplyTarget::Enveloped(conn, slot, _) => {
                 let reply = match self.refused.remove(&(conn, slot)) {
-                    Some(refused) => refused.beside(reply),
+                    Some(refused) => refused.merge_into(reply),
                     None => reply,
                 };
-                self.connections.answer(conn, slot, reply);
+                self.connections.complete(conn, slot, reply);
             }
-            Home::Unheard(conn, slot) => self.connections.answer(conn, slot, Reply::Close),
-            Home::Called(id) => self.calls.answered.push_back((id, reply)),
-            Home::Nobody => {}
+            ReplyTarget::Dropped(conn, slot) => self.connections.complete(conn, slot, Reply::Close),
+            ReplyTarget::PartitionCall(id) => self.calls.local_responses.push_back((id, reply)),
+            ReplyTarget::Internal => {}
         }
     }
 
     /// Records what a request waits for.
-    pub fn waits(&mut self, home: Home, waiter: Option<Waiter>) {
-        if let Home::Slot(conn, slot) | Home::Enveloped(conn, slot, _) | Home::Unheard(conn, slot) =
-            home
+    pub fn set_waiter(&mut self, reply_to: ReplyTarget, waiter: Option<Waiter>) {
+        if let ReplyTarget::Slot(conn, slot)
+        | ReplyTarget::Enveloped(conn, slot, _)
+        | ReplyTarget::Dropped(conn, slot) = reply_to
         {
-            self.connections.waits(conn, slot, waiter);
+            self.connections.set_waiter(conn, slot, waiter);
         }
     }
 
     /// Sets the name under which the responses on a request's connection are counted.
-    pub fn name(&mut self, home: Home, name: &str) {
-        if let Some(conn) = home.conn() {
+    pub fn name(&mut self, reply_to: ReplyTarget, name: &str) {
+        if let Some(conn) = reply_to.conn() {
             let client = self.counters.client(name);
             self.connections.name(conn, client);
         }
     }
 
     /// Counts a response to this request.
-    pub fn answered(&mut self, call: &Call) {
-        let connection = call.home.conn().and_then(|conn| self.connections.get(conn));
+    pub fn count_response(&mut self, call: &ApiCall) {
+        let connection = call
+            .reply_to
+            .conn()
+            .and_then(|conn| self.connections.get(conn));
         let client = connection.and_then(|it| it.client);
-        self.counters.answered(client, call);
+        self.counters.count_response(client, call);
     }
 
     /// Cancels these tickets.
     pub fn forget(&mut self, unanswered: Vec<Ticket>) {
-        self.asks
+        self.shard_commands
             .extend(unanswered.into_iter().map(ShardCommand::Forget));
     }
 
@@ -187,27 +191,31 @@ impl RequestContext {
     }
 
     /// The client id and address of a request's sender, for log messages.
-    pub fn client(&self, call: &Call) -> String {
+    pub fn client(&self, call: &ApiCall) -> String {
         let header = RequestHeader::read(&mut Reader::new(&call.head)).ok();
         let id = header.and_then(|header| header.client_id);
-        let connection = call.home.conn().and_then(|conn| self.connections.get(conn));
+        let connection = call
+            .reply_to
+            .conn()
+            .and_then(|conn| self.connections.get(conn));
         let peer = connection.map(|it| &*it.peer);
         let id = quoted(id.as_deref().unwrap_or_default());
         format!("client {id} at {}", peer.unwrap_or("an unknown address"))
     }
 
     /// Reports an attempt to join a group with the unsupported consumer protocol.
-    pub fn no_consumer_protocol(&mut self, now: Now, call: &Call, group: &str) {
+    pub fn no_consumer_protocol(&mut self, now: Now, call: &ApiCall, group: &str) {
         let text = format!(
-            "{} tried to join group {} with group.protocol=consumer, which is not supported yet; set group.protocol=classic",
+            "{} tried to join group {} with group.protocol=consumer, which is not supported yet; \
+             set group.protocol=classic",
             self.client(call),
             quoted(group)
         );
-        self.warn_sometimes(now, "group.protocol", text);
+        self.warn_throttled(now, "group.protocol", text);
     }
 
     /// Warns, unless that was done lately for the same kind of cause.
-    pub fn warn_sometimes(&mut self, now: Now, kind: &'static str, text: String) {
+    pub fn warn_throttled(&mut self, now: Now, kind: &'static str, text: String) {
         if let Some(text) = self.repeated.line(now.mono, kind, text) {
             self.note(Level::Warn, text);
         }
@@ -216,27 +224,27 @@ impl RequestContext {
     /// Encodes a response. If its version cannot represent it, the connection is closed instead.
     pub fn encode(
         &mut self,
-        call: &Call,
+        call: &ApiCall,
         body: impl FnOnce(&mut Writer, i16) -> Result<(), EncodeError>,
     ) -> Reply {
-        self.answered(call);
+        self.count_response(call);
         let made = ottla_protocol::response(call.key, call.version, call.correlation_id, |w| {
             body(w, call.version)
         });
-        let made = match call.home {
-            Home::Enveloped(.., number) => {
+        let made = match call.reply_to {
+            ReplyTarget::Enveloped(.., number) => {
                 made.and_then(|frame| envelope::seal(call, number, &frame.bytes))
             }
             _ => made,
         };
         match made {
             Ok(frame) => Reply::Parts(frame.bytes.into()),
-            Err(error) => self.unsayable(call, error),
+            Err(error) => self.on_encode_error(call, error),
         }
     }
 
     /// Handles a response that its version cannot represent.
-    pub fn unsayable(&mut self, call: &Call, error: EncodeError) -> Reply {
+    pub fn on_encode_error(&mut self, call: &ApiCall, error: EncodeError) -> Reply {
         let text = format!(
             "cannot encode the response to {} version {}: {error}",
             call.key, call.version

@@ -18,8 +18,8 @@ use ottla_protocol::{
 use crate::api::{fetch, metadata};
 use crate::connection::Reply;
 use crate::failure_detector::PROBE_CLIENT;
-use crate::partial_refusal::{self, Refused};
-use crate::pending_request::{Call, Home};
+use crate::partial_rejection::{self, RejectedTopics};
+use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
 
 /// The client id of the owner's own requests, to which no fault applies.
@@ -57,7 +57,7 @@ pub struct RequestFault {
     pub topic: Option<String>,
     /// The number of requests to affect, or `None` for all until the faults are removed.
     pub times: Option<u32>,
-    refuse: Refuse,
+    reject: Refuse,
     is_about: IsAbout,
     with_topics: WithTopics,
 }
@@ -78,13 +78,13 @@ impl RequestFault {
             times: None,
             // Only this constructor refers to these functions, so a program without faults does not
             // link them.
-            refuse: refusal::refuse,
+            reject: refusal::refuse,
             is_about: refusal::is_about,
-            with_topics: partial_refusal::with_topics,
+            with_topics: partial_rejection::with_topics,
         }
     }
 
-    fn concerns(&self, context: &RequestContext, call: &Call, client_id: &str) -> bool {
+    fn applies_to(&self, context: &RequestContext, call: &ApiCall, client_id: &str) -> bool {
         self.api.is_none_or(|api| api == call.key)
             && self.client_id.as_ref().is_none_or(|id| id == client_id)
             && self
@@ -93,7 +93,7 @@ impl RequestFault {
                 .is_none_or(|topic| self.names(context, call, topic))
     }
 
-    fn names(&self, context: &RequestContext, call: &Call, topic: &str) -> bool {
+    fn names(&self, context: &RequestContext, call: &ApiCall, topic: &str) -> bool {
         let id = context.image.topic_named(topic).map(|topic| topic.id);
         let is = |name: &str, of: Uuid| name == topic || Some(of) == id;
         // The API reports a malformed request.
@@ -102,13 +102,13 @@ impl RequestFault {
 
     /// Rejects the fault's topic, and returns the request for the other topics. Returns `None` if
     /// the request must be rejected as a whole.
-    fn refuse_part(
+    fn reject_topic(
         &self,
         context: &mut RequestContext,
-        call: &Call,
+        call: &ApiCall,
         code: ErrorCode,
-    ) -> Option<Call> {
-        let (topic, Home::Slot(conn, slot)) = (self.topic.as_ref()?, call.home) else {
+    ) -> Option<ApiCall> {
+        let (topic, ReplyTarget::Slot(conn, slot)) = (self.topic.as_ref()?, call.reply_to) else {
             return None;
         };
         if call.key == ApiKey::Fetch && OF_SESSIONS.contains(&code) {
@@ -126,11 +126,11 @@ impl RequestFault {
             return None;
         }
         let mut whole = |body| {
-            let call = Call {
+            let call = ApiCall {
                 body,
                 ..call.clone()
             };
-            match self.refuse(context, &call, code)? {
+            match self.reject(context, &call, code)? {
                 Reply::Parts(parts) => match parts.0.into_iter().next()? {
                     Part::Bytes(bytes) => Some(bytes),
                     Part::File { .. } => None,
@@ -139,31 +139,36 @@ impl RequestFault {
             }
         };
         let (refusal, nothing) = (whole(refused)?, whole(nothing)?);
-        let refused = Refused::new(call.key, call.version, &refusal, &nothing, topics)?;
+        let refused = RejectedTopics::new(call.key, call.version, &refusal, &nothing, topics)?;
         // Drop the entries of closed connections, which would never be claimed.
         let connections = &context.connections;
         let live = |(conn, _): &(Conn, u64), _: &mut _| connections.get(*conn).is_some();
         context.refused.retain(live);
         context.refused.insert((conn, slot), refused);
-        Some(Call {
+        Some(ApiCall {
             body: rest,
             ..call.clone()
         })
     }
 
     /// Builds the error response, or returns `None` if the request is malformed.
-    fn refuse(&self, context: &mut RequestContext, call: &Call, code: ErrorCode) -> Option<Reply> {
+    fn reject(
+        &self,
+        context: &mut RequestContext,
+        call: &ApiCall,
+        code: ErrorCode,
+    ) -> Option<Reply> {
         context.counters.error(call.key, code);
         match call.key {
-            ApiKey::Metadata => return metadata::refuse(context, call, code).ok(),
+            ApiKey::Metadata => return metadata::reject(context, call, code).ok(),
             ApiKey::Fetch if OF_SESSIONS.contains(&code) => {
-                return Some(fetch::refuse(context, call, code));
+                return Some(fetch::reject(context, call, code));
             }
             _ => {}
         }
         let mut read = Ok(());
         let reply = context.encode(call, |w, version| {
-            match (self.refuse)(call.key, version, &call.body, code.code(), w) {
+            match (self.reject)(call.key, version, &call.body, code.code(), w) {
                 Ok(written) => written,
                 Err(error) => {
                     read = Err(error);
@@ -176,11 +181,11 @@ impl RequestFault {
 }
 
 /// The result of applying the faults to a request.
-pub(crate) enum Fate {
+pub(crate) enum FaultOutcome {
     /// The request goes to its API.
-    Done(Call),
+    Proceed(ApiCall),
     /// The request gets this response instead.
-    Answered(Home, Reply),
+    Respond(ReplyTarget, Reply),
     /// [`RequestFaults::due`] returns the request later.
     Delayed,
 }
@@ -189,7 +194,7 @@ pub(crate) enum Fate {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RequestFaults {
     faults: Vec<RequestFault>,
-    delayed: BTreeMap<(Time, u64), Call>,
+    delayed: BTreeMap<(Time, u64), ApiCall>,
     delays: u64,
 }
 
@@ -210,37 +215,39 @@ impl RequestFaults {
     }
 
     /// Applies the faults to a new request.
-    pub fn meet(&mut self, now: Now, context: &mut RequestContext, call: Call) -> Fate {
+    pub fn apply(&mut self, now: Now, context: &mut RequestContext, call: ApiCall) -> FaultOutcome {
         let client_id = client_id(&call);
         if client_id == FAULT_EXEMPT_CLIENT_ID || client_id == PROBE_CLIENT {
-            return Fate::Done(call);
+            return FaultOutcome::Proceed(call);
         }
-        if self.is_meant(&call, &client_id) && is_incremental(&call) {
-            let reply = fetch::refuse(context, &call, ErrorCode::FetchSessionIdNotFound);
-            return Fate::Answered(call.home, reply);
+        if self.may_reject_fetch(&call, &client_id) && is_incremental(&call) {
+            let reply = fetch::reject(context, &call, ErrorCode::FetchSessionIdNotFound);
+            return FaultOutcome::Respond(call.reply_to, reply);
         }
-        let concerns = |fault: &RequestFault| fault.concerns(context, &call, &client_id);
-        let Some(at) = self.faults.iter().position(concerns) else {
-            return Fate::Done(call);
+        let applies_to = |fault: &RequestFault| fault.applies_to(context, &call, &client_id);
+        let Some(at) = self.faults.iter().position(applies_to) else {
+            return FaultOutcome::Proceed(call);
         };
         let fault = self.faults[at].clone();
-        let fate = match fault.action {
-            FaultAction::Reject(_) if is_silent(&call) => Fate::Answered(call.home, Reply::Close),
-            FaultAction::Reject(code) => match fault.refuse_part(context, &call, code) {
-                Some(rest) => Fate::Done(rest),
-                None => match fault.refuse(context, &call, code) {
-                    Some(reply) => Fate::Answered(call.home, reply),
-                    None => return Fate::Done(call),
+        let outcome = match fault.action {
+            FaultAction::Reject(_) if is_silent(&call) => {
+                FaultOutcome::Respond(call.reply_to, Reply::Close)
+            }
+            FaultAction::Reject(code) => match fault.reject_topic(context, &call, code) {
+                Some(rest) => FaultOutcome::Proceed(rest),
+                None => match fault.reject(context, &call, code) {
+                    Some(reply) => FaultOutcome::Respond(call.reply_to, reply),
+                    None => return FaultOutcome::Proceed(call),
                 },
             },
             FaultAction::Delay(time) => {
                 self.delays += 1;
                 self.delayed
                     .insert((now.mono.after(time), self.delays), call);
-                Fate::Delayed
+                FaultOutcome::Delayed
             }
-            FaultAction::DropResponse => Fate::Done(Call {
-                home: call.home.unheard(),
+            FaultAction::DropResponse => FaultOutcome::Proceed(ApiCall {
+                reply_to: call.reply_to.dropped(),
                 ..call
             }),
         };
@@ -250,12 +257,12 @@ impl RequestFaults {
                 self.faults.remove(at);
             }
         }
-        fate
+        outcome
     }
 
     /// Whether a fault may reject this fetch. An incremental fetch lists only changes, so the
     /// client must lose its session and list all partitions.
-    fn is_meant(&self, call: &Call, client_id: &str) -> bool {
+    fn may_reject_fetch(&self, call: &ApiCall, client_id: &str) -> bool {
         let means = |fault: &RequestFault| {
             matches!(fault.action, FaultAction::Reject(_))
                 && fault.api.is_none_or(|api| api == ApiKey::Fetch)
@@ -265,7 +272,7 @@ impl RequestFaults {
     }
 
     /// The next request whose delay is over.
-    pub fn due(&mut self, now: Time) -> Option<Call> {
+    pub fn due(&mut self, now: Time) -> Option<ApiCall> {
         let first = self.delayed.first_entry()?;
         (first.key().0 <= now).then(|| first.remove())
     }
@@ -277,21 +284,21 @@ impl RequestFaults {
 }
 
 /// The client id of a request.
-fn client_id(call: &Call) -> String {
+fn client_id(call: &ApiCall) -> String {
     let header = RequestHeader::read(&mut Reader::new(&call.head));
     let id = header.ok().and_then(|header| header.client_id);
     id.map_or_else(String::new, |id| id.into_owned())
 }
 
 /// Whether this is a produce with `acks=0`. As with Kafka, its errors close the connection.
-fn is_silent(call: &Call) -> bool {
+fn is_silent(call: &ApiCall) -> bool {
     let reader = &mut Reader::of_request(&call.body);
     call.key == ApiKey::Produce
         && ProduceRequest::decode(reader, call.version).is_ok_and(|request| request.acks == 0)
 }
 
 /// Whether a fetch continues a session.
-fn is_incremental(call: &Call) -> bool {
+fn is_incremental(call: &ApiCall) -> bool {
     let request = FetchRequest::decode(&mut Reader::of_request(&call.body), call.version);
     request.is_ok_and(|request| request.session_epoch > 0)
 }

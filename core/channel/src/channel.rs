@@ -15,7 +15,7 @@ use crate::call::read_all;
 use crate::{Completed, ConnectionIds, Failure, OutboundRequest, Versions, limits};
 
 /// The ApiVersions version that is tried first, and the fallback that every broker supports.
-const GREETINGS: [i16; 2] = [3, 0];
+const API_VERSIONS_ATTEMPTS: [i16; 2] = [3, 0];
 
 /// The target node and the client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,24 +31,24 @@ pub struct ChannelSettings {
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum ChannelState {
     /// Disconnected. No connection is attempted before this time.
-    Resting(Time),
+    Disconnected(Time),
     Connecting(Conn, Time),
     /// Waiting for the ApiVersions response, with the deadline and the version of the request.
-    Greeting(Conn, Time, i16),
+    Negotiating(Conn, Time, i16),
     Open(Conn, Versions),
 }
 
 #[derive(Clone, Debug)]
-struct Sent<C> {
+struct InFlight<C> {
     correlation_id: i32,
     version: i16,
-    waiting: Waiting<C>,
+    waiting: Queued<C>,
 }
 
 #[derive(Clone, Debug)]
-struct Waiting<C> {
+struct Queued<C> {
     call: C,
     until: Time,
 }
@@ -57,18 +57,18 @@ struct Waiting<C> {
 #[derive(Clone, Debug)]
 pub struct Channel<C> {
     settings: ChannelSettings,
-    state: State,
+    state: ChannelState,
     rng: Rng,
     /// The number of failures since the last response.
     failures: u32,
     /// When and how the last request ended.
     outcome: Option<(Time, Result<(), Failure>)>,
-    waiting: VecDeque<Waiting<C>>,
-    sent: VecDeque<Sent<C>>,
+    waiting: VecDeque<Queued<C>>,
+    sent: VecDeque<InFlight<C>>,
     correlation_id: i32,
     input: Bytes,
     /// Whether a `Receive` is outstanding.
-    asked: bool,
+    is_receiving: bool,
 }
 
 impl<C: OutboundRequest> Channel<C> {
@@ -76,7 +76,7 @@ impl<C: OutboundRequest> Channel<C> {
     pub fn new(settings: ChannelSettings, rng: Rng) -> Channel<C> {
         Channel {
             settings,
-            state: State::Resting(Time::ZERO),
+            state: ChannelState::Disconnected(Time::ZERO),
             rng,
             failures: 0,
             outcome: None,
@@ -84,7 +84,7 @@ impl<C: OutboundRequest> Channel<C> {
             sent: VecDeque::new(),
             correlation_id: 0,
             input: Bytes::new(),
-            asked: false,
+            is_receiving: false,
         }
     }
 
@@ -96,10 +96,10 @@ impl<C: OutboundRequest> Channel<C> {
     /// The connection, if one is open or being opened.
     pub fn conn(&self) -> Option<Conn> {
         match &self.state {
-            State::Resting(_) => None,
-            State::Connecting(conn, _) | State::Greeting(conn, ..) | State::Open(conn, _) => {
-                Some(*conn)
-            }
+            ChannelState::Disconnected(_) => None,
+            ChannelState::Connecting(conn, _)
+            | ChannelState::Negotiating(conn, ..)
+            | ChannelState::Open(conn, _) => Some(*conn),
         }
     }
 
@@ -111,7 +111,7 @@ impl<C: OutboundRequest> Channel<C> {
     /// The API versions that the node supports, while the connection is open.
     pub fn versions(&self) -> Option<&Versions> {
         match &self.state {
-            State::Open(_, versions) => Some(versions),
+            ChannelState::Open(_, versions) => Some(versions),
             _ => None,
         }
     }
@@ -119,7 +119,7 @@ impl<C: OutboundRequest> Channel<C> {
     /// Since when the channel has had no connection, no calls and no backoff, if it has none now.
     pub fn unused_since(&self) -> Option<Time> {
         match self.state {
-            State::Resting(until) if self.is_empty() => Some(until),
+            ChannelState::Disconnected(until) if self.is_empty() => Some(until),
             _ => None,
         }
     }
@@ -136,27 +136,27 @@ impl<C: OutboundRequest> Channel<C> {
 
     /// Queues a call. The next [`Channel::poll`] sends it, or a later one once the node is
     /// reachable.
-    pub fn call(&mut self, now: Now, call: C, ended: &mut Vec<Completed<C>>) {
+    pub fn call(&mut self, now: Now, call: C, completed: &mut Vec<Completed<C>>) {
         if self.len() >= limits::MAX_PENDING_REQUESTS {
             let result = Err(Failure::QueueFull);
-            return ended.push(Completed { call, result });
+            return completed.push(Completed { call, result });
         }
-        if let State::Resting(until) = self.state
+        if let ChannelState::Disconnected(until) = self.state
             && until.after_ms(limits::RECONNECT_BACKOFF_MAX_MS) <= now.mono
         {
             self.failures = 0; // old failures must not lengthen the next backoff
         }
         let until = now.mono.after_ms(call.timeout_ms());
-        self.waiting.push_back(Waiting { call, until });
+        self.waiting.push_back(Queued { call, until });
     }
 
     /// Handles an established connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn) {
-        if let State::Connecting(asked, _) = self.state
-            && asked == conn
+        if let ChannelState::Connecting(expected, _) = self.state
+            && expected == conn
         {
             let until = now.mono.after_ms(limits::SETUP_TIMEOUT_MS);
-            self.state = State::Greeting(conn, until, GREETINGS[0]);
+            self.state = ChannelState::Negotiating(conn, until, API_VERSIONS_ATTEMPTS[0]);
         }
     }
 
@@ -167,24 +167,26 @@ impl<C: OutboundRequest> Channel<C> {
         conn: Conn,
         bytes: Bytes,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Completed<C>>,
+        completed: &mut Vec<Completed<C>>,
     ) {
         if self.conn() != Some(conn) {
             return;
         }
-        self.asked = false;
+        self.is_receiving = false;
         self.input = bytes;
         while let Some(frame) = self.next_frame() {
             let read = match &self.state {
-                State::Greeting(_, _, version) => self.on_greeted(conn, *version, &frame, fx),
-                _ => self.on_answer(now, frame, ended),
+                ChannelState::Negotiating(_, _, version) => {
+                    self.on_api_versions(conn, *version, &frame, fx)
+                }
+                _ => self.on_response(now, frame, completed),
             };
             if read.is_none() {
-                return self.fail(now, Failure::Malformed, fx, ended);
+                return self.fail(now, Failure::Malformed, fx, completed);
             }
         }
-        if self.announced().is_some_and(is_absurd) {
-            self.fail(now, Failure::Malformed, fx, ended);
+        if self.frame_length().is_some_and(is_invalid_length) {
+            self.fail(now, Failure::Malformed, fx, completed);
         }
     }
 
@@ -194,7 +196,7 @@ impl<C: OutboundRequest> Channel<C> {
         now: Now,
         conn: Conn,
         why: CloseReason,
-        ended: &mut Vec<Completed<C>>,
+        completed: &mut Vec<Completed<C>>,
     ) {
         if self.conn() != Some(conn) {
             return; // the channel has already abandoned it
@@ -203,7 +205,7 @@ impl<C: OutboundRequest> Channel<C> {
             CloseReason::Refused => Failure::Refused,
             _ => Failure::Disconnected,
         };
-        self.rest(now, failure, ended);
+        self.back_off(now, failure, completed);
     }
 
     /// Expires overdue calls, connects if calls are queued, and sends what it can. The owner calls
@@ -211,21 +213,22 @@ impl<C: OutboundRequest> Channel<C> {
     pub fn poll<M: Machine>(
         &mut self,
         now: Now,
-        names: &mut ConnectionIds,
+        ids: &mut ConnectionIds,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Completed<C>>,
+        completed: &mut Vec<Completed<C>>,
     ) {
-        self.end_late(now, fx, ended);
+        self.expire(now, fx, completed);
         match self.state {
-            State::Resting(until) if until <= now.mono && !self.waiting.is_empty() => {
-                let conn = names.allocate();
+            ChannelState::Disconnected(until) if until <= now.mono && !self.waiting.is_empty() => {
+                let conn = ids.allocate();
                 fx.push(Effect::Connect(conn, self.settings.to.clone()));
-                self.state = State::Connecting(conn, now.mono.after_ms(limits::SETUP_TIMEOUT_MS));
+                self.state =
+                    ChannelState::Connecting(conn, now.mono.after_ms(limits::SETUP_TIMEOUT_MS));
             }
-            State::Greeting(conn, _, version) if self.correlation_id == 0 => {
-                self.greet(conn, version, fx);
+            ChannelState::Negotiating(conn, _, version) if self.correlation_id == 0 => {
+                self.send_api_versions(conn, version, fx);
             }
-            State::Open(conn, _) => self.send(now, conn, fx, ended),
+            ChannelState::Open(conn, _) => self.send(now, conn, fx, completed),
             _ => {}
         }
         self.receive(fx);
@@ -239,15 +242,17 @@ impl<C: OutboundRequest> Channel<C> {
             .chain(self.sent.iter().map(|sent| &sent.waiting));
         let late = calls.map(|waiting| waiting.until).min();
         let step = match self.state {
-            State::Resting(until) => (!self.waiting.is_empty()).then_some(until),
-            State::Connecting(_, until) | State::Greeting(_, until, _) => Some(until),
-            State::Open(..) => None,
+            ChannelState::Disconnected(until) => (!self.waiting.is_empty()).then_some(until),
+            ChannelState::Connecting(_, until) | ChannelState::Negotiating(_, until, _) => {
+                Some(until)
+            }
+            ChannelState::Open(..) => None,
         };
         late.into_iter().chain(step).min()
     }
 
-    fn greet<M: Machine>(&mut self, conn: Conn, version: i16, fx: &mut Effects<M>) {
-        let greeting = ApiVersionsRequest {
+    fn send_api_versions<M: Machine>(&mut self, conn: Conn, version: i16, fx: &mut Effects<M>) {
+        let api_versions = ApiVersionsRequest {
             client_software_name: "ottla".into(),
             client_software_version: (&*self.settings.software_version).into(),
             ..ApiVersionsRequest::default()
@@ -255,14 +260,14 @@ impl<C: OutboundRequest> Channel<C> {
         self.correlation_id = 1;
         let client_id = Some(&*self.settings.client_id);
         let frame = request(ApiKey::ApiVersions, version, 1, client_id, |w| {
-            greeting.encode(w, version)
+            api_versions.encode(w, version)
         });
         let frame = frame.expect("the ApiVersions request can be encoded");
         fx.send(conn, frame.bytes.into());
     }
 
     /// Handles the ApiVersions response. Returns `None` if it is malformed.
-    fn on_greeted<M: Machine>(
+    fn on_api_versions<M: Machine>(
         &mut self,
         conn: Conn,
         version: i16,
@@ -276,10 +281,10 @@ impl<C: OutboundRequest> Channel<C> {
         }
         // A broker that does not support the version reports that in a version 0 response.
         let refused = frame.get(4..6)? == ErrorCode::UnsupportedVersion.code().to_be_bytes();
-        if refused && version != GREETINGS[1] {
+        if refused && version != API_VERSIONS_ATTEMPTS[1] {
             sometimes!(fx, "ApiVersions fell back to version 0");
-            if let State::Greeting(_, _, version) = &mut self.state {
-                *version = GREETINGS[1];
+            if let ChannelState::Negotiating(_, _, version) = &mut self.state {
+                *version = API_VERSIONS_ATTEMPTS[1];
             }
             self.correlation_id = 0;
             return Some(());
@@ -289,7 +294,7 @@ impl<C: OutboundRequest> Channel<C> {
         if response.error_code != 0 {
             return None;
         }
-        self.state = State::Open(conn, Versions::new(&response));
+        self.state = ChannelState::Open(conn, Versions::new(&response));
         Some(())
     }
 
@@ -298,9 +303,9 @@ impl<C: OutboundRequest> Channel<C> {
         now: Now,
         conn: Conn,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Completed<C>>,
+        completed: &mut Vec<Completed<C>>,
     ) {
-        let State::Open(_, versions) = &self.state else {
+        let ChannelState::Open(_, versions) = &self.state else {
             return;
         };
         while (self.settings.pipelined || self.sent.is_empty())
@@ -322,7 +327,7 @@ impl<C: OutboundRequest> Channel<C> {
                 let failure = Failure::Unsupported { offered };
                 self.outcome = Some((now.mono, Err(failure)));
                 let (call, result) = (waiting.call, Err(failure));
-                ended.push(Completed { call, result });
+                completed.push(Completed { call, result });
                 continue;
             };
             if !self.settings.pipelined {
@@ -331,7 +336,7 @@ impl<C: OutboundRequest> Channel<C> {
             }
             self.correlation_id = correlation_id;
             fx.send(conn, frame.bytes.into());
-            self.sent.push_back(Sent {
+            self.sent.push_back(InFlight {
                 correlation_id,
                 version,
                 waiting,
@@ -340,7 +345,12 @@ impl<C: OutboundRequest> Channel<C> {
     }
 
     /// Completes the oldest in-flight request. Returns `None` if the frame is not its response.
-    fn on_answer(&mut self, now: Now, frame: Bytes, ended: &mut Vec<Completed<C>>) -> Option<()> {
+    fn on_response(
+        &mut self,
+        now: Now,
+        frame: Bytes,
+        completed: &mut Vec<Completed<C>>,
+    ) -> Option<()> {
         let sent = self.sent.front()?;
         let key = sent.waiting.call.key();
         let mut reader = Reader::new(&frame);
@@ -352,21 +362,23 @@ impl<C: OutboundRequest> Channel<C> {
         let body = frame.slice(reader.position()..);
         let sent = self.sent.pop_front()?;
         (self.failures, self.outcome) = (0, Some((now.mono, Ok(()))));
-        ended.push(Completed {
+        completed.push(Completed {
             call: sent.waiting.call,
             result: Ok((sent.version, body)),
         });
         Some(())
     }
 
-    fn announced(&self) -> Option<i32> {
+    fn frame_length(&self) -> Option<i32> {
         let prefix = self.input.first_chunk();
         prefix.map(|prefix| i32::from_be_bytes(*prefix))
     }
 
     /// Takes the next complete frame, without its length prefix.
     fn next_frame(&mut self) -> Option<Bytes> {
-        let length = self.announced().filter(|length| !is_absurd(*length))?;
+        let length = self
+            .frame_length()
+            .filter(|length| !is_invalid_length(*length))?;
         let whole = 4 + length as usize;
         (whole <= self.input.len()).then(|| self.input.split_to(whole).slice(4..))
     }
@@ -374,38 +386,44 @@ impl<C: OutboundRequest> Channel<C> {
     /// Requests more input. The caller has already validated the frame's length.
     fn receive<M: Machine>(&mut self, fx: &mut Effects<M>) {
         let conn = match self.state {
-            State::Greeting(conn, ..) | State::Open(conn, _) if !self.asked => conn,
+            ChannelState::Negotiating(conn, ..) | ChannelState::Open(conn, _)
+                if !self.is_receiving =>
+            {
+                conn
+            }
             _ => return,
         };
-        let least = self.announced().map_or(4, |length| 4 + length as usize);
+        let least = self.frame_length().map_or(4, |length| 4 + length as usize);
         let carry = std::mem::take(&mut self.input);
         let most = least.max(READ_AHEAD);
         fx.receive(conn, Want { carry, least, most });
-        self.asked = true;
+        self.is_receiving = true;
     }
 
     /// Fails the requests that have timed out, and a connection setup that takes too long.
-    fn end_late<M: Machine>(
+    fn expire<M: Machine>(
         &mut self,
         now: Now,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Completed<C>>,
+        completed: &mut Vec<Completed<C>>,
     ) {
         let setup = match self.state {
-            State::Connecting(_, until) | State::Greeting(_, until, _) => until <= now.mono,
-            State::Resting(_) | State::Open(..) => false,
+            ChannelState::Connecting(_, until) | ChannelState::Negotiating(_, until, _) => {
+                until <= now.mono
+            }
+            ChannelState::Disconnected(_) | ChannelState::Open(..) => false,
         };
         let in_flight = self.sent.iter().any(|sent| sent.waiting.until <= now.mono);
         if setup || in_flight {
             sometimes!(fx, "a request to another node timed out");
-            return self.fail(now, Failure::TimedOut, fx, ended);
+            return self.fail(now, Failure::TimedOut, fx, completed);
         }
-        let late = |waiting: &Waiting<C>| waiting.until <= now.mono;
+        let late = |waiting: &Queued<C>| waiting.until <= now.mono;
         if self.waiting.iter().any(late) {
             for waiting in std::mem::take(&mut self.waiting) {
                 if late(&waiting) {
                     let (call, result) = (waiting.call, Err(Failure::TimedOut));
-                    ended.push(Completed { call, result });
+                    completed.push(Completed { call, result });
                 } else {
                     self.waiting.push_back(waiting);
                 }
@@ -418,38 +436,38 @@ impl<C: OutboundRequest> Channel<C> {
         now: Now,
         failure: Failure,
         fx: &mut Effects<M>,
-        ended: &mut Vec<Completed<C>>,
+        completed: &mut Vec<Completed<C>>,
     ) {
         if let Some(conn) = self.conn() {
             fx.close(conn, CloseMode::Now);
         }
-        self.rest(now, failure, ended);
+        self.back_off(now, failure, completed);
     }
 
     /// Fails all pending requests and starts the reconnect backoff.
-    fn rest(&mut self, now: Now, failure: Failure, ended: &mut Vec<Completed<C>>) {
+    fn back_off(&mut self, now: Now, failure: Failure, completed: &mut Vec<Completed<C>>) {
         if !self.is_empty() {
             self.outcome = Some((now.mono, Err(failure)));
         }
         let sent = self.sent.drain(..).map(|sent| sent.waiting);
-        for Waiting { call, .. } in sent.chain(self.waiting.drain(..)) {
+        for Queued { call, .. } in sent.chain(self.waiting.drain(..)) {
             let result = Err(failure);
-            ended.push(Completed { call, result });
+            completed.push(Completed { call, result });
         }
         // Half of the backoff is jitter, so that the peers of a failed node do not all reconnect
         // together. An established connection is retried immediately, which shows whether the
         // peer's process has ended.
-        let was_there = self.failures == 0 && matches!(self.state, State::Open(..));
-        let pause = match failure {
-            Failure::Disconnected if was_there => 0,
+        let was_connected = self.failures == 0 && matches!(self.state, ChannelState::Open(..));
+        let backoff_ms = match failure {
+            Failure::Disconnected if was_connected => 0,
             _ => limits::RECONNECT_BACKOFF_MS << self.failures.min(10),
         };
-        let pause = pause.min(limits::RECONNECT_BACKOFF_MAX_MS);
-        let drawn = self.rng.below(pause as u64 / 2 + 1) as i64;
-        self.state = State::Resting(now.mono.after_ms(pause / 2 + drawn));
+        let backoff_ms = backoff_ms.min(limits::RECONNECT_BACKOFF_MAX_MS);
+        let jitter_ms = self.rng.below(backoff_ms as u64 / 2 + 1) as i64;
+        self.state = ChannelState::Disconnected(now.mono.after_ms(backoff_ms / 2 + jitter_ms));
         self.failures += 1;
         self.input = Bytes::new();
-        self.asked = false;
+        self.is_receiving = false;
         self.correlation_id = 0;
     }
 }
@@ -458,6 +476,6 @@ impl<C: OutboundRequest> Channel<C> {
 const READ_AHEAD: usize = 64 << 10;
 
 /// Whether a response cannot have this length.
-fn is_absurd(length: i32) -> bool {
+fn is_invalid_length(length: i32) -> bool {
     !(4..=limits::MAX_RESPONSE_BYTES).contains(&length)
 }

@@ -1,23 +1,23 @@
 //! An outgoing Kafka protocol connection. It connects on demand, negotiates API versions, and can
 //! pipeline requests. A broker uses channels to reach other nodes.
 //!
-//! The inputs are the owner's [`OutboundRequest`]s and the driver's connection events. All effects concern
-//! that connection. The outcome of each call is returned as [`Completed`].
+//! The inputs are the owner's [`OutboundRequest`]s and the driver's connection events. All effects
+//! concern that connection. The outcome of each call is returned as [`Completed`].
 //!
 //! | state | event | next |
 //! |---|---|---|
-//! | Resting | a call is queued and the backoff has elapsed | Connecting |
-//! | Connecting | opened | Greeting (ApiVersions is sent) |
-//! | Greeting | the ApiVersions response | Open (queued calls are sent) |
-//! | Greeting, Open | a call times out, or a response is malformed | Resting, and the connection is closed |
-//! | any | the connection is closed | Resting |
+//! | Disconnected | a call is queued and the backoff has elapsed | Connecting |
+//! | Connecting | opened | Negotiating (ApiVersions is sent) |
+//! | Negotiating | the ApiVersions response | Open (queued calls are sent) |
+//! | Negotiating, Open | a call times out, or a response is malformed | Disconnected, and the connection is closed |
+//! | any | the connection is closed | Disconnected |
 //!
-//! - H1: every call ends exactly once, with a response or a failure.
-//! - H2: responses arrive in request order. Any other response closes the connection.
-//! - H3: an in-flight call that times out closes the connection and fails all calls, because those
-//!   behind it would time out too.
-//! - H4: a response's length is validated before buffer space is requested for it.
-//! - H5: a channel that is not pipelined has at most one request in flight.
+//! - One outcome: every call ends exactly once, with a response or a failure.
+//! - Response order: responses arrive in request order. Any other response closes the connection.
+//! - Timeouts: an in-flight call that times out closes the connection and fails all calls, because
+//!   those behind it would time out too.
+//! - Validated lengths: a response's length is validated before buffer space is requested for it.
+//! - No pipelining: a channel that is not pipelined has at most one request in flight.
 #![forbid(unsafe_code)]
 
 mod call;

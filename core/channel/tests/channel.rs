@@ -265,7 +265,7 @@ impl World {
 }
 
 #[test]
-fn many_things_are_asked_at_a_time_in_the_newest_version_that_both_have() {
+fn requests_are_pipelined_in_the_newest_common_version() {
     let mut world = World::new();
     world.answers = false;
     world.run(usize::MAX);
@@ -323,7 +323,7 @@ fn queued_request_gets_its_full_timeout_once_it_is_sent() {
 }
 
 #[test]
-fn an_old_node_is_asked_for_its_versions_in_the_oldest() {
+fn api_versions_falls_back_to_version_0() {
     let mut world = World::new();
     (world.greeting, world.beats) = (2, (0, 0));
     world.call(beat(1));
@@ -332,7 +332,7 @@ fn an_old_node_is_asked_for_its_versions_in_the_oldest() {
 }
 
 #[test]
-fn who_is_not_there_is_told_at_once_and_tried_again_after_a_pause() {
+fn refused_connection_fails_requests_and_retries_after_a_backoff() {
     let mut world = World::new();
     world.listens = false;
     world.call(beat(1));
@@ -348,7 +348,7 @@ fn who_is_not_there_is_told_at_once_and_tried_again_after_a_pause() {
 }
 
 #[test]
-fn whether_a_node_that_hung_up_is_gone_is_known_at_once() {
+fn closed_connection_is_retried_immediately() {
     let mut world = World::new();
     world.call(beat(1));
     world.run(usize::MAX);
@@ -362,7 +362,7 @@ fn whether_a_node_that_hung_up_is_gone_is_known_at_once() {
 }
 
 #[test]
-fn failures_of_long_ago_hold_nobody_up() {
+fn old_failures_do_not_lengthen_the_backoff() {
     let mut world = World::new();
     world.listens = false;
     for failed in 0..4 {
@@ -381,7 +381,7 @@ fn failures_of_long_ago_hold_nobody_up() {
 }
 
 #[test]
-fn a_late_answer_ends_the_connection_and_what_stands_behind_it() {
+fn timeout_closes_the_connection_and_fails_all_requests() {
     let mut world = World::new();
     world.answers = false;
     world.call(beat(1));
@@ -409,7 +409,7 @@ fn a_late_answer_ends_the_connection_and_what_stands_behind_it() {
 }
 
 #[test]
-fn what_nobody_asked_for_ends_the_connection() {
+fn unexpected_response_closes_the_connection() {
     type Odd = fn(&mut World);
     let odd: [Odd; 3] = [
         |world| world.answer_as(3, 77, 1),
@@ -429,7 +429,7 @@ fn what_nobody_asked_for_ends_the_connection() {
 }
 
 #[test]
-fn every_call_ends_once_whatever_the_network_does() {
+fn every_request_completes_once_under_network_faults() {
     for seed in 0..200 {
         let mut draw = Rng::new([seed; 32]);
         let (mut world, mut made, mut over) = (World::new(), 0, Vec::new());
@@ -461,7 +461,7 @@ fn every_call_ends_once_whatever_the_network_does() {
 }
 
 #[test]
-fn bytes_are_kept_until_they_are_an_answer() {
+fn partial_response_is_buffered_until_complete() {
     let mut world = World::new();
     world.call(beat(1));
     world.run(1);

@@ -8,8 +8,8 @@ use ottla_protocol::Uuid;
 use ottla_record::{Builder, BuilderSettings, control_batch};
 
 use crate::committed::Anchor;
-use crate::open::Stage;
-use crate::raft::role::Role;
+use crate::raft::role::RaftRole;
+use crate::startup::QuorumStage;
 use crate::voter_set::{Voter, leader_change};
 use crate::{CommittedBatch, KRAFT_VERSION, Quorum, QuorumEvent, SnapshotId, limits};
 
@@ -67,7 +67,7 @@ impl Quorum {
         values: &[Bytes],
         atomic: bool,
     ) -> Result<Offset, AppendError> {
-        if !matches!(self.stage, Stage::Leading) {
+        if !matches!(self.stage, QuorumStage::Leading) {
             return Err(AppendError::NotLeader);
         }
         let base = self.log().assigned();
@@ -102,7 +102,7 @@ impl Quorum {
 
     /// The leader's epoch while this node leads.
     pub fn leading(&self) -> Option<LeaderEpoch> {
-        (matches!(self.stage, Stage::Leading) && self.epoch_start.is_none())
+        (matches!(self.stage, QuorumStage::Leading) && self.epoch_start.is_none())
             .then_some(self.state.epoch)
     }
 
@@ -113,7 +113,7 @@ impl Quorum {
 
     /// Whether startup used an older snapshot because the newest was corrupt.
     pub fn skipped_corrupt_snapshot(&self) -> bool {
-        self.snapshots.damaged.is_some()
+        self.snapshots.corrupt.is_some()
     }
 
     /// The offset after the last committed record.
@@ -136,7 +136,7 @@ impl Quorum {
             last_caught_up_ms: -1,
         };
         let (mut replicas, mut observers) = self.other_replicas();
-        if !self.others.any || self.is_voter() {
+        if !self.raft.multi_node || self.is_voter() {
             replicas.insert(0, own);
         } else {
             observers.insert(0, own);
@@ -147,7 +147,7 @@ impl Quorum {
             high_watermark: self.high_watermark,
             replicas,
             observers,
-            voters: self.electorate().to_vec(),
+            voters: self.current_voters().to_vec(),
             kraft_version: self.voters.kraft_version,
         }
     }
@@ -160,17 +160,18 @@ impl Quorum {
         log.start_epoch(epoch, fx);
         let base = log.assigned();
         let me = self.identity.node;
-        let mut records = vec![match &self.others.role {
-            Role::Leader(leadership) => {
-                let voters: Vec<NodeId> = self.electorate().iter().map(|voter| voter.id).collect();
+        let mut records = vec![match &self.raft.role {
+            RaftRole::Leader(leadership) => {
+                let voters: Vec<NodeId> =
+                    self.current_voters().iter().map(|voter| voter.id).collect();
                 leader_change(me, &voters, &leadership.granted)
             }
             _ => leader_change(me, &[me], &[me]),
         }];
         if self.voters.kraft_version >= KRAFT_VERSION && (base == Offset(0) || self.moved()) {
-            if self.others.any {
+            if self.raft.multi_node {
                 let change = (base, self.voters.clone());
-                self.others.voters_before.push(change);
+                self.raft.voters_before.push(change);
             }
             let mut voters = self.voters.voters.iter_mut();
             if let Some(own) = voters.find(|voter| voter.id == me) {
@@ -183,11 +184,13 @@ impl Quorum {
             .map(|(kind, value)| (*kind, value.as_slice()))
             .collect();
         let batch = control_batch(self.settings(base.0), now.wall.0, &borrowed);
-        self.stage = Stage::Leading;
+        self.stage = QuorumStage::Leading;
         self.epoch_start = Some(base);
         if self.append_batch(now, batch).is_err() {
             self.offline(
-                "cannot append the LEADER_CHANGE record to the metadata log: check the disk space of the log directory, and restart the node".to_owned(),
+                "cannot append the LEADER_CHANGE record to the metadata log: check the disk space \
+                 of the log directory, and restart the node"
+                    .to_owned(),
                 out,
             );
         }
@@ -195,13 +198,13 @@ impl Quorum {
 
     /// Advances the high watermark as far as the log is durable, and reports the committed batches.
     pub(crate) fn advance(&mut self, _now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        let reached = match &self.others.role {
-            _ if !self.others.any => self.log().flushed(),
-            Role::Leader(_) => self.reached_by_majority(fx),
-            Role::Follower(_) => {
+        let reached = match &self.raft.role {
+            _ if !self.raft.multi_node => self.log().flushed(),
+            RaftRole::Leader(_) => self.reached_by_majority(fx),
+            RaftRole::Follower(_) => {
                 let durable = self.log().flushed();
                 plant!(fx, "follower-commits-unsynced-records" => let durable = self.log().assigned());
-                durable.min(self.others.leader_high_watermark)
+                durable.min(self.raft.leader_high_watermark)
             }
             _ => return,
         };
@@ -210,7 +213,7 @@ impl Quorum {
         if !covers_own_epoch {
             return;
         }
-        if self.others.any && reached <= self.high_watermark {
+        if self.raft.multi_node && reached <= self.high_watermark {
             return;
         }
         assert!(
@@ -221,7 +224,7 @@ impl Quorum {
         self.commit(reached, out);
         sometimes!(fx, "one flush committed several batches of metadata", if out.len() > 2);
         if self.epoch_start.take_if(|start| *start < reached).is_some() {
-            self.others.was_current = true;
+            self.raft.was_current = true;
             out.push(QuorumEvent::Leading(self.state.epoch));
         }
     }
@@ -239,11 +242,11 @@ impl Quorum {
             .pop_front_if(|batch| batch.next_offset <= high_watermark)
         {
             self.last_ms = batch.timestamp;
-            self.others.anchor = Anchor::of(&batch);
+            self.raft.anchor = Anchor::of(&batch);
             out.push(QuorumEvent::Committed(batch));
         }
         let snapshot = self.snapshots.newest.map_or(Offset(0), |id| id.end);
-        let changes = &mut self.others.voters_before;
+        let changes = &mut self.raft.voters_before;
         changes.retain(|(at, _)| *at >= snapshot.min(high_watermark));
     }
 

@@ -5,16 +5,16 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | Idle | `start` | Entering (the directory) |
-//! | Entering | directory exists | State (`quorum-state` is read) |
-//! | State | read, or absent | Listing (snapshots) |
-//! | Listing | listed | Snapshot (the newest is read), or Log when there is none |
-//! | Snapshot | read | Checking |
-//! | Checking | intact | Telling (its records, a slice at a time) |
-//! | Snapshot, Checking | not intact | Snapshot (the next older), or Log when there is none |
-//! | Telling | delivered | Log (recovered from its first byte, always) |
-//! | Log | opened, and empty | Looking (checks that no partitions exist) |
-//! | Log, Looking | opened, or none found, and this node is the only voter | Voting (epoch + 1, its own vote) |
+//! | Idle | `start` | CreatingDir |
+//! | CreatingDir | directory exists | ReadingState (`quorum-state` is read) |
+//! | ReadingState | read, or absent | ListingSnapshots |
+//! | ListingSnapshots | listed | ReadingSnapshot (the newest is read), or OpeningLog when there is none |
+//! | ReadingSnapshot | read | ValidatingSnapshot |
+//! | ValidatingSnapshot | intact | ReplayingSnapshot (its records, a slice at a time) |
+//! | ReadingSnapshot, ValidatingSnapshot | not intact | ReadingSnapshot (the next older), or OpeningLog when there is none |
+//! | ReplayingSnapshot | delivered | OpeningLog (recovered from its first byte, always) |
+//! | OpeningLog | opened, and empty | CheckingForPartitions |
+//! | OpeningLog, CheckingForPartitions | opened, or none found, and this node is the only voter | Voting (epoch + 1, its own vote) |
 //! | Voting | vote and epoch are durable | Leading (which is persisted meanwhile) |
 //! | Leading, Member | `stop` | Closing, then Closed |
 //! | any | a fault of the directory | Offline |
@@ -23,34 +23,38 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | Log | opened | Member, or Reopening where a snapshot has replaced the log |
+//! | OpeningLog | opened | Member, or Reopening where a snapshot has replaced the log |
 //! | Member | elected | Leading |
 //! | Leading | a later epoch, or no majority fetches | Member |
-//! | Member | the log diverges | Reopening (closed, truncated), then Log |
-//! | Member | a leader's snapshot has arrived | Reopening (closed), Replacing (the log is removed), then Listing |
-//! | Listing | such a snapshot was found | Replacing |
+//! | Member | the log diverges | Reopening (closed, truncated), then OpeningLog |
+//! | Member | a leader's snapshot has arrived | Reopening (closed), InstallingSnapshot (the log is removed), then ListingSnapshots |
+//! | ListingSnapshots | such a snapshot was found | InstallingSnapshot |
 //!
-//! - Q1: an epoch or vote is sent only after it is written and synced locally (`quorum_state`).
-//! - Q2: a leader opens its epoch with a LEADER_CHANGE record.
-//! - Q3: the high watermark never decreases and never passes the flushed offset. In an epoch it
-//!   advances only past that epoch's first record.
-//! - Q4: data delivered as committed is below the high watermark, each offset once and in order.
-//! - Q5: a snapshot is trusted only if it is intact from header to footer (`snapshot`, `finding`).
-//! - Q6: Offline is final: nothing is reported, appended or synced afterwards. A successful sync
-//!   after a failed one proves nothing.
-//! - Q7: a snapshot gets its final name only when all of it is durable (`taking`).
-//! - Q8: the log starts at or below the end of a durable, intact snapshot (`taking`).
+//! - Durable votes: an epoch or vote is sent only after it is written and synced locally
+//!   (`quorum_state`).
+//! - Leader change first: a leader opens its epoch with a LEADER_CHANGE record.
+//! - High watermark: the high watermark never decreases and never passes the flushed offset. In an
+//!   epoch it advances only past that epoch's first record.
+//! - Ordered delivery: data delivered as committed is below the high watermark, each offset once
+//!   and in order.
+//! - Intact snapshots: a snapshot is trusted only if it is intact from header to footer
+//!   (`snapshot`, `snapshot_loader`).
+//! - No recovery: Offline is final: nothing is reported, appended or synced afterwards. A
+//!   successful sync after a failed one proves nothing.
+//! - Durable snapshots: a snapshot gets its final name only when all of it is durable
+//!   (`snapshot_writer`).
+//! - No gap: the log starts at or below the end of a durable, intact snapshot (`snapshot_writer`).
 #![forbid(unsafe_code)]
 
 mod committed;
-mod finding;
 mod leader;
 pub mod limits;
-mod open;
 mod quorum_state;
 mod raft;
 mod snapshot;
-mod taking;
+mod snapshot_loader;
+mod snapshot_writer;
+mod startup;
 mod voter_set;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -72,10 +76,10 @@ pub use raft::{
 pub use snapshot::{Snapshot, SnapshotId};
 pub use voter_set::{KRAFT_VERSION, Voter, VoterEndpoint, VoterSet};
 
-use finding::Snapshots;
-use open::Stage;
-use raft::others::Others;
-use taking::Taking;
+use raft::state::RaftState;
+use snapshot_loader::SnapshotFiles;
+use snapshot_writer::SnapshotWriter;
+use startup::QuorumStage;
 
 /// This node's identity in the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,15 +181,15 @@ pub struct Quorum {
     dir: Dir,
     settings: LogSettings,
     next_seq: u64,
-    stage: Stage,
-    snapshots: Snapshots,
-    taking: Option<Taking>,
+    stage: QuorumStage,
+    snapshots: SnapshotFiles,
+    writer: Option<SnapshotWriter>,
     /// Disk operations that nothing waits for.
-    aside: BTreeSet<u64>,
+    detached: BTreeSet<u64>,
     /// The timestamp of the newest committed batch, in milliseconds.
     last_ms: i64,
     /// The write of `quorum-state` that is in progress.
-    claim: Option<Rewrite>,
+    state_write: Option<Rewrite>,
     state: QuorumState,
     voters: VoterSet,
     log: Option<Log>,
@@ -198,7 +202,7 @@ pub struct Quorum {
     dirty: Option<Dirty>,
     /// The in-flight sync: its sequence number and the offset that it covers.
     syncing: Option<(u64, Offset)>,
-    others: Others,
+    raft: RaftState,
 }
 
 impl Quorum {
@@ -213,12 +217,12 @@ impl Quorum {
             dir,
             settings,
             next_seq: 0,
-            stage: Stage::Idle,
-            snapshots: Snapshots::default(),
-            taking: None,
-            aside: BTreeSet::new(),
+            stage: QuorumStage::Idle,
+            snapshots: SnapshotFiles::default(),
+            writer: None,
+            detached: BTreeSet::new(),
             last_ms: 0,
-            claim: None,
+            state_write: None,
             state: QuorumState::default(),
             voters: VoterSet::default(),
             log: None,
@@ -227,7 +231,7 @@ impl Quorum {
             epoch_start: None,
             dirty: None,
             syncing: None,
-            others: Others::none(),
+            raft: RaftState::single_node(),
         }
     }
 
@@ -241,27 +245,27 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         if op.owner.part == self.place.log_part {
-            if op.owner.generation == self.others.generation {
+            if op.owner.generation == self.raft.generation {
                 self.on_log_done(now, op.seq, result, fx, out);
             }
         } else if self.syncing.is_some_and(|(seq, _)| seq == op.seq) {
             self.on_synced(now, result, fx, out);
         } else if self
-            .taking
+            .writer
             .as_ref()
-            .is_some_and(|taking| taking.owns(op.seq))
+            .is_some_and(|writer| writer.owns(op.seq))
         {
-            self.on_taking(now, result, fx, out);
-        } else if self.aside.remove(&op.seq) {
-            self.on_aside(result, out);
-        } else if self.others.reading.contains_key(&op.seq) {
+            self.on_snapshot_io(now, result, fx, out);
+        } else if self.detached.remove(&op.seq) {
+            self.on_detached_done(result, out);
+        } else if self.raft.reading.contains_key(&op.seq) {
             self.on_read(op.seq, result, fx, out);
-        } else if self.others.serving.contains_key(&op.seq) {
-            self.on_serving(op.seq, result, fx, out);
+        } else if self.raft.chunk_reads.contains_key(&op.seq) {
+            self.on_chunk_read(op.seq, result, fx, out);
         } else {
             self.on_file_done(now, op.seq, result, fx, out);
         }
-        self.act(now, fx, out);
+        self.poll_role(now, fx, out);
         self.check();
     }
 
@@ -272,7 +276,7 @@ impl Quorum {
             // Most turns are not about metadata.
             return;
         }
-        self.settle_reading(now, fx, out);
+        self.load_snapshot_slice(now, fx, out);
         if let Some(log) = &mut self.log {
             let mut events = Vec::new();
             if let Some(dirty) = log.settle(now, fx, &mut events) {
@@ -281,13 +285,13 @@ impl Quorum {
             self.on_log_events(now, events, fx, out);
         }
         self.sync(fx);
-        self.act(now, fx, out);
+        self.poll_role(now, fx, out);
         self.check();
     }
 
     /// When `settle` is due next.
     pub fn deadline(&self) -> Option<Time> {
-        if self.is_reading() {
+        if self.is_loading_snapshot() {
             return Some(Time::ZERO);
         }
         let log = self.log.as_ref().and_then(Log::deadline);
@@ -296,24 +300,24 @@ impl Quorum {
 
     /// Closes the log. `Closed` is reported once all of it is durable.
     pub fn stop(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        if self.others.any && !self.is_member() && !self.is_over() {
+        if self.raft.multi_node && !self.is_member() && !self.is_stopped() {
             // A clean shutdown asserts that the log is intact and durable, which is known only once
             // the log is open.
-            self.others.stopping = true;
+            self.raft.stopping = true;
             return;
         }
         if self.is_member() {
             self.resign(now, fx, out);
         }
         match &mut self.log {
-            Some(log) if matches!(self.stage, Stage::Leading | Stage::Member) => {
+            Some(log) if matches!(self.stage, QuorumStage::Leading | QuorumStage::Member) => {
                 log.stop(now, fx);
-                self.stage = Stage::Closing;
+                self.stage = QuorumStage::Closing;
                 self.abandon_snapshot(fx);
             }
             _ => {
                 sometimes!(fx, "the quorum was stopped before it led");
-                self.stage = Stage::Closed;
+                self.stage = QuorumStage::Closed;
                 out.push(QuorumEvent::Closed);
             }
         }
@@ -324,9 +328,9 @@ impl Quorum {
         if let Some(log) = &self.log {
             log.check();
             let flushed = log.flushed();
-            let open = matches!(self.stage, Stage::Leading | Stage::Member);
+            let open = matches!(self.stage, QuorumStage::Leading | QuorumStage::Member);
             let ahead = open && self.high_watermark > flushed;
-            plant!(self.others.switch, "follower-commits-unsynced-records" => let ahead = false);
+            plant!(self.raft.switch, "follower-commits-unsynced-records" => let ahead = false);
             assert!(
                 !ahead,
                 "the high watermark must not pass the flushed offset: {} > {flushed}",
@@ -335,7 +339,7 @@ impl Quorum {
         }
         // Batches recovered from a log that does not continue its snapshot are about to be
         // discarded.
-        let settled = !self.others.any || self.is_member();
+        let settled = !self.raft.multi_node || self.is_member();
         let first = self.pending.front().filter(|_| settled);
         let first = first.map(|batch| batch.base_offset);
         assert!(
@@ -346,8 +350,11 @@ impl Quorum {
     }
 
     /// Whether the quorum is shutting down or offline.
-    pub(crate) fn is_over(&self) -> bool {
-        matches!(self.stage, Stage::Closing | Stage::Closed | Stage::Offline)
+    pub(crate) fn is_stopped(&self) -> bool {
+        matches!(
+            self.stage,
+            QuorumStage::Closing | QuorumStage::Closed | QuorumStage::Offline
+        )
     }
 
     fn owner(&self) -> Owner {
@@ -371,8 +378,8 @@ impl Quorum {
     }
 
     fn offline(&mut self, why: String, out: &mut Vec<QuorumEvent>) {
-        if !matches!(self.stage, Stage::Offline) {
-            self.stage = Stage::Offline;
+        if !matches!(self.stage, QuorumStage::Offline) {
+            self.stage = QuorumStage::Offline;
             out.push(QuorumEvent::Offline(why));
         }
     }
@@ -399,7 +406,7 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         for event in events {
-            if matches!(self.stage, Stage::Offline | Stage::Closed) {
+            if matches!(self.stage, QuorumStage::Offline | QuorumStage::Closed) {
                 return;
             }
             match event {
@@ -416,20 +423,25 @@ impl Quorum {
                         log.close(file, fx);
                     }
                 }
-                LogEvent::Undone { from } if self.others.any && !self.votes_alone() => {
-                    self.on_no_room(now, from, fx, out);
+                LogEvent::Undone { from } if self.raft.multi_node && !self.votes_alone() => {
+                    self.on_disk_full(now, from, fx, out);
                 }
                 LogEvent::Undone { .. } => {
                     sometimes!(fx, "the disk of a single node's metadata log was full");
                     // The controller has already applied the records, and cannot undo an append
                     // that failed.
-                    self.offline("cannot append to the metadata log because the disk is full: free disk space in the log directory, and restart the node".to_owned(), out);
+                    self.offline(
+                        "cannot append to the metadata log because the disk is full: free disk \
+                         space in the log directory, and restart the node"
+                            .to_owned(),
+                        out,
+                    );
                 }
                 LogEvent::Corrupt(why) | LogEvent::Offline(_, why) => self.offline(why, out),
                 LogEvent::Closed => match self.stage {
-                    Stage::Reopening(why) => self.on_closed_for(why, now, fx),
+                    QuorumStage::Reopening(why) => self.on_closed_for(why, now, fx),
                     _ => {
-                        self.stage = Stage::Closed;
+                        self.stage = QuorumStage::Closed;
                         out.push(QuorumEvent::Closed);
                     }
                 },
@@ -443,7 +455,7 @@ impl Quorum {
         let waits = self.syncing.is_some() && self.dirty.is_some();
         sometimes!(fx, "metadata was written while its log was synced", if waits);
         if self.syncing.is_none()
-            && !matches!(self.stage, Stage::Offline)
+            && !matches!(self.stage, QuorumStage::Offline)
             && let Some(dirty) = self.dirty.take()
         {
             let seq = self.disk(fx, DiskOp::Sync(dirty.file));
@@ -459,7 +471,7 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         let covered = self.syncing.take();
-        if matches!(self.stage, Stage::Offline) {
+        if matches!(self.stage, QuorumStage::Offline) {
             return;
         }
         match (result, covered, &mut self.log) {

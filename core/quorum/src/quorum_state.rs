@@ -7,7 +7,7 @@
 //! `catchingUp` and `committedOffset` are Ottla's own fields. Kafka ignores them, and they are left
 //! out while they have their default values.
 //!
-//! - Q1: an epoch or vote is sent only after it is written and synced locally.
+//! - Durable votes: an epoch or vote is sent only after it is written and synced locally.
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Uuid;
@@ -117,7 +117,10 @@ impl QuorumState {
     /// Parses the file, or returns an error message.
     pub fn parse(bytes: &[u8]) -> Result<QuorumState, String> {
         let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| {
-            format!("cannot parse quorum-state ({why}), and without it this node could vote twice in one epoch: restore it from a backup, or remove it if this is the only voter")
+            format!(
+                "cannot parse quorum-state ({why}), and without it this node could vote twice in \
+                 one epoch: restore it from a backup, or remove it if this is the only voter"
+            )
         })?;
         if !(0..=1).contains(&file.data_version) {
             return Err(format!(
@@ -154,7 +157,8 @@ impl QuorumState {
             (voters @ [_, _, ..], None) => {
                 let voters: Vec<String> = voters.iter().map(|it| it.voter_id.to_string()).collect();
                 Err(format!(
-                    "quorum-state lists nodes {} as voters: configure them in controller.quorum.voters",
+                    "quorum-state lists nodes {} as voters: configure them in \
+                     controller.quorum.voters",
                     voters.join(", ")
                 ))
             }
@@ -213,9 +217,10 @@ impl QuorumState {
 /// The error for a former single node that is started with other static voters.
 pub(crate) fn was_only_voter(node: NodeId) -> String {
     format!(
-        "node {node} is the only voter of the cluster in this data directory, but controller.quorum.voters lists other voters: \
-         remove that setting to keep serving this cluster, and add nodes to it with controller.quorum.bootstrap.servers; \
-         to join another cluster, use another data directory"
+        "node {node} is the only voter of the cluster in this data directory, but \
+         controller.quorum.voters lists other voters: remove that setting to keep serving this \
+         cluster, and add nodes to it with controller.quorum.bootstrap.servers; to join another \
+         cluster, use another data directory"
     )
 }
 
@@ -232,7 +237,7 @@ mod tests {
     const STATIC: &str = r#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}"#;
 
     #[test]
-    fn both_versions_come_back_as_they_were() {
+    fn both_versions_round_trip() {
         let dynamic = QuorumState::parse(DYNAMIC.as_bytes()).unwrap();
         assert_eq!(
             dynamic,
@@ -248,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_several_does_not_go_on_alone() {
+    fn voter_of_a_larger_quorum_does_not_start_alone() {
         let several = QuorumState::default().print_configured(&[NodeId(1), NodeId(2)]);
         assert!(QuorumState::parse(&several).is_ok());
         let why = QuorumState::parse_for(&several, NodeId(1), None).unwrap_err();
@@ -280,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_quorum_state_is_refused_in_a_sentence() {
+    fn malformed_quorum_state_is_rejected() {
         for bad in [
             "",
             "{}",

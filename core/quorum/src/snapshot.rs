@@ -3,8 +3,8 @@
 //! A file has a control batch with SNAPSHOT_HEADER, the version and the voters; data batches with
 //! the snapshot's epoch and offsets counted from 0; and a control batch with SNAPSHOT_FOOTER.
 //!
-//! - Q5: a snapshot is trusted only if it is intact from header to footer. Missing records would
-//!   otherwise be lost silently.
+//! - Intact snapshots: a snapshot is trusted only if it is intact from header to footer. Missing
+//!   records would otherwise be lost silently.
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{LeaderEpoch, Offset};
@@ -78,7 +78,7 @@ pub struct Snapshot {
 impl Snapshot {
     /// Parses a complete file, or returns a fragment of an error message.
     pub fn parse(file: &Bytes) -> Result<Snapshot, String> {
-        let mut reading = Reading::new(file.clone());
+        let mut reading = SnapshotReader::new(file.clone());
         while !reading.slice(usize::MAX)? {}
         Ok(reading.snapshot)
     }
@@ -86,7 +86,7 @@ impl Snapshot {
     /// Encodes the snapshot file. `at` is the batch timestamp and `last` that of the last contained
     /// record, in milliseconds.
     pub fn print(&self, epoch: LeaderEpoch, at: i64, last: i64) -> Bytes {
-        let mut frame = Frame::new(epoch, at);
+        let mut frame = SnapshotEncoder::new(epoch, at);
         let mut file = frame.header(&self.voters, last).to_vec();
         file.extend_from_slice(&frame.data(&self.values));
         file.extend_from_slice(&frame.footer());
@@ -96,7 +96,7 @@ impl Snapshot {
 
 /// Parses and validates a snapshot file incrementally.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct SnapshotReader {
     file: Bytes,
     at: usize,
     /// The offset that the next batch must have.
@@ -105,10 +105,10 @@ pub(crate) struct Reading {
     pub(crate) snapshot: Snapshot,
 }
 
-impl Reading {
+impl SnapshotReader {
     /// Starts reading `file`.
-    pub(crate) fn new(file: Bytes) -> Reading {
-        Reading {
+    pub(crate) fn new(file: Bytes) -> SnapshotReader {
+        SnapshotReader {
             file,
             at: 0,
             next: 0,
@@ -140,9 +140,9 @@ impl Reading {
     }
 
     /// Reads the next chunk of a file that is being downloaded.
-    pub(crate) fn feed(&mut self, piece: &[u8]) -> Result<(), String> {
+    pub(crate) fn feed(&mut self, chunk: &[u8]) -> Result<(), String> {
         let mut rest = BytesMut::from(&self.file[self.at..]);
-        rest.extend_from_slice(piece);
+        rest.extend_from_slice(chunk);
         (self.file, self.at) = (rest.freeze(), 0);
         let whole = |rest: &[u8]| Header::parse(rest).is_ok_and(|it| it.size() <= rest.len());
         while whole(&self.file[self.at..]) {
@@ -157,7 +157,7 @@ impl Reading {
     }
 
     /// Whether the entire file was read, including the footer.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.closed && self.at == self.file.len()
     }
 
@@ -178,17 +178,17 @@ impl Reading {
     }
 
     fn take(&mut self, batch: &Batch<'_>, at: usize) -> Result<(), String> {
-        let damaged = |why: &dyn std::fmt::Display| format!("cannot be read at byte {at} ({why})");
+        let corrupt = |why: &dyn std::fmt::Display| format!("cannot be read at byte {at} ({why})");
         let control = batch.header().is_control();
         let records = batch
             .records(limits::BATCH_DECOMPRESSED_BYTES)
-            .map_err(|why| damaged(&why))?;
+            .map_err(|why| corrupt(&why))?;
         let mut first = batch.header().base_offset == 0;
         for one in records.iter() {
-            let one = one.map_err(|why| damaged(&why))?;
+            let one = one.map_err(|why| corrupt(&why))?;
             let value = one.value.unwrap_or_default();
             let kind = if control {
-                control_kind(one.key).map_err(|why| damaged(&why))?
+                control_kind(one.key).map_err(|why| corrupt(&why))?
             } else {
                 DATA
             };
@@ -198,7 +198,7 @@ impl Reading {
             if control {
                 self.closed |= kind == record::SNAPSHOT_FOOTER;
                 let voters = &mut self.snapshot.voters;
-                voters.read(kind, value).map_err(|why| damaged(&why))?;
+                voters.read(kind, value).map_err(|why| corrupt(&why))?;
             } else {
                 self.snapshot.values.push(Bytes::copy_from_slice(value));
             }
@@ -212,17 +212,17 @@ const DATA: i16 = -1;
 
 /// Encodes the batches of a snapshot file in order.
 #[derive(Clone, Debug)]
-pub(crate) struct Frame {
+pub(crate) struct SnapshotEncoder {
     epoch: LeaderEpoch,
     /// The timestamp of all batches, in milliseconds.
     at: i64,
     next: i64,
 }
 
-impl Frame {
+impl SnapshotEncoder {
     /// Starts a snapshot of this epoch.
-    pub(crate) fn new(epoch: LeaderEpoch, at: i64) -> Frame {
-        Frame { epoch, at, next: 0 }
+    pub(crate) fn new(epoch: LeaderEpoch, at: i64) -> SnapshotEncoder {
+        SnapshotEncoder { epoch, at, next: 0 }
     }
 
     /// The first batch; `last` is the last contained record's timestamp.

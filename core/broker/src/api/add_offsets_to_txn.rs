@@ -11,12 +11,14 @@ use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{TOPIC, code};
-use super::transact::{ask, fenced, heard, only, patience, refused, transaction_version};
+use super::group_requests::{TOPIC, code};
+use super::transaction_requests::{
+    coordinator_response, fenced, only, refused, submit, transaction_version, write_deadline,
+};
 use super::{Api, Outcome, find_coordinator, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AddOffsetsToTxn,
@@ -29,7 +31,7 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_FENCED: i16 = 2;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddOffsetsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
     // Clients look up the group coordinator only afterwards, which creates `__consumer_offsets`,
@@ -39,7 +41,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         Some(topic) => topic.partitions.len() as i32,
         None => internal_topic(TOPIC, &context.config.statics).map_or(1, |it| it.partitions),
     };
-    let pending = context.pending.open(call, Some(patience(now)));
+    let pending = context.pending.open(call, Some(write_deadline(now)));
     if request.transactional_id.is_empty() {
         let error = refused(ErrorCode::InvalidRequest);
         context.pending.settle(pending, error);
@@ -51,14 +53,14 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             partitions: only(TOPIC, partition_of(&request.group_id, partitions)),
             version: transaction_version(context, version, i16::MAX),
         };
-        ask(context, pending, id, add);
+        submit(context, pending, id, add);
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let error = match heard(answers.into_iter().next().flatten()) {
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let error = match coordinator_response(results.into_iter().next().flatten()) {
         Response::Added => ErrorCode::None,
         Response::Refused(error) => fenced(error, call.version >= FIRST_WITH_FENCED),
         _ => return Reply::Close,

@@ -21,13 +21,15 @@ use ottla_protocol::messages::add_partitions_to_txn_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::code;
-use super::transact::{ask, fenced, heard, patience, refused, transaction_version};
+use super::group_requests::code;
+use super::transaction_requests::{
+    coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
+};
 use super::{Api, Outcome, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AddPartitionsToTxn,
@@ -42,10 +44,10 @@ const FIRST_WITH_FENCED: i16 = 2;
 const FIRST_OF_BROKERS: i16 = 4;
 const FIRST_WITH_ABORTABLE: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddPartitionsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
-    let pending = context.pending.open(call, Some(patience(now)));
+    let pending = context.pending.open(call, Some(write_deadline(now)));
     let transaction_version = transaction_version(context, version, FIRST_OF_BROKERS);
     if version < FIRST_OF_BROKERS {
         let id = &request.v3_and_below_transactional_id;
@@ -112,7 +114,7 @@ fn add(
             indexes.extend(&topic.partitions);
         }
         let request = request(id.into(), partitions);
-        ask(context, pending, id, request);
+        submit(context, pending, id, request);
     }
 }
 
@@ -123,41 +125,41 @@ fn missing(image: &Image, topics: &[AddPartitionsToTxnTopic<'_>]) -> bool {
     })
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = AddPartitionsToTxnRequest::decode(&mut Reader::of_request(&body), version)
     else {
         return Reply::Close;
     };
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let mut response = AddPartitionsToTxnResponse::default();
     if version < FIRST_OF_BROKERS {
-        let said = heard(answers.next().flatten());
+        let entry = coordinator_response(results.next().flatten());
         let topics = request.v3_and_below_topics;
-        response.results_by_topic_v3_and_below = results(context, version, topics, &said);
+        response.results_by_topic_v3_and_below = topic_results(context, version, topics, &entry);
     }
     for of in request.transactions {
-        let said = heard(answers.next().flatten());
+        let entry = coordinator_response(results.next().flatten());
         response
             .results_by_transaction
             .push(AddPartitionsToTxnResult {
                 transactional_id: of.transactional_id,
-                topic_results: results(context, version, of.topics, &said),
+                topic_results: topic_results(context, version, of.topics, &entry),
             });
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn results<'a>(
+fn topic_results<'a>(
     context: &mut RequestContext,
     version: i16,
     topics: Vec<AddPartitionsToTxnTopic<'a>>,
-    said: &Response,
+    entry: &Response,
 ) -> Vec<AddPartitionsToTxnTopicResult<'a>> {
     let image = Arc::clone(&context.image);
-    let of_partition = |name: &str, index: i32| match said {
+    let of_partition = |name: &str, index: i32| match entry {
         Response::Added => ErrorCode::None,
         Response::Verified(all) => {
             let it = all.iter().find(|it| *it.0 == *name && it.1 == index);

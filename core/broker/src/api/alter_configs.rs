@@ -14,11 +14,11 @@ use ottla_protocol::messages::alter_configs_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::config_changes::{self, Wanted, null};
+use super::config_changes::{self, ResourceChanges, null};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AlterConfigs,
@@ -30,7 +30,7 @@ pub(super) const API: Api = Api {
 };
 
 /// Decodes the requested changes and the validate-only flag.
-pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
+pub(super) fn read(call: &ApiCall) -> Result<(Vec<ResourceChanges>, bool), DecodeError> {
     let body = call.body.clone();
     let request = AlterConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let wanted = request.resources.iter().map(|it| {
@@ -40,7 +40,7 @@ pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
             let change = value.map(|value| ConfigChange::Set(value.to_owned()));
             (config.name.to_string(), change)
         });
-        Wanted {
+        ResourceChanges {
             resource: Resource {
                 kind: it.resource_type,
                 name: it.resource_name.to_string(),
@@ -52,20 +52,20 @@ pub(super) fn read(call: &Call) -> Result<(Vec<Wanted>, bool), DecodeError> {
     Ok((wanted.collect(), request.validate_only))
 }
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (wanted, validate_only) = read(&call)?;
-    let pending = config_changes::ask(context, call, wanted, validate_only);
+    let pending = config_changes::submit(context, call, wanted, validate_only);
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let call = pending.call.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok((wanted, validate_only)) = read(&call) else {
         return Reply::Close;
     };
     let results = config_changes::results(context, pending, wanted, validate_only);
-    let said = results.into_iter().map(|(resource, result)| {
+    let entry = results.into_iter().map(|(resource, result)| {
         let (code, why) = result.err().unzip();
         AlterConfigsResourceResponse {
             error_code: code.unwrap_or(ErrorCode::None).code(),
@@ -76,7 +76,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     });
     let response = AlterConfigsResponse {
         throttle_time_ms: 0,
-        responses: said.collect(),
+        responses: entry.collect(),
     };
     context.encode(&call, |w, version| response.encode(w, version))
 }

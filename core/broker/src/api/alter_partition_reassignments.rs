@@ -15,8 +15,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, late, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AlterPartitionReassignments,
@@ -27,7 +27,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
     let request = AlterPartitionReassignmentsRequest::decode(&mut reader, call.version)?;
@@ -41,16 +41,16 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     });
     let pending = context.pending.open(call, None);
     let ticket = context.pending.expect(pending);
-    let asked = Request::AlterPartitionReassignments {
+    let requested = Request::AlterPartitionReassignments {
         partitions: partitions.collect(),
         factor_may_change: request.allow_replication_factor_change,
     };
-    context.requests.push_back((ticket, asked));
+    context.requests.push_back((ticket, requested));
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
     // `start` has decoded the same bytes, so this cannot fail.
@@ -62,9 +62,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         error_message: None,
         ..AlterPartitionReassignmentsResponse::default()
     };
-    let results = match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::AlterPartitionReassignments(results))) => Ok(results),
-        Some(Answer::Controller(Response::Refused(refusal))) => Err(refusal),
+    let results = match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::AlterPartitionReassignments(results))) => Ok(results),
+        Some(PartResult::Controller(Response::Refused(refusal))) => Err(refusal),
         _ => Err(late()),
     };
     match results {
@@ -72,9 +72,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             let mut results = results.into_iter();
             for topic in &request.topics {
                 let partitions = topic.partitions.iter().zip(results.by_ref());
-                let said = partitions.map(|(it, result)| {
+                let entry = partitions.map(|(it, result)| {
                     let name = format!("{}-{}", topic.name, it.partition_index);
-                    say(context, &call, &name, it.replicas.as_deref(), &result);
+                    log_result(context, &call, &name, it.replicas.as_deref(), &result);
                     let (code, error_message) = result.err().unzip();
                     ReassignablePartitionResponse {
                         partition_index: it.partition_index,
@@ -84,7 +84,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
                 });
                 response.responses.push(ReassignableTopicResponse {
                     name: topic.name.clone(),
-                    partitions: said.collect(),
+                    partitions: entry.collect(),
                 });
             }
         }
@@ -98,9 +98,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 }
 
 /// Logs a reassignment, or counts its error.
-fn say(
+fn log_result(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     partition: &str,
     replicas: Option<&[i32]>,
     result: &Result<(), ApiError>,

@@ -14,11 +14,11 @@ use ottla_protocol::messages::alter_replica_log_dirs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{PartitionId, Query};
 
-use super::{Api, Outcome, ask, refused, when_complete};
+use super::{Api, Outcome, refused, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AlterReplicaLogDirs,
@@ -41,7 +41,7 @@ fn wanted<'a>(
     })
 }
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = AlterReplicaLogDirsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);
@@ -52,13 +52,13 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         let found = cluster::find_by_name(&context.image, topic, index);
         let found: Result<PartitionId, ErrorCode> =
             found.map_err(|_| ErrorCode::ReplicaNotAvailable);
-        ask(context, pending, found, dir.map(Query::Relocate));
+        submit(context, pending, found, dir.map(Query::Relocate));
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) =
@@ -67,16 +67,16 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         return Reply::Close;
     };
     let mut response = AlterReplicaLogDirsResponse::default();
-    for ((_, topic, index), answer) in wanted(&request).zip(answers) {
-        let code = match answer {
-            Some(Answer::Shard(ottla_shard::Answer::Relocating)) => ErrorCode::None,
-            Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => refused.error,
+    for ((_, topic, index), outcome) in wanted(&request).zip(results) {
+        let code = match outcome {
+            Some(PartResult::Shard(ottla_shard::Answer::Relocating)) => ErrorCode::None,
+            Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => refused.error,
             _ => ErrorCode::RequestTimedOut,
         };
         if code != ErrorCode::None {
             context.counters.error(call.key, code);
         }
-        let said = AlterReplicaLogDirPartitionResult {
+        let entry = AlterReplicaLogDirPartitionResult {
             partition_index: index,
             error_code: code.code(),
         };
@@ -85,10 +85,10 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             .last_mut()
             .filter(|it| it.topic_name == topic)
         {
-            Some(last) => last.partitions.push(said),
+            Some(last) => last.partitions.push(entry),
             None => response.results.push(AlterReplicaLogDirTopicResult {
                 topic_name: topic.to_owned().into(),
-                partitions: vec![said],
+                partitions: vec![entry],
             }),
         }
     }

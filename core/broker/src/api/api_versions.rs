@@ -21,7 +21,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::{Api, Outcome, advertised, forwarded, never, table};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -42,11 +42,11 @@ pub(super) const FEATURES: [(&str, i16, i16); 4] = [
     (TRANSACTION_VERSION, 0, 2),
 ];
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     if !(API.first..=API.last).contains(&call.version) {
-        return Ok(Outcome::Now(refuse(
+        return Ok(Outcome::Now(reject(
             context,
-            &Call { version: 0, ..call },
+            &ApiCall { version: 0, ..call },
             ErrorCode::UnsupportedVersion,
             vec![own()],
         )));
@@ -61,16 +61,16 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
         misrouted(context, &request)
     };
     if let Some(code) = refused {
-        return Ok(Outcome::Now(refuse(context, &call, code, Vec::new())));
+        return Ok(Outcome::Now(reject(context, &call, code, Vec::new())));
     }
     if call.version >= 3 {
         let software = format!(
             "{} {}",
             request.client_software_name, request.client_software_version
         );
-        context.name(call.home, &software);
+        context.name(call.reply_to, &software);
     }
-    let of_controller = context.config.is_controllers(call.listener);
+    let of_controller = context.config.is_controller_listener(call.listener);
     let api_keys = table(of_controller).iter().filter_map(|api| {
         let (min_version, max_version) = match of_controller {
             true => advertised(api),
@@ -117,7 +117,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
 /// the controller must support that version too.
 fn usable_versions(context: &RequestContext, api: &Api) -> Option<(i16, i16)> {
     let (first, last) = advertised(api);
-    let is_forwarded = context.controller_is_elsewhere && forwarded::is_controllers(api.key);
+    let is_forwarded = context.controller_is_elsewhere && forwarded::is_controller_api(api.key);
     plant!(context.switch, "forwarded-in-unsupported-version" => let is_forwarded = false);
     let Some(controller) = context
         .controller_versions
@@ -138,9 +138,9 @@ fn own() -> ApiVersion {
     }
 }
 
-fn refuse(
+fn reject(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     code: ErrorCode,
     api_keys: Vec<ApiVersion>,
 ) -> Reply {

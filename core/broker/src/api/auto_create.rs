@@ -11,12 +11,12 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::cluster;
 use crate::limits;
-use crate::pending_request::{Call, Home, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
+use crate::request_context::{PartResult, RequestContext};
 
 /// Creates topics with this broker's defaults, or the controller's where this broker sets none.
 /// Internal topics are skipped: FindCoordinator creates them.
-pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], by: &Call) {
+pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], by: &ApiCall) {
     let names = names.iter().filter(|name| !cluster::is_internal(name));
     let topics = names.map(|name| NewTopic {
         partitions: context.config.num_partitions.unwrap_or(-1),
@@ -32,7 +32,7 @@ pub(crate) fn create_topics(
     context: &mut RequestContext,
     now: Now,
     mut topics: Vec<NewTopic>,
-    by: &Call,
+    by: &ApiCall,
 ) {
     let names = topics.iter().map(|topic| topic.name.clone());
     let client = context.client(by);
@@ -41,8 +41,8 @@ pub(crate) fn create_topics(
         return;
     }
     topics.retain(|topic| names.contains(&topic.name));
-    let call = Call {
-        home: Home::Nobody,
+    let call = ApiCall {
+        reply_to: ReplyTarget::Internal,
         key: ApiKey::CreateTopics,
         version: 7,
         since: now.mono,
@@ -63,17 +63,17 @@ pub(crate) fn create_topics(
 }
 
 /// Handles the controller's response or a timeout.
-pub(super) fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer>) {
+pub(super) fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartResult>) {
     let batch = context.creating.done(pending.call.correlation_id);
-    if let Some(Some(Answer::Controller(response))) = pending.answers.into_iter().next() {
+    if let Some(Some(PartResult::Controller(response))) = pending.results.into_iter().next() {
         report(context, now, response, &batch.client);
     }
     for ticket in batch.waiting {
-        let known = Answer::Known(Arc::clone(&context.image));
-        if let Some(waited) = context.pending.answer(ticket, known) {
-            let home = waited.call.home;
+        let known = PartResult::Known(Arc::clone(&context.image));
+        if let Some(waited) = context.pending.fill(ticket, known) {
+            let reply_to = waited.call.reply_to;
             let reply = super::finish(context, now, waited);
-            context.reply(home, reply);
+            context.reply(reply_to, reply);
         }
     }
 }
@@ -97,7 +97,7 @@ fn report(context: &mut RequestContext, now: Now, response: Response, client: &s
                 let text = format!("cannot auto-create topic {name} for {client}: {code}: {why}");
                 if code == ErrorCode::InvalidReplicationFactor {
                     // Only the operator can fix this, and the client keeps retrying.
-                    context.warn_sometimes(now, "replication factor", text);
+                    context.warn_throttled(now, "replication factor", text);
                     continue;
                 }
                 text

@@ -9,11 +9,11 @@ use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
 
 use super::late;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 /// A resource and its requested changes, by config key.
-pub(super) struct Wanted {
+pub(super) struct ResourceChanges {
     pub(super) resource: Resource,
     /// Whether omitted configs revert to their defaults.
     pub(super) replaces: bool,
@@ -27,14 +27,14 @@ pub(super) fn null(key: &str) -> ApiError {
 }
 
 /// Sends the resources that pass local validation to the controller.
-pub(super) fn ask(
+pub(super) fn submit(
     context: &mut RequestContext,
-    call: Call,
-    wanted: Vec<Wanted>,
+    call: ApiCall,
+    wanted: Vec<ResourceChanges>,
     validate_only: bool,
 ) -> Ticket {
-    let judged = judge(wanted, asked_broker(context, &call));
-    let resources: Vec<ConfigAlteration> = judged.into_iter().filter_map(Result::ok).collect();
+    let validated = validate_request(wanted, expected_broker(context, &call));
+    let resources: Vec<ConfigAlteration> = validated.into_iter().filter_map(Result::ok).collect();
     let pending = context.pending.open(call, None);
     if !resources.is_empty() {
         let ticket = context.pending.expect(pending);
@@ -50,22 +50,22 @@ pub(super) fn ask(
 /// Returns each resource's result in request order, and logs the changes.
 pub(super) fn results(
     context: &mut RequestContext,
-    pending: PendingRequest<Answer>,
-    wanted: Vec<Wanted>,
+    pending: PendingRequest<PartResult>,
+    wanted: Vec<ResourceChanges>,
     validate_only: bool,
 ) -> Vec<(Resource, Result<(), ApiError>)> {
     let named: Vec<Resource> = wanted.iter().map(|it| it.resource.clone()).collect();
-    let judged = judge(wanted, asked_broker(context, &pending.call));
-    let (mut told, otherwise) = match pending.answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::AlterConfigs(results))) => (results, late()),
-        Some(Answer::Controller(Response::Refused(refusal))) => (Vec::new(), refusal),
+    let validated = validate_request(wanted, expected_broker(context, &pending.call));
+    let (mut replies, otherwise) = match pending.results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::AlterConfigs(results))) => (results, late()),
+        Some(PartResult::Controller(Response::Refused(refusal))) => (Vec::new(), refusal),
         _ => (Vec::new(), late()),
     };
-    told.reverse();
+    replies.reverse();
     let mut results = Vec::new();
-    for (resource, judged) in named.into_iter().zip(judged) {
-        let result = judged.and_then(|alteration| {
-            told.pop().unwrap_or(Err(otherwise.clone()))?;
+    for (resource, validated) in named.into_iter().zip(validated) {
+        let result = validated.and_then(|alteration| {
+            replies.pop().unwrap_or(Err(otherwise.clone()))?;
             Ok(alteration)
         });
         if let Ok(alteration) = &result
@@ -82,7 +82,7 @@ pub(super) fn results(
 }
 
 /// Logs only the keys, because a value may be a secret.
-fn note(context: &mut RequestContext, call: &Call, alteration: &ConfigAlteration) {
+fn note(context: &mut RequestContext, call: &ApiCall, alteration: &ConfigAlteration) {
     let keys: Vec<&str> = alteration.changes.iter().map(|(key, _)| &**key).collect();
     let of = match (alteration.resource.kind, alteration.resource.name.as_str()) {
         (resource_type::TOPIC, name) => format!("topic {name}"),
@@ -103,14 +103,14 @@ fn note(context: &mut RequestContext, call: &Call, alteration: &ConfigAlteration
 }
 
 /// The broker id that the request must name. A forwarded request was already checked by its broker.
-fn asked_broker(context: &RequestContext, call: &Call) -> Option<NodeId> {
-    let passed_on = context.config.is_controllers(call.listener);
-    (!passed_on).then_some(context.config.node_id)
+fn expected_broker(context: &RequestContext, call: &ApiCall) -> Option<NodeId> {
+    let is_forwarded = context.config.is_controller_listener(call.listener);
+    (!is_forwarded).then_some(context.config.node_id)
 }
 
 /// Validates each resource locally, in request order.
-pub(super) fn judge(
-    wanted: Vec<Wanted>,
+pub(super) fn validate_request(
+    wanted: Vec<ResourceChanges>,
     node: Option<NodeId>,
 ) -> Vec<Result<ConfigAlteration, ApiError>> {
     let mut times: BTreeMap<Resource, usize> = BTreeMap::new();
@@ -118,7 +118,7 @@ pub(super) fn judge(
         *times.entry(it.resource.clone()).or_default() += 1;
     }
     let invalid = |why: String| Err((ErrorCode::InvalidRequest, why));
-    let judged = wanted.into_iter().map(|it| {
+    let validated = wanted.into_iter().map(|it| {
         if times.get(&it.resource) != Some(&1) {
             return invalid("Each resource must appear at most once.".to_owned());
         }
@@ -137,7 +137,7 @@ pub(super) fn judge(
             changes: changes?,
         })
     });
-    judged.collect()
+    validated.collect()
 }
 
 fn check_broker(name: &str, node: Option<NodeId>) -> Result<(), ApiError> {

@@ -15,12 +15,12 @@ use ottla_protocol::messages::consumer_group_describe_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::coordinate::{ask, code, heard, refused};
-use super::describe_groups::{ALL_OPERATIONS, NOT_ASKED, why_not};
+use super::describe_groups::{ALL_OPERATIONS, NOT_REQUESTED, why_not};
+use super::group_requests::{code, coordinator_response, refused, submit};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ConsumerGroupDescribe,
@@ -35,7 +35,7 @@ pub(super) const API: Api = Api {
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request =
         ConsumerGroupDescribeRequest::decode(&mut Reader::of_request(&body), call.version)?;
@@ -47,15 +47,15 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                 .settle(pending, refused(ErrorCode::InvalidGroupId)),
             false => {
                 let describe = Request::DescribeConsumers((**group).into());
-                ask(context, pending, group, describe);
+                submit(context, pending, group, describe);
             }
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ConsumerGroupDescribeRequest::decode(&mut Reader::of_request(&body), version)
@@ -64,37 +64,40 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     };
     let operations = match request.include_authorized_operations {
         true => ALL_OPERATIONS,
-        false => NOT_ASKED,
+        false => NOT_REQUESTED,
     };
     let mut response = ConsumerGroupDescribeResponse::default();
-    for (group_id, answer) in request.group_ids.into_iter().zip(answers) {
-        let mut said = DescribedGroup {
-            authorized_operations: NOT_ASKED,
+    for (group_id, outcome) in request.group_ids.into_iter().zip(results) {
+        let mut entry = DescribedGroup {
+            authorized_operations: NOT_REQUESTED,
             ..DescribedGroup::default()
         };
-        match heard(answer, ErrorCode::UnknownServerError) {
+        match coordinator_response(outcome, ErrorCode::UnknownServerError) {
             Response::ConsumersDescribed(Ok(described)) => {
-                said = say(context, *described);
-                said.authorized_operations = operations;
+                entry = build_response(context, *described);
+                entry.authorized_operations = operations;
             }
             Response::ConsumersDescribed(Err(why)) => {
-                said.error_code = code(context, call.key, ErrorCode::GroupIdNotFound);
-                said.error_message = Some(why_not(&group_id, why, "consumer").into());
+                entry.error_code = code(context, call.key, ErrorCode::GroupIdNotFound);
+                entry.error_message = Some(why_not(&group_id, why, "consumer").into());
             }
-            Response::Refused(error) => said.error_code = code(context, call.key, error),
+            Response::Refused(error) => entry.error_code = code(context, call.key, error),
             _ => return Reply::Close,
         }
-        said.group_id = group_id;
-        response.groups.push(said);
+        entry.group_id = group_id;
+        response.groups.push(entry);
     }
     // Kafka lists the groups with an invalid id first.
     response
         .groups
-        .sort_by_key(|said| !said.group_id.is_empty());
+        .sort_by_key(|entry| !entry.group_id.is_empty());
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say<'a>(context: &RequestContext, group: ConsumerGroupDescription) -> DescribedGroup<'a> {
+fn build_response<'a>(
+    context: &RequestContext,
+    group: ConsumerGroupDescription,
+) -> DescribedGroup<'a> {
     let assignors = context.config.statics.list("group.consumer.assignors");
     let members = group.members.into_iter();
     DescribedGroup {

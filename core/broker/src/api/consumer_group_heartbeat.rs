@@ -8,9 +8,9 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::code;
+use super::group_requests::code;
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -22,7 +22,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request =
         ConsumerGroupHeartbeatRequest::decode(&mut Reader::of_request(&body), call.version)?;

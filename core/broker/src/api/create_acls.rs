@@ -8,7 +8,7 @@ use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -23,7 +23,7 @@ pub(super) const API: Api = Api {
 /// The same message as in Kafka.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = CreateAclsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let code = ErrorCode::SecurityDisabled;

@@ -16,8 +16,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, late, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::CreatePartitions,
@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = CreatePartitionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);
@@ -50,8 +50,8 @@ fn more(wanted: &CreatePartitionsTopic<'_>) -> NewPartitions {
     }
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreatePartitionsRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -62,9 +62,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         let named = request.topics.iter().map(|topic| topic.name.to_string());
         named.map(|name| (name, Err(refusal.clone()))).collect()
     };
-    let results: Vec<(String, Result<(), ApiError>)> = match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::CreatePartitions(results))) => results,
-        Some(Answer::Controller(Response::Refused(refusal))) => all(refusal),
+    let results: Vec<(String, Result<(), ApiError>)> = match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::CreatePartitions(results))) => results,
+        Some(PartResult::Controller(Response::Refused(refusal))) => all(refusal),
         _ => all(late()),
     };
     let mut response = CreatePartitionsResponse::default();

@@ -21,8 +21,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::{Api, Outcome, auto_create, late, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, Home, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::CreateTopics,
@@ -33,7 +33,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = CreateTopicsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let times = count(&request.topics);
@@ -85,30 +85,30 @@ fn new_topic(wanted: &CreatableTopic<'_>) -> NewTopic {
     }
 }
 
-fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer>) -> Reply {
-    if pending.call.home == Home::Nobody {
+fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartResult>) -> Reply {
+    if pending.call.reply_to == ReplyTarget::Internal {
         auto_create::finish(context, now, pending);
         return Reply::Silent;
     }
-    let PendingRequest { call, answers, .. } = pending;
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreateTopicsRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
     };
-    let (mut results, otherwise) = match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::CreateTopics(results))) => {
+    let (mut results, otherwise) = match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::CreateTopics(results))) => {
             (results.into_iter().collect::<BTreeMap<_, _>>(), late())
         }
-        Some(Answer::Controller(Response::Refused(refusal))) => (BTreeMap::new(), refusal),
+        Some(PartResult::Controller(Response::Refused(refusal))) => (BTreeMap::new(), refusal),
         _ => (BTreeMap::new(), late()),
     };
     let times = count(&request.topics);
-    let mut said_of = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     let mut response = CreateTopicsResponse::default();
     for topic in &request.topics {
-        if !said_of.insert(&*topic.name) {
+        if !reported.insert(&*topic.name) {
             continue;
         }
         let result = if times.get(&*topic.name) == Some(&1) {
@@ -128,13 +128,13 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer
             let text = format!("topic {name} was created by {client} (partitions: {count})");
             context.note(Level::Info, text);
         }
-        let said = say(context, topic, result);
-        response.topics.push(said);
+        let entry = build_response(context, topic, result);
+        response.topics.push(entry);
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say<'a>(
+fn build_response<'a>(
     context: &mut RequestContext,
     topic: &CreatableTopic<'a>,
     result: Result<CreatedTopic, ApiError>,

@@ -9,7 +9,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::create_acls::NO_AUTHORIZER;
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -21,7 +21,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DeleteAclsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let code = ErrorCode::SecurityDisabled;

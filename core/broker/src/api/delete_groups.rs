@@ -13,11 +13,11 @@ use ottla_protocol::messages::delete_groups_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard, patience};
+use super::group_requests::{code, coordinator_response, submit, write_deadline};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DeleteGroups,
@@ -28,13 +28,13 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DeleteGroupsRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let until = patience(context, now);
+    let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     for group in distinct(request.groups_names) {
-        ask(context, pending, &group, Request::Delete((*group).into()));
+        submit(context, pending, &group, Request::Delete((*group).into()));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -46,8 +46,8 @@ fn distinct<'a>(names: Vec<Cow<'a, str>>) -> Vec<Cow<'a, str>> {
     names.into_iter().filter(is_new).collect()
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = DeleteGroupsRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -55,8 +55,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         return Reply::Close;
     };
     let mut response = DeleteGroupsResponse::default();
-    for (group_id, answer) in distinct(request.groups_names).into_iter().zip(answers) {
-        let error = match heard(answer, ErrorCode::UnknownServerError) {
+    for (group_id, outcome) in distinct(request.groups_names).into_iter().zip(results) {
+        let error = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
             Response::Deleted(deleted) => deleted.err().unwrap_or(ErrorCode::None),
             Response::Refused(error) => error,
             _ => return Reply::Close,

@@ -16,11 +16,11 @@ use ottla_protocol::messages::delete_records_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
-use super::{Api, Outcome, ask, refused, when_complete};
+use super::{Api, Outcome, refused, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DeleteRecords,
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DeleteRecordsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let waits_for_others = request.topics.iter().any(|topic| {
@@ -52,21 +52,21 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                     before: partition.offset,
                 })
             };
-            ask(context, pending, found, question);
+            submit(context, pending, found, question);
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = DeleteRecordsRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
     };
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let topics = request
         .topics
         .into_iter()
@@ -74,7 +74,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             partitions: topic
                 .partitions
                 .iter()
-                .map(|partition| say(context, partition.partition_index, answers.next().flatten()))
+                .map(|partition| {
+                    build_response(context, partition.partition_index, results.next().flatten())
+                })
                 .collect(),
             name: topic.name,
         });
@@ -85,16 +87,16 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say(
+fn build_response(
     context: &mut RequestContext,
     partition_index: i32,
-    answer: Option<Answer>,
+    outcome: Option<PartResult>,
 ) -> DeleteRecordsPartitionResult {
-    let (low_watermark, code) = match answer {
-        Some(Answer::Shard(ottla_shard::Answer::Deleted { low_watermark })) => {
+    let (low_watermark, code) = match outcome {
+        Some(PartResult::Shard(ottla_shard::Answer::Deleted { low_watermark })) => {
             (low_watermark.0, ErrorCode::None)
         }
-        Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => (-1, refused.error),
+        Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => (-1, refused.error),
         _ => (-1, ErrorCode::RequestTimedOut),
     };
     if code != ErrorCode::None {

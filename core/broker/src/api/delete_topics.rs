@@ -16,8 +16,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::{Api, Outcome, late, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DeleteTopics,
@@ -29,7 +29,7 @@ pub(super) const API: Api = Api {
 };
 
 /// Decodes the topics, each with a name or an id.
-fn read(call: &Call) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
+fn read(call: &ApiCall) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
     let request = DeleteTopicsRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let topics = request
         .topics
@@ -42,7 +42,7 @@ fn read(call: &Call) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
     Ok(topics.chain(names).collect())
 }
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let topics = read(&call)?;
     if !context.config.delete_topic_enable {
         let code = if call.version >= 3 {
@@ -52,7 +52,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         };
         let why = "delete.topic.enable is false.";
         let refused = all(&call, &(code, why.to_owned()));
-        return Ok(Outcome::Now(say(context, &call, refused)));
+        return Ok(Outcome::Now(build_response(context, &call, refused)));
     }
     let pending = context.pending.open(call, None);
     let ticket = context.pending.expect(pending);
@@ -62,18 +62,18 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let results = match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::DeleteTopics(results))) => results,
-        Some(Answer::Controller(Response::Refused(refusal))) => all(&call, &refusal),
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let results = match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::DeleteTopics(results))) => results,
+        Some(PartResult::Controller(Response::Refused(refusal))) => all(&call, &refusal),
         _ => all(&call, &late()),
     };
-    say(context, &call, results)
+    build_response(context, &call, results)
 }
 
 /// Rejects every topic of the request.
-fn all(call: &Call, refusal: &ApiError) -> Vec<DeletedTopic> {
+fn all(call: &ApiCall, refusal: &ApiError) -> Vec<DeletedTopic> {
     // `start` has decoded the same bytes, so this cannot fail.
     let topics = read(call).unwrap_or_default();
     let refused = topics
@@ -82,26 +82,30 @@ fn all(call: &Call, refusal: &ApiError) -> Vec<DeletedTopic> {
     refused.collect()
 }
 
-fn say(context: &mut RequestContext, call: &Call, results: Vec<DeletedTopic>) -> Reply {
+fn build_response(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    results: Vec<DeletedTopic>,
+) -> Reply {
     let mut response = DeleteTopicsResponse::default();
     for (name, topic_id, result) in results {
-        let mut said = DeletableTopicResult {
+        let mut entry = DeletableTopicResult {
             name: name.map(Into::into),
             topic_id,
             ..DeletableTopicResult::default()
         };
         match result {
             Ok(()) => {
-                let name = said.name.as_deref().unwrap_or_default();
+                let name = entry.name.as_deref().unwrap_or_default();
                 let text = format!("topic {name} was deleted by {}", context.client(call));
                 context.note(Level::Info, text);
             }
             Err((code, why)) => {
                 context.counters.error(ApiKey::DeleteTopics, code);
-                (said.error_code, said.error_message) = (code.code(), Some(why.into()));
+                (entry.error_code, entry.error_message) = (code.code(), Some(why.into()));
             }
         }
-        response.responses.push(said);
+        response.responses.push(entry);
     }
     context.encode(call, |w, version| response.encode(w, version))
 }

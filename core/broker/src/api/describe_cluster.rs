@@ -16,8 +16,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::{Api, Outcome, never};
 use crate::auth;
 use crate::cluster;
-use crate::peers::clusters;
-use crate::pending_request::Call;
+use crate::peers::describe_cluster;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -30,17 +30,17 @@ pub(super) const API: Api = Api {
 };
 
 const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = clusters::CONTROLLERS;
+const CONTROLLERS: i8 = describe_cluster::CONTROLLERS;
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let request =
         DescribeClusterRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
-    let of_controllers = context.config.is_controllers(call.listener);
+    let of_controllers = context.config.is_controller_listener(call.listener);
     let own_type = if of_controllers { CONTROLLERS } else { BROKERS };
     let mut response = DescribeClusterResponse {
         controller_id: -1,
         endpoint_type: own_type,
-        cluster_authorized_operations: auth::NOT_ASKED,
+        cluster_authorized_operations: auth::NOT_REQUESTED,
         ..DescribeClusterResponse::default()
     };
     let refused = match request.endpoint_type {
@@ -68,7 +68,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     } else {
         let nodes = cluster::nodes(context, call.listener, request.include_fenced_brokers);
         response.cluster_id = context.cluster_id.to_string().into();
-        response.controller_id = cluster::passes_on(context, &nodes);
+        response.controller_id = cluster::controller_for_clients(context, &nodes);
         let brokers = nodes.into_iter().map(|node| DescribeClusterBroker {
             broker_id: node.id,
             host: node.host.into(),

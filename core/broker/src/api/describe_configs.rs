@@ -25,7 +25,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::{Api, Outcome, never};
 use crate::cluster;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -37,7 +37,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut response = DescribeConfigsResponse::default();
@@ -48,7 +48,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
         if !described.insert((resource.resource_type, resource.resource_name.clone())) {
             continue;
         }
-        let mut said = DescribeConfigsResult {
+        let mut entry = DescribeConfigsResult {
             resource_type: resource.resource_type,
             ..DescribeConfigsResult::default()
         };
@@ -58,7 +58,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
                     .configuration_keys
                     .as_deref()
                     .filter(|keys| !keys.is_empty());
-                said.configs = entries
+                entry.configs = entries
                     .into_iter()
                     .filter(|entry| {
                         keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.key.name))
@@ -68,11 +68,11 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
             }
             Err((code, why)) => {
                 context.counters.error(ApiKey::DescribeConfigs, code);
-                (said.error_code, said.error_message) = (code.code(), Some(why.into()));
+                (entry.error_code, entry.error_message) = (code.code(), Some(why.into()));
             }
         }
-        said.resource_name = resource.resource_name;
-        response.results.push(said);
+        entry.resource_name = resource.resource_name;
+        response.results.push(entry);
     }
     Ok(Outcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),

@@ -13,11 +13,11 @@ use ottla_protocol::messages::describe_groups_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard};
+use super::group_requests::{code, coordinator_response, submit};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeGroups,
@@ -33,51 +33,55 @@ const FIRST_WITH_OPERATIONS: i16 = 3;
 
 /// Read, Delete, Describe, DescribeConfigs and AlterConfigs: all are allowed without an authorizer.
 pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
-pub(super) const NOT_ASKED: i32 = i32::MIN;
+pub(super) const NOT_REQUESTED: i32 = i32::MIN;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeGroupsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);
     for group in &request.groups {
-        ask(context, pending, group, Request::Describe((**group).into()));
+        submit(context, pending, group, Request::Describe((**group).into()));
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = DescribeGroupsRequest::decode(&mut Reader::of_request(&body), version) else {
         return Reply::Close;
     };
-    let asked = version >= FIRST_WITH_OPERATIONS && request.include_authorized_operations;
+    let requested = version >= FIRST_WITH_OPERATIONS && request.include_authorized_operations;
     let mut response = DescribeGroupsResponse::default();
-    for (group_id, answer) in request.groups.into_iter().zip(answers) {
-        let mut said = DescribedGroup {
-            authorized_operations: NOT_ASKED,
+    for (group_id, outcome) in request.groups.into_iter().zip(results) {
+        let mut entry = DescribedGroup {
+            authorized_operations: NOT_REQUESTED,
             ..DescribedGroup::default()
         };
-        match heard(answer, ErrorCode::UnknownServerError) {
+        match coordinator_response(outcome, ErrorCode::UnknownServerError) {
             Response::Described(Ok(described)) => {
-                said = say(*described);
-                said.authorized_operations = if asked { ALL_OPERATIONS } else { NOT_ASKED };
+                entry = build_response(*described);
+                entry.authorized_operations = if requested {
+                    ALL_OPERATIONS
+                } else {
+                    NOT_REQUESTED
+                };
             }
             Response::Described(Err(why)) => {
-                said.group_state = "Dead".into();
+                entry.group_state = "Dead".into();
                 if version >= FIRST_WITH_NOT_FOUND {
-                    said.error_code = code(context, call.key, ErrorCode::GroupIdNotFound);
-                    said.error_message = Some(why_not(&group_id, why, "classic").into());
-                } else if asked {
-                    said.authorized_operations = ALL_OPERATIONS;
+                    entry.error_code = code(context, call.key, ErrorCode::GroupIdNotFound);
+                    entry.error_message = Some(why_not(&group_id, why, "classic").into());
+                } else if requested {
+                    entry.authorized_operations = ALL_OPERATIONS;
                 }
             }
-            Response::Refused(error) => said.error_code = code(context, call.key, error),
+            Response::Refused(error) => entry.error_code = code(context, call.key, error),
             _ => return Reply::Close,
         }
-        said.group_id = group_id;
-        response.groups.push(said);
+        entry.group_id = group_id;
+        response.groups.push(entry);
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }
@@ -90,7 +94,7 @@ pub(super) fn why_not(group: &str, why: DescribeError, kind: &str) -> String {
     }
 }
 
-fn say<'a>(described: ClassicGroupDescription) -> DescribedGroup<'a> {
+fn build_response<'a>(described: ClassicGroupDescription) -> DescribedGroup<'a> {
     let members = described.members.into_iter();
     DescribedGroup {
         group_state: described.state.name().into(),

@@ -17,11 +17,11 @@ use ottla_protocol::messages::describe_log_dirs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{PartitionId, Query, ShardCommand};
 
-use super::{Api, Outcome, ask, when_complete};
+use super::{Api, Outcome, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeLogDirs,
@@ -32,7 +32,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeLogDirsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let partitions = wanted(context, &request);
@@ -40,10 +40,12 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let dirs: Vec<Dir> = context.log_dirs.iter().map(|(dir, _)| *dir).collect();
     for dir in dirs {
         let ticket = context.pending.expect(pending);
-        context.asks.push_back(ShardCommand::DiskSpace(ticket, dir));
+        context
+            .shard_commands
+            .push_back(ShardCommand::DiskSpace(ticket, dir));
     }
     for partition in partitions {
-        ask(context, pending, Ok(partition), Ok(Query::Location));
+        submit(context, pending, Ok(partition), Ok(Query::Location));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -80,15 +82,15 @@ fn wanted(context: &RequestContext, request: &DescribeLogDirsRequest<'_>) -> BTr
     all.into_iter().filter(is_here).collect()
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let dirs = context.log_dirs.clone();
-    let mut answers = answers.into_iter().flatten();
-    let rooms: Vec<Answer> = answers.by_ref().take(dirs.len()).collect();
+    let mut results = results.into_iter().flatten();
+    let rooms: Vec<PartResult> = results.by_ref().take(dirs.len()).collect();
     // By directory, then by topic.
     let mut found: BTreeMap<(Dir, String), Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for answer in answers {
-        let Answer::Shard(ottla_shard::Answer::Location(place)) = answer else {
+    for outcome in results {
+        let PartResult::Shard(ottla_shard::Answer::Location(place)) = outcome else {
             continue;
         };
         let here = (place.dir, place.size, false);
@@ -109,29 +111,29 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     let cordoned: Vec<bool> = dirs.iter().map(|(_, name)| running.cordons(name)).collect();
     let mut response = DescribeLogDirsResponse::default();
     for (((dir, name), room), is_cordoned) in dirs.iter().zip(rooms).zip(cordoned) {
-        let mut said = DescribeLogDirsResult {
+        let mut entry = DescribeLogDirsResult {
             log_dir: name.to_string().into(),
             is_cordoned,
             ..DescribeLogDirsResult::default()
         };
-        if let Answer::Shard(ottla_shard::Answer::DiskSpace { free, total }) = room {
-            said.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
-            said.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
+        if let PartResult::Shard(ottla_shard::Answer::DiskSpace { free, total }) = room {
+            entry.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
+            entry.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
             let there = found.range((*dir, String::new())..);
             let there = there.take_while(|((of, _), _)| of == dir);
-            said.topics = there
+            entry.topics = there
                 .map(|((_, topic), partitions)| DescribeLogDirsTopic {
                     name: topic.clone().into(),
                     partitions: partitions.clone(),
                 })
                 .collect();
         } else {
-            said.error_code = ErrorCode::KafkaStorageError.code();
+            entry.error_code = ErrorCode::KafkaStorageError.code();
             context
                 .counters
                 .error(call.key, ErrorCode::KafkaStorageError);
         }
-        response.results.push(said);
+        response.results.push(entry);
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }

@@ -11,12 +11,12 @@ use ottla_protocol::messages::describe_producers_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{ProducerEntry, Query};
 
-use super::coordinate::code;
-use super::{Api, Outcome, ask, when_complete};
+use super::group_requests::code;
+use super::{Api, Outcome, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeProducers,
@@ -27,28 +27,28 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeProducersRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);
     for topic in &request.topics {
         for index in &topic.partition_indexes {
             let found = cluster::find_by_name(&context.image, &topic.name, *index);
-            ask(context, pending, found, Ok(Query::Producers));
+            submit(context, pending, found, Ok(Query::Producers));
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = DescribeProducersRequest::decode(&mut Reader::of_request(&body), version)
     else {
         return Reply::Close;
     };
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let mut response = DescribeProducersResponse::default();
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
@@ -57,11 +57,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
                 partition_index,
                 ..PartitionResponse::default()
             };
-            match answers.next().flatten() {
-                Some(Answer::Shard(ottla_shard::Answer::Producers(all))) => {
+            match results.next().flatten() {
+                Some(PartResult::Shard(ottla_shard::Answer::Producers(all))) => {
                     result.active_producers = all.into_iter().map(producer_state).collect();
                 }
-                Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => {
+                Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => {
                     result.error_code = code(context, call.key, refused.error);
                     result.error_message = refused.message.map(Into::into);
                 }

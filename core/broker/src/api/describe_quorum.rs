@@ -13,7 +13,7 @@ use ottla_protocol::messages::describe_quorum_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::quorum_view::{QuorumReplica, QuorumView};
 use crate::request_context::RequestContext;
 
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeQuorumRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut view = context.quorum.clone();
@@ -44,7 +44,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             .partitions
             .iter()
             .map(|partition| {
-                say(
+                build_response(
                     context,
                     &call,
                     &view,
@@ -59,7 +59,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         topics: topics.collect(),
         ..DescribeQuorumResponse::default()
     };
-    if context.config.is_controllers(call.listener) && context.controller_is_elsewhere {
+    if context.config.is_controller_listener(call.listener) && context.controller_is_elsewhere {
         let error = ErrorCode::NotLeaderOrFollower;
         context.counters.error(ApiKey::DescribeQuorum, error);
         response = DescribeQuorumResponse {
@@ -89,9 +89,9 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     ))
 }
 
-fn say(
+fn build_response(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     view: &QuorumView,
     topic: &str,
     partition_index: i32,

@@ -15,7 +15,7 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::{auth, cluster};
 
@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request =
         DescribeTopicPartitionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
@@ -45,7 +45,7 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
     };
     if foreign || first < 0 {
         for name in &named {
-            page.refuse(context, name, ErrorCode::InvalidRequest);
+            page.reject(context, name, ErrorCode::InvalidRequest);
         }
     } else {
         let all: BTreeSet<&str> = match named.is_empty() {
@@ -60,9 +60,9 @@ fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, De
                 Some(topic) if !page.add(context, topic, first) => break,
                 Some(_) => {}
                 None if cluster::is_topic_name(name) => {
-                    page.refuse(context, name, ErrorCode::UnknownTopicOrPartition);
+                    page.reject(context, name, ErrorCode::UnknownTopicOrPartition);
                 }
-                None => page.refuse(context, name, ErrorCode::InvalidTopicException),
+                None => page.reject(context, name, ErrorCode::InvalidTopicException),
             }
         }
     }
@@ -81,7 +81,7 @@ struct Page {
 }
 
 impl Page {
-    fn refuse(&mut self, context: &mut RequestContext, name: &str, code: ErrorCode) {
+    fn reject(&mut self, context: &mut RequestContext, name: &str, code: ErrorCode) {
         let key = ApiKey::DescribeTopicPartitions;
         context.counters.error(key, code);
         self.response
@@ -89,7 +89,7 @@ impl Page {
             .push(DescribeTopicPartitionsResponseTopic {
                 error_code: code.code(),
                 name: Some(name.to_owned().into()),
-                topic_authorized_operations: auth::NOT_ASKED,
+                topic_authorized_operations: auth::NOT_REQUESTED,
                 ..DescribeTopicPartitionsResponseTopic::default()
             });
     }

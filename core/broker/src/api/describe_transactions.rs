@@ -10,12 +10,12 @@ use ottla_protocol::messages::describe_transactions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::code;
-use super::transact::{ask, heard, patience, refused};
+use super::group_requests::code;
+use super::transaction_requests::{coordinator_response, refused, submit, write_deadline};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeTransactions,
@@ -26,24 +26,24 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request =
         DescribeTransactionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let pending = context.pending.open(call, Some(patience(now)));
+    let pending = context.pending.open(call, Some(write_deadline(now)));
     for id in &request.transactional_ids {
         match id.is_empty() {
             true => context
                 .pending
                 .settle(pending, refused(ErrorCode::InvalidRequest)),
-            false => ask(context, pending, id, Request::Describe((**id).into())),
+            false => submit(context, pending, id, Request::Describe((**id).into())),
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = DescribeTransactionsRequest::decode(&mut Reader::of_request(&body), version)
@@ -51,9 +51,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         return Reply::Close;
     };
     let mut response = DescribeTransactionsResponse::default();
-    for (transactional_id, answer) in request.transactional_ids.into_iter().zip(answers) {
-        let said = match heard(answer) {
-            Response::Described(transaction) => say(&transaction),
+    for (transactional_id, outcome) in request.transactional_ids.into_iter().zip(results) {
+        let entry = match coordinator_response(outcome) {
+            Response::Described(transaction) => build_response(&transaction),
             Response::Refused(error) => TransactionState {
                 error_code: code(context, call.key, error),
                 ..TransactionState::default()
@@ -62,13 +62,13 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         };
         response.transaction_states.push(TransactionState {
             transactional_id,
-            ..said
+            ..entry
         });
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say(transaction: &Transaction) -> TransactionState<'static> {
+fn build_response(transaction: &Transaction) -> TransactionState<'static> {
     let topics = transaction.partitions.iter();
     let topics = topics.map(|(topic, partitions)| TopicData {
         topic: topic.to_string().into(),

@@ -14,8 +14,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, late, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ElectLeaders,
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = ElectLeadersRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let election = match request.election_type {
@@ -35,7 +35,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         other => {
             let why = format!("Unknown election type {other}");
             let refusal = (ErrorCode::InvalidRequest, why);
-            return Ok(Outcome::Now(refuse(context, &call, &refusal)));
+            return Ok(Outcome::Now(reject(context, &call, &refusal)));
         }
     };
     let partitions = named(&request);
@@ -59,19 +59,21 @@ fn named(request: &ElectLeadersRequest<'_>) -> Option<Vec<(String, i32)>> {
     Some(named.collect())
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::ElectLeaders(elected))) => {
-            answer(context, &call, ErrorCode::None, elected)
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::ElectLeaders(elected))) => {
+            respond(context, &call, ErrorCode::None, elected)
         }
-        Some(Answer::Controller(Response::Refused(refusal))) => refuse(context, &call, &refusal),
-        _ => refuse(context, &call, &late()),
+        Some(PartResult::Controller(Response::Refused(refusal))) => {
+            reject(context, &call, &refusal)
+        }
+        _ => reject(context, &call, &late()),
     }
 }
 
 /// Rejects the entire request. Version 0 has only per-partition errors.
-fn refuse(context: &mut RequestContext, call: &Call, refusal: &ApiError) -> Reply {
+fn reject(context: &mut RequestContext, call: &ApiCall, refusal: &ApiError) -> Reply {
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ElectLeadersRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -80,12 +82,12 @@ fn refuse(context: &mut RequestContext, call: &Call, refusal: &ApiError) -> Repl
     };
     let named = named(&request).unwrap_or_default().into_iter();
     let elected = named.map(|(topic, index)| (topic, index, Err(refusal.clone())));
-    answer(context, call, refusal.0, elected.collect())
+    respond(context, call, refusal.0, elected.collect())
 }
 
-fn answer(
+fn respond(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     code: ErrorCode,
     elected: Vec<ElectionResult>,
 ) -> Reply {
@@ -101,17 +103,17 @@ fn answer(
         if let Some(code) = code {
             context.counters.error(call.key, code);
         }
-        let said = PartitionResult {
+        let entry = PartitionResult {
             partition_id,
             error_code: code.unwrap_or(ErrorCode::None).code(),
             error_message: why.map(Into::into),
         };
         let topics = &mut response.replica_election_results;
         match topics.last_mut().filter(|last| last.topic == topic) {
-            Some(last) => last.partition_result.push(said),
+            Some(last) => last.partition_result.push(entry),
             None => topics.push(ReplicaElectionResult {
                 topic: topic.into(),
-                partition_result: vec![said],
+                partition_result: vec![entry],
             }),
         }
     }

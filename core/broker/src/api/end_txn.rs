@@ -11,12 +11,14 @@ use ottla_machine::{Now, ProducerId, plant};
 use ottla_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::code;
-use super::transact::{ask, fenced, heard, patience, refused, transaction_version};
+use super::group_requests::code;
+use super::transaction_requests::{
+    coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
+};
 use super::{Api, Outcome, init_producer_id, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::EndTxn,
@@ -30,10 +32,10 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_FENCED: i16 = 2;
 const FIRST_WITH_EPOCHS: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = EndTxnRequest::decode(&mut Reader::of_request(&body), version)?;
-    let pending = context.pending.open(call, Some(patience(now)));
+    let pending = context.pending.open(call, Some(write_deadline(now)));
     let id = &request.transactional_id;
     if id.is_empty() {
         context
@@ -51,7 +53,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         version: transaction_version(context, version, FIRST_WITH_EPOCHS),
         fresh,
     };
-    ask(context, pending, id, end);
+    submit(context, pending, id, end);
     Ok(when_complete(context, now, pending))
 }
 
@@ -64,17 +66,20 @@ fn next_producer_id(context: &mut RequestContext, now: Now) -> Option<ProducerId
     id
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let (error, (producer_id, producer_epoch)) = match heard(answers.into_iter().next().flatten()) {
-        Response::Producer(next) if call.version >= FIRST_WITH_EPOCHS => (ErrorCode::None, next),
-        Response::Producer(_) => (ErrorCode::None, (ProducerId(-1), -1)),
-        Response::Refused(error) => {
-            let error = fenced(error, call.version >= FIRST_WITH_FENCED);
-            (error, (ProducerId(-1), -1))
-        }
-        _ => return Reply::Close,
-    };
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let (error, (producer_id, producer_epoch)) =
+        match coordinator_response(results.into_iter().next().flatten()) {
+            Response::Producer(next) if call.version >= FIRST_WITH_EPOCHS => {
+                (ErrorCode::None, next)
+            }
+            Response::Producer(_) => (ErrorCode::None, (ProducerId(-1), -1)),
+            Response::Refused(error) => {
+                let error = fenced(error, call.version >= FIRST_WITH_FENCED);
+                (error, (ProducerId(-1), -1))
+            }
+            _ => return Reply::Close,
+        };
     let response = EndTxnResponse {
         throttle_time_ms: 0,
         error_code: code(context, call.key, error),

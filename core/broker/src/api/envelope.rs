@@ -14,7 +14,7 @@ use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, RequestHeader};
 
 use super::{Api, Outcome, forwarded, never};
-use crate::pending_request::{Call, Home};
+use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let reader = &mut Reader::of_request(&call.body);
     let request = EnvelopeRequest::decode(reader, call.version)?;
     let data = match request.request_data {
@@ -50,23 +50,25 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
 }
 
 /// Decodes the inner request, if it is of an API that brokers forward.
-fn open(envelope: &Call, data: &Bytes) -> Result<Call, ErrorCode> {
+fn open(envelope: &ApiCall, data: &Bytes) -> Result<ApiCall, ErrorCode> {
     let mut reader = Reader::new(data);
     let header = RequestHeader::read(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let version = header.request_api_version;
     let key = ApiKey::from_i16(header.request_api_key).ok_or(ErrorCode::UnsupportedVersion)?;
-    if !is_passed_on(key) {
+    if !is_forwardable(key) {
         return Err(ErrorCode::InvalidRequest);
     }
     if !super::serves(key, version, true) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let home = match envelope.home {
-        Home::Slot(conn, slot) => Home::Enveloped(conn, slot, envelope.correlation_id),
+    let reply_to = match envelope.reply_to {
+        ReplyTarget::Slot(conn, slot) => {
+            ReplyTarget::Enveloped(conn, slot, envelope.correlation_id)
+        }
         other => other,
     };
-    Ok(Call {
-        home,
+    Ok(ApiCall {
+        reply_to,
         key,
         version,
         correlation_id: header.correlation_id,
@@ -76,6 +78,6 @@ fn open(envelope: &Call, data: &Bytes) -> Result<Call, ErrorCode> {
     })
 }
 
-fn is_passed_on(key: ApiKey) -> bool {
-    forwarded::is_controllers(key) || matches!(key, ApiKey::CreateAcls | ApiKey::DeleteAcls)
+fn is_forwardable(key: ApiKey) -> bool {
+    forwarded::is_controller_api(key) || matches!(key, ApiKey::CreateAcls | ApiKey::DeleteAcls)
 }

@@ -29,8 +29,8 @@ use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 use super::{Api, Outcome, epoch, isolation, never};
 use crate::cluster::{self, Node};
 use crate::connection::Reply;
-use crate::fetch_session::{Fetch, Found, Interest, Taken, TopicKey, Wanted};
-use crate::pending_request::Call;
+use crate::fetch_session::{Fetch, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey};
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::waiter::Waiter;
 
@@ -50,36 +50,36 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 /// The errors for which the response names the current leader.
 const MOVED: [ErrorCode; 2] = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = FetchRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let mut cut_off = Vec::new();
+    let mut evicted = Vec::new();
     let call_version = call.version;
-    let head = Call {
+    let head = ApiCall {
         head: Bytes::new(),
         body: Bytes::new(),
         ..call
     };
-    if let (Some(conn), Some(follower)) = (head.home.conn(), replica(&request, call_version)) {
+    if let (Some(conn), Some(follower)) = (head.reply_to.conn(), replica(&request, call_version)) {
         context.connections.belongs_to(conn, follower.node);
     }
     let source = source(context, &request, call_version);
     let fetch = read(&context.config, now, head, &request, source);
-    let taken = context.sessions.on_fetch(now.mono, fetch, &mut cut_off);
-    for call in cut_off {
-        let reply = refuse(context, &call, ErrorCode::FetchSessionIdNotFound);
-        context.reply(call.home, reply);
+    let taken = context.sessions.on_fetch(now.mono, fetch, &mut evicted);
+    for call in evicted {
+        let reply = reject(context, &call, ErrorCode::FetchSessionIdNotFound);
+        context.reply(call.reply_to, reply);
     }
     Ok(match taken {
-        Taken::Session(index) => Outcome::Later(Waiter::Session(index)),
-        Taken::Refused(call, code) => Outcome::Now(refuse(context, &call, code)),
+        Submitted::Session(index) => Outcome::Later(Waiter::Session(index)),
+        Submitted::Refused(call, code) => Outcome::Now(reject(context, &call, code)),
     })
 }
 
 fn read(
     config: &crate::config::BrokerConfig,
     now: Now,
-    call: Call,
+    call: ApiCall,
     request: &FetchRequest<'_>,
     source: Source,
 ) -> Fetch {
@@ -96,7 +96,7 @@ fn read(
                     .or_insert_with(|| Arc::from(&*topic.topic)),
             ))
         };
-        wanted.extend(topic.partitions.iter().map(|partition| Wanted {
+        wanted.extend(topic.partitions.iter().map(|partition| PartitionFetch {
             topic: key.clone(),
             partition: partition.partition,
             offset: Offset(partition.fetch_offset),
@@ -167,7 +167,7 @@ fn size(wire: i32) -> usize {
 }
 
 /// Builds a response with a top-level error.
-pub(crate) fn refuse(context: &mut RequestContext, call: &Call, code: ErrorCode) -> Reply {
+pub(crate) fn reject(context: &mut RequestContext, call: &ApiCall, code: ErrorCode) -> Reply {
     context.counters.error(ApiKey::Fetch, code);
     let response = FetchResponse {
         error_code: code.code(),
@@ -177,7 +177,7 @@ pub(crate) fn refuse(context: &mut RequestContext, call: &Call, code: ErrorCode)
 }
 
 /// Responds to a session's completed fetch.
-pub(crate) fn answer(context: &mut RequestContext, index: u32) {
+pub(crate) fn respond(context: &mut RequestContext, index: u32) {
     let Some((call, session_id, isolation, results)) = context.sessions.results(index) else {
         return;
     };
@@ -196,32 +196,34 @@ pub(crate) fn answer(context: &mut RequestContext, index: u32) {
             response.responses.push(topic(&interest.wanted.topic));
             last = Some(&interest.wanted.topic);
         }
-        let mut said = say(interest, isolation);
-        if said.error_code != 0 {
-            errors.extend(ErrorCode::from_code(said.error_code));
-            if call.version >= 16 && MOVED.map(ErrorCode::code).contains(&said.error_code) {
+        let mut entry = build_response(interest, isolation);
+        if entry.error_code != 0 {
+            errors.extend(ErrorCode::from_code(entry.error_code));
+            if call.version >= 16 && MOVED.map(ErrorCode::code).contains(&entry.error_code) {
                 let topic = cluster::topic_of(&context.image, &interest.wanted.topic);
-                let index = said.partition_index;
+                let index = entry.partition_index;
                 let leader = cluster::leader(context, call.listener, topic, index, &mut leaders);
                 if let Some((leader_id, leader_epoch)) = leader {
-                    said.current_leader = LeaderIdAndEpoch {
+                    entry.current_leader = LeaderIdAndEpoch {
                         leader_id,
                         leader_epoch,
                     };
                 }
             }
         }
-        if let Found::Read { records, .. } = &interest.found
+        if let ReadOutcome::Read { records, .. } = &interest.found
             && !records.is_empty()
         {
             pieces.push(records.clone());
             if !to_follower {
                 let delivered = delivered(&context.image, interest);
-                context.asks.extend(delivered.map(ShardCommand::Delivered));
+                context
+                    .shard_commands
+                    .extend(delivered.map(ShardCommand::Delivered));
             }
         }
         if let Some(topic) = response.responses.last_mut() {
-            topic.partitions.push(said);
+            topic.partitions.push(entry);
         }
     }
     response.node_endpoints = leaders.into_iter().map(endpoint).collect();
@@ -233,18 +235,19 @@ pub(crate) fn answer(context: &mut RequestContext, index: u32) {
     errors
         .into_iter()
         .for_each(|code| context.counters.error(ApiKey::Fetch, code));
-    context.answered(&call);
+    context.count_response(&call);
     let reply = match frame {
         Ok(frame) => Reply::Parts(fill(frame.bytes, &frame.holes, pieces)),
-        Err(error) => context.unsayable(&call, error),
+        Err(error) => context.on_encode_error(&call, error),
     };
-    context.sessions.answered(index);
-    context.reply(call.home, reply);
+    context.sessions.finish_fetch(index);
+    context.reply(call.reply_to, reply);
 }
 
 /// The records that a response carries for one partition.
 fn delivered(image: &Image, interest: &Interest) -> Option<Delivered> {
-    let (Found::Read { records, next, .. }, wanted) = (&interest.found, &interest.wanted) else {
+    let (ReadOutcome::Read { records, next, .. }, wanted) = (&interest.found, &interest.wanted)
+    else {
         return None;
     };
     Some(Delivered {
@@ -264,8 +267,8 @@ fn topic(key: &TopicKey) -> FetchableTopicResponse<'static> {
     response
 }
 
-fn say(interest: &Interest, isolation: Isolation) -> PartitionData<'static> {
-    let mut said = PartitionData {
+fn build_response(interest: &Interest, isolation: Isolation) -> PartitionData<'static> {
+    let mut entry = PartitionData {
         partition_index: interest.wanted.partition,
         high_watermark: interest.seen.high_watermark,
         last_stable_offset: interest.seen.last_stable_offset,
@@ -276,15 +279,15 @@ fn say(interest: &Interest, isolation: Isolation) -> PartitionData<'static> {
         ..PartitionData::default()
     };
     match &interest.found {
-        Found::Unread => {}
-        Found::Read {
+        ReadOutcome::Unread => {}
+        ReadOutcome::Read {
             aborted,
             diverging,
             preferred,
             ..
         } => {
-            said.preferred_read_replica = preferred.map_or(-1, |node| node.0);
-            if let (Some(list), Some(aborted)) = (&mut said.aborted_transactions, aborted) {
+            entry.preferred_read_replica = preferred.map_or(-1, |node| node.0);
+            if let (Some(list), Some(aborted)) = (&mut entry.aborted_transactions, aborted) {
                 list.extend(
                     aborted
                         .iter()
@@ -295,19 +298,19 @@ fn say(interest: &Interest, isolation: Isolation) -> PartitionData<'static> {
                 );
             }
             if let Some((epoch, end)) = diverging {
-                said.diverging_epoch = EpochEndOffset {
+                entry.diverging_epoch = EpochEndOffset {
                     epoch: epoch.0,
                     end_offset: end.0,
                 };
             }
         }
-        Found::Refused(code) => said.error_code = code.code(),
-        Found::Unknown(code) => {
-            said.error_code = code.code();
-            said.aborted_transactions = Some(Vec::new());
+        ReadOutcome::Refused(code) => entry.error_code = code.code(),
+        ReadOutcome::Unknown(code) => {
+            entry.error_code = code.code();
+            entry.aborted_transactions = Some(Vec::new());
         }
     }
-    said
+    entry
 }
 
 fn endpoint(node: Node) -> NodeEndpoint<'static> {

@@ -17,10 +17,10 @@ use ottla_protocol::messages::FindCoordinatorRequest;
 use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::code;
-use super::{Api, Outcome, auto_create, coordinate, never, transact};
+use super::group_requests::code;
+use super::{Api, Outcome, auto_create, group_requests, never, transaction_requests};
 use crate::cluster::{self, Node};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -37,13 +37,13 @@ const FIRST_WITH_MANY: i16 = 4;
 /// The topic for a coordinator type.
 fn topic_of(kind: i8) -> Option<&'static str> {
     match kind {
-        0 => Some(coordinate::TOPIC),
-        1 => Some(transact::TOPIC),
+        0 => Some(group_requests::TOPIC),
+        1 => Some(transaction_requests::TOPIC),
         _ => None,
     }
 }
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = FindCoordinatorRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let kind = request.key_type;
@@ -90,7 +90,7 @@ fn awaited(
 fn find<'a>(
     context: &mut RequestContext,
     topic: Option<&Topic>,
-    call: &Call,
+    call: &ApiCall,
     kind: i8,
     key: Cow<'a, str>,
 ) -> Coordinator<'a> {
@@ -138,7 +138,7 @@ pub(super) fn topic(
     context: &mut RequestContext,
     now: Now,
     name: &str,
-    by: &Call,
+    by: &ApiCall,
 ) -> Option<Arc<Topic>> {
     let found = context.image.topic_named(name).cloned();
     if found.is_none() {

@@ -15,11 +15,11 @@ use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Writer
 
 use crate::connection::Reply;
 use crate::forwarding::Forwarded;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 /// Whether only the controller can serve this API.
-pub(crate) fn is_controllers(key: ApiKey) -> bool {
+pub(crate) fn is_controller_api(key: ApiKey) -> bool {
     matches!(
         key,
         ApiKey::CreateTopics
@@ -40,13 +40,13 @@ pub(crate) fn is_controllers(key: ApiKey) -> bool {
 
 /// Checks that a request can be decoded. The controller would close the connection on a malformed
 /// one, which fails the requests of other clients too.
-pub(super) fn check_syntax(call: &Call) -> Result<(), DecodeError> {
+pub(super) fn check_syntax(call: &ApiCall) -> Result<(), DecodeError> {
     refusal(call.key, call.version, &call.body, 0, &mut Writer::new()).map(drop)
 }
 
 /// Validates a request before it is forwarded. Returns `None` if nothing remains to forward, and
 /// the client has its response.
-pub(crate) fn prepare(context: &mut RequestContext, call: Call) -> Option<Forwarded> {
+pub(crate) fn prepare(context: &mut RequestContext, call: ApiCall) -> Option<Forwarded> {
     let validated = configs::validate(&call, context.config.node_id);
     plant!(context.switch, "broker-config-forwarded-unvalidated" => let validated = None);
     let Some((rejected, valid)) = validated.filter(|(rejected, _)| !rejected.is_empty()) else {
@@ -56,7 +56,7 @@ pub(crate) fn prepare(context: &mut RequestContext, call: Call) -> Option<Forwar
         context.counters.error(call.key, it.refusal.0);
     }
     let Some(body) = configs::without(&call, &rejected) else {
-        context.reply(call.home, Reply::Close);
+        context.reply(call.reply_to, Reply::Close);
         return None;
     };
     let forwarded = Forwarded {
@@ -71,7 +71,7 @@ pub(crate) fn prepare(context: &mut RequestContext, call: Call) -> Option<Forwar
         Some(body) => relay(context, &forwarded.call, &body),
         None => Reply::Close,
     };
-    context.reply(forwarded.call.home, reply);
+    context.reply(forwarded.call.reply_to, reply);
     None
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn complete(forwarded: &Forwarded, body: Bytes) -> Option<Bytes> {
 }
 
 /// A response with a body that is already encoded.
-pub(crate) fn relay(context: &mut RequestContext, call: &Call, body: &[u8]) -> Reply {
+pub(crate) fn relay(context: &mut RequestContext, call: &ApiCall, body: &[u8]) -> Reply {
     context.encode(call, |w, _| {
         w.raw(body);
         Ok(())
@@ -93,7 +93,7 @@ pub(crate) fn relay(context: &mut RequestContext, call: &Call, body: &[u8]) -> R
 
 /// Responds with REQUEST_TIMED_OUT because no controller was found in time. Clients retry that
 /// error.
-pub(crate) fn refuse(context: &mut RequestContext, call: &Call) -> Reply {
+pub(crate) fn reject(context: &mut RequestContext, call: &ApiCall) -> Reply {
     let error = ErrorCode::RequestTimedOut;
     context.counters.error(call.key, error);
     let mut read = Ok(());

@@ -10,11 +10,11 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard, identity};
+use super::group_requests::{code, coordinator_response, identity, submit};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Heartbeat,
@@ -25,7 +25,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = HeartbeatRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);
@@ -36,15 +36,15 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         &request.member_id,
         instance,
     );
-    ask(context, pending, &request.group_id, Request::Heartbeat(who));
+    submit(context, pending, &request.group_id, Request::Heartbeat(who));
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let answer = answers.into_iter().next().flatten();
-    let error = match heard(answer, ErrorCode::UnknownServerError) {
-        Response::Heartbeat(heard) => heard.err(),
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let outcome = results.into_iter().next().flatten();
+    let error = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
+        Response::Heartbeat(result) => result.err(),
         Response::Refused(ErrorCode::CoordinatorLoadInProgress) => None,
         Response::Refused(error) => Some(error),
         _ => return Reply::Close,

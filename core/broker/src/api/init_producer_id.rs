@@ -19,11 +19,11 @@ use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, transact, when_complete};
+use super::{Api, Outcome, transaction_requests, when_complete};
 use crate::connection::Reply;
 use crate::limits;
-use crate::pending_request::{Call, Home, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::InitProducerId,
@@ -36,18 +36,18 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_FENCED: i16 = 4;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = InitProducerIdRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let half = (request.producer_id == -1) != (request.producer_epoch == -1);
     if half || request.transactional_id.as_deref() == Some("") {
-        let refused = say(context, &call, Err(ErrorCode::InvalidRequest));
+        let refused = build_response(context, &call, Err(ErrorCode::InvalidRequest));
         return Ok(Outcome::Now(refused));
     }
     let id = context.producer_ids.take();
     lease(context, now);
     Ok(match (id, request.transactional_id.as_deref()) {
-        (Some(id), None) => Outcome::Now(say(context, &call, Ok((id, 0)))),
+        (Some(id), None) => Outcome::Now(build_response(context, &call, Ok((id, 0)))),
         (Some(fresh), Some(id)) => {
             let known = (ProducerId(request.producer_id), request.producer_epoch);
             let init = transaction::Request::InitProducerId {
@@ -56,16 +56,18 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                 known: (known.1 != -1).then_some(known),
                 fresh,
             };
-            let pending = context.pending.open(call, Some(transact::patience(now)));
-            transact::ask(context, pending, id, init);
+            let pending = context
+                .pending
+                .open(call, Some(transaction_requests::write_deadline(now)));
+            transaction_requests::submit(context, pending, id, init);
             when_complete(context, now, pending)
         }
         (None, _) if context.producer_ids.waiting.len() >= limits::WAITING_PRODUCERS => {
             let late = Err(ErrorCode::CoordinatorLoadInProgress);
-            Outcome::Now(say(context, &call, late))
+            Outcome::Now(build_response(context, &call, late))
         }
         (None, _) => {
-            context.producer_ids.waiting.push_back(Call {
+            context.producer_ids.waiting.push_back(ApiCall {
                 head: Bytes::new(),
                 body: Bytes::copy_from_slice(&body),
                 ..call
@@ -75,9 +77,9 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     })
 }
 
-fn say(
+fn build_response(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     producer: Result<transaction::Producer, ErrorCode>,
 ) -> Reply {
     let response = match producer {
@@ -105,9 +107,9 @@ pub(super) fn lease(context: &mut RequestContext, now: Now) {
     if !context.producer_ids.wants_more() {
         return;
     }
-    context.producer_ids.asked = true;
-    let call = Call {
-        home: Home::Nobody,
+    context.producer_ids.is_leasing = true;
+    let call = ApiCall {
+        reply_to: ReplyTarget::Internal,
         key: ApiKey::InitProducerId,
         version: API.last,
         since: now.mono,
@@ -130,35 +132,39 @@ pub(super) fn lease(context: &mut RequestContext, now: Now) {
     context.requests.push_back((ticket, request));
 }
 
-fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let answer = answers.into_iter().next().flatten();
-    if call.home == Home::Nobody {
-        on_lease(context, now, answer);
+fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let outcome = results.into_iter().next().flatten();
+    if call.reply_to == ReplyTarget::Internal {
+        on_lease(context, now, outcome);
         return Reply::Silent;
     }
-    let producer = match transact::heard(answer) {
+    let producer = match transaction_requests::coordinator_response(outcome) {
         transaction::Response::Producer(producer) => Ok(producer),
-        transaction::Response::Refused(error) => {
-            Err(transact::fenced(error, call.version >= FIRST_WITH_FENCED))
-        }
+        transaction::Response::Refused(error) => Err(transaction_requests::fenced(
+            error,
+            call.version >= FIRST_WITH_FENCED,
+        )),
         _ => return Reply::Close,
     };
-    say(context, &call, producer)
+    build_response(context, &call, producer)
 }
 
 /// Handles the controller's response to a lease request, or a timeout.
-fn on_lease(context: &mut RequestContext, now: Now, answer: Option<Answer>) {
-    context.producer_ids.asked = false;
+fn on_lease(context: &mut RequestContext, now: Now, outcome: Option<PartResult>) {
+    context.producer_ids.is_leasing = false;
     let waiting = std::mem::take(&mut context.producer_ids.waiting);
-    let block = match answer {
-        Some(Answer::Controller(Response::AllocateProducerIds(Ok(block)))) if !block.is_empty() => {
+    let block = match outcome {
+        Some(PartResult::Controller(Response::AllocateProducerIds(Ok(block))))
+            if !block.is_empty() =>
+        {
             block
         }
         _ => {
             for call in waiting {
-                let reply = say(context, &call, Err(ErrorCode::CoordinatorLoadInProgress));
-                context.reply(call.home, reply);
+                let reply =
+                    build_response(context, &call, Err(ErrorCode::CoordinatorLoadInProgress));
+                context.reply(call.reply_to, reply);
             }
             return;
         }
@@ -166,10 +172,10 @@ fn on_lease(context: &mut RequestContext, now: Now, answer: Option<Answer>) {
     context.producer_ids.size = block.end - block.start;
     context.producer_ids.next = block;
     for call in waiting {
-        let home = call.home;
+        let reply_to = call.reply_to;
         match start(context, now, call) {
-            Ok(Outcome::Now(reply)) => context.reply(home, reply),
-            Ok(Outcome::Later(waiter)) => context.waits(home, Some(waiter)),
+            Ok(Outcome::Now(reply)) => context.reply(reply_to, reply),
+            Ok(Outcome::Later(waiter)) => context.set_waiter(reply_to, Some(waiter)),
             Ok(Outcome::Parked) => {}
             Err(_) => unreachable!("the request was decoded before"),
         }

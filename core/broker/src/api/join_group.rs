@@ -12,11 +12,11 @@ use ottla_protocol::messages::JoinGroupRequest;
 use ottla_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, RequestHeader};
 
-use super::coordinate::{ask, code, heard};
+use super::group_requests::{code, coordinator_response, submit};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::JoinGroup,
@@ -32,7 +32,7 @@ const FIRST_WITH_MEMBER_ID_REQUIRED: i16 = 4;
 const FIRST_WITH_NULL_PROTOCOL: i16 = 7;
 const FIRST_WITH_SKIP_ASSIGNMENT: i16 = 9;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = JoinGroupRequest::decode(&mut Reader::of_request(&body), version)?;
     let header = RequestHeader::read(&mut Reader::new(&call.head))?;
@@ -58,7 +58,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         can_skip_assignment: version >= FIRST_WITH_SKIP_ASSIGNMENT,
     };
     let pending = context.pending.open(call, None);
-    ask(
+    submit(
         context,
         pending,
         &request.group_id,
@@ -68,23 +68,26 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
 }
 
 /// The client host in Kafka's format, `/address`.
-fn host(context: &RequestContext, call: &Call) -> String {
-    let connection = call.home.conn().and_then(|it| context.connections.get(it));
+fn host(context: &RequestContext, call: &ApiCall) -> String {
+    let connection = call
+        .reply_to
+        .conn()
+        .and_then(|it| context.connections.get(it));
     let peer = connection.map(|it| &*it.peer);
     let address = peer.unwrap_or_default();
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     format!("/{}", host.trim_matches(['[', ']']))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = JoinGroupRequest::decode(&mut Reader::of_request(&body), call.version) else {
         return Reply::Close;
     };
-    let answer = answers.into_iter().next().flatten();
-    let joined = match heard(answer, ErrorCode::UnknownServerError) {
+    let outcome = results.into_iter().next().flatten();
+    let joined = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
         Response::Joined(joined) => *joined,
         Response::Refused(error) => JoinGroupResult {
             error: Some(error),

@@ -11,11 +11,11 @@ use ottla_protocol::messages::LeaveGroupRequest;
 use ottla_protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard, patience};
+use super::group_requests::{code, coordinator_response, submit, write_deadline};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::LeaveGroup,
@@ -28,10 +28,10 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_MANY: i16 = 3;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = LeaveGroupRequest::decode(&mut Reader::of_request(&body), version)?;
-    let until = patience(context, now);
+    let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let many = request.members.iter();
     let many = many.map(|it| {
@@ -44,27 +44,27 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     };
     let group = (*request.group_id).into();
     let leave = Request::Leave { group, members };
-    ask(context, pending, &request.group_id, leave);
+    submit(context, pending, &request.group_id, leave);
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = LeaveGroupRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
     };
-    let answer = answers.into_iter().next().flatten();
+    let outcome = results.into_iter().next().flatten();
     let mut response = LeaveGroupResponse::default();
-    match heard(answer, ErrorCode::UnknownServerError) {
-        Response::Left(said) if call.version < FIRST_WITH_MANY => {
-            let first = said.first().copied().unwrap_or(ErrorCode::None);
+    match coordinator_response(outcome, ErrorCode::UnknownServerError) {
+        Response::Left(entry) if call.version < FIRST_WITH_MANY => {
+            let first = entry.first().copied().unwrap_or(ErrorCode::None);
             response.error_code = code(context, call.key, first);
         }
-        Response::Left(said) => {
-            for (member, error) in request.members.into_iter().zip(said) {
+        Response::Left(entry) => {
+            for (member, error) in request.members.into_iter().zip(entry) {
                 response.members.push(MemberResponse {
                     member_id: member.member_id,
                     group_instance_id: member.group_instance_id,

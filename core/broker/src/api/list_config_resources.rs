@@ -15,7 +15,7 @@ use ottla_protocol::messages::list_config_resources_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -27,7 +27,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = ListConfigResourcesRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let types = match (call.version, request.resource_types.as_slice()) {

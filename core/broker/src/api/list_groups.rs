@@ -13,11 +13,11 @@ use ottla_protocol::messages::list_groups_response::{ListGroupsResponse, ListedG
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::PartitionId;
 
-use super::coordinate::{TOPIC, ask_partition, code, heard};
+use super::group_requests::{TOPIC, code, coordinator_response, submit_to_partition};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListGroups,
@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = ListGroupsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);
@@ -49,17 +49,17 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                 states: states.clone(),
                 kinds: kinds.clone(),
             };
-            ask_partition(context, pending, partition, list);
+            submit_to_partition(context, pending, partition, list);
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let mut response = ListGroupsResponse::default();
-    for answer in answers {
-        match heard(answer, ErrorCode::UnknownServerError) {
+    for outcome in results {
+        match coordinator_response(outcome, ErrorCode::UnknownServerError) {
             Response::Listed(groups) => {
                 let groups = groups.into_iter().map(|it| ListedGroup {
                     group_id: it.group.to_string().into(),

@@ -20,11 +20,11 @@ use ottla_protocol::messages::list_offsets_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{Follower, Isolation, Query, Source};
 
-use super::{Api, Outcome, ask, epoch, isolation, refused, when_complete};
+use super::{Api, Outcome, epoch, isolation, refused, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListOffsets,
@@ -45,7 +45,7 @@ const DEBUGGING_REPLICA_ID: i32 = -2;
 const FIRST_WITH_EPOCHS: i16 = 4;
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = ListOffsetsRequest::decode(&mut Reader::of_request(&body), version)?;
     let pending = context.pending.open(call, None);
@@ -53,13 +53,13 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     for topic in &request.topics {
         for partition in &topic.partitions {
             if repeated.contains(&(&*topic.name, partition.partition_index)) {
-                let answer = refused(ErrorCode::InvalidRequest, None);
-                context.pending.settle(pending, answer);
+                let outcome = refused(ErrorCode::InvalidRequest, None);
+                context.pending.settle(pending, outcome);
                 continue;
             }
             let found =
                 cluster::find_by_name(&context.image, &topic.name, partition.partition_index);
-            ask(
+            submit(
                 context,
                 pending,
                 found,
@@ -85,7 +85,7 @@ fn question(
     request: &ListOffsetsRequest<'_>,
     partition: &ListOffsetsPartition,
     version: i16,
-) -> Result<Query, Answer> {
+) -> Result<Query, PartResult> {
     let timestamp = partition.timestamp;
     let special = SPECIAL.iter().find(|(value, _)| *value == timestamp);
     let known = timestamp >= -2 || special.is_some_and(|(_, first)| version >= *first);
@@ -110,8 +110,8 @@ fn question(
     })
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ListOffsetsRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -120,15 +120,20 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     };
     let repeated = repeated(&request);
     let mut refused = BTreeSet::new();
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let answer = answers.next().flatten();
+            let outcome = results.next().flatten();
             let named = (&*topic.name, partition.partition_index);
             if !repeated.contains(&named) || refused.insert(named) {
-                partitions.push(say(context, &call, partition.partition_index, answer));
+                partitions.push(build_response(
+                    context,
+                    &call,
+                    partition.partition_index,
+                    outcome,
+                ));
             }
         }
         response.topics.push(ListOffsetsTopicResponse {
@@ -146,11 +151,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say(
+fn build_response(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     partition_index: i32,
-    answer: Option<Answer>,
+    outcome: Option<PartResult>,
 ) -> ListOffsetsPartitionResponse {
     let none = ListOffsetsPartitionResponse {
         partition_index,
@@ -159,8 +164,8 @@ fn say(
         offset: -1,
         leader_epoch: -1,
     };
-    let code = match answer {
-        Some(Answer::Shard(ottla_shard::Answer::Offset {
+    let code = match outcome {
+        Some(PartResult::Shard(ottla_shard::Answer::Offset {
             timestamp,
             offset,
             leader_epoch,
@@ -172,7 +177,7 @@ fn say(
                 ..none
             };
         }
-        Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => match refused.error {
+        Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => match refused.error {
             ErrorCode::OffsetNotAvailable if call.version < FIRST_WITH_OFFSET_NOT_AVAILABLE => {
                 ErrorCode::LeaderNotAvailable
             }

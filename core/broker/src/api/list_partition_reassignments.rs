@@ -12,7 +12,7 @@ use ottla_protocol::messages::list_partition_reassignments_response::{
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -24,7 +24,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
     let request = ListPartitionReassignmentsRequest::decode(&mut reader, call.version)?;

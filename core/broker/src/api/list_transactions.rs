@@ -15,12 +15,14 @@ use ottla_protocol::messages::list_transactions_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::PartitionId;
 
-use super::coordinate::code;
-use super::transact::{TOPIC, ask_partition, heard, patience, refused};
+use super::group_requests::code;
+use super::transaction_requests::{
+    TOPIC, coordinator_response, refused, submit_to_partition, write_deadline,
+};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListTransactions,
@@ -31,10 +33,10 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = ListTransactionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let pending = context.pending.open(call, Some(patience(now)));
+    let pending = context.pending.open(call, Some(write_deadline(now)));
     if pattern(&request).is_err() {
         context
             .pending
@@ -55,7 +57,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     {
         let topic_id = topic.as_ref().map(|it| it.id).unwrap_or_default();
         let partition = PartitionId { topic_id, index };
-        ask_partition(context, pending, partition, Request::List(filter.clone()));
+        submit_to_partition(context, pending, partition, Request::List(filter.clone()));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -70,8 +72,8 @@ fn pattern(request: &ListTransactionsRequest<'_>) -> Result<Option<regex_lite::R
     whole.map(Some).map_err(drop)
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ListTransactionsRequest::decode(&mut Reader::of_request(&body), version)
@@ -80,8 +82,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     };
     let fits = pattern(&request).unwrap_or_default();
     let mut response = ListTransactionsResponse::default();
-    for answer in answers {
-        match heard(answer) {
+    for outcome in results {
+        match coordinator_response(outcome) {
             Response::Listed(all) => {
                 let all = all.into_iter();
                 let all = all.filter(|(id, _)| fits.as_ref().is_none_or(|it| it.is_match(id)));

@@ -23,8 +23,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 use super::{Api, Outcome, auto_create};
 use crate::connection::Reply;
 use crate::limits;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 use crate::waiter::Waiter;
 use crate::{auth, cluster};
 
@@ -39,24 +39,24 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_LISTENER_NOT_FOUND: i16 = 6;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = MetadataRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let asked = asked(&request, call.version);
-    if let Some(until) = awaited(context, now, asked) {
+    let requested = requested(&request, call.version);
+    if let Some(until) = awaited(context, now, requested) {
         context.departures.wait(call, until);
         return Ok(Outcome::Parked);
     }
     let by_id =
         |topic: &MetadataRequestTopic<'_>| !topic.topic_id.is_zero() || topic.name.is_none();
-    if let Some(topics) = asked
+    if let Some(topics) = requested
         && call.version < 12
         && topics.iter().any(by_id)
     {
         return Ok(Outcome::Now(no_ids_yet(context, &call, topics)));
     }
     let creates = request.allow_auto_topic_creation && context.config.auto_create_topics_enable;
-    if let Some(topics) = asked.filter(|_| creates) {
+    if let Some(topics) = requested.filter(|_| creates) {
         let missing = missing(context, topics);
         auto_create::create(context, now, &missing, &call);
         let batches = context.creating.batches_of(&missing);
@@ -70,11 +70,11 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             return Ok(Outcome::Later(Waiter::of(pending)));
         }
     }
-    Ok(Outcome::Now(answer(context, &call, &request)))
+    Ok(Outcome::Now(respond(context, &call, &request)))
 }
 
 /// The requested topics, or `None` for all.
-fn asked<'r, 'a>(
+fn requested<'r, 'a>(
     request: &'r MetadataRequest<'a>,
     version: i16,
 ) -> Option<&'r [MetadataRequestTopic<'a>]> {
@@ -86,7 +86,7 @@ fn asked<'r, 'a>(
 fn awaited(
     context: &RequestContext,
     now: Now,
-    asked: Option<&[MetadataRequestTopic<'_>]>,
+    requested: Option<&[MetadataRequestTopic<'_>]>,
 ) -> Option<Time> {
     let departures = &context.departures;
     if !departures.misses(now.mono) {
@@ -98,7 +98,7 @@ fn awaited(
         awaited.max()
     };
     let image = &context.image;
-    match asked {
+    match requested {
         None => image.topics().filter_map(|topic| of(topic)).max(),
         Some(topics) => {
             let names = topics.iter().map(|it| (it.name.as_deref(), it.topic_id));
@@ -110,19 +110,19 @@ fn awaited(
 }
 
 /// Responds once the auto-created topics exist or the wait has timed out.
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let call = pending.call;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = MetadataRequest::decode(&mut Reader::of_request(&body), call.version) else {
         return Reply::Close;
     };
-    answer(context, &call, &request)
+    respond(context, &call, &request)
 }
 
 /// The distinct valid names of requested topics that do not exist.
-fn missing(context: &RequestContext, asked: &[MetadataRequestTopic<'_>]) -> Vec<String> {
-    let names = asked.iter().filter(|topic| topic.topic_id.is_zero());
+fn missing(context: &RequestContext, requested: &[MetadataRequestTopic<'_>]) -> Vec<String> {
+    let names = requested.iter().filter(|topic| topic.topic_id.is_zero());
     let names = names.filter_map(|topic| topic.name.as_deref());
     let missing = names
         .filter(|name| cluster::is_topic_name(name) && context.image.topic_named(name).is_none());
@@ -130,13 +130,13 @@ fn missing(context: &RequestContext, asked: &[MetadataRequestTopic<'_>]) -> Vec<
     once.into_iter().map(str::to_owned).collect()
 }
 
-fn answer(context: &mut RequestContext, call: &Call, request: &MetadataRequest<'_>) -> Reply {
+fn respond(context: &mut RequestContext, call: &ApiCall, request: &MetadataRequest<'_>) -> Reply {
     let operations = if request.include_topic_authorized_operations {
         auth::TOPIC_OPERATIONS
     } else {
-        auth::NOT_ASKED
+        auth::NOT_REQUESTED
     };
-    let topics = match asked(request, call.version) {
+    let topics = match requested(request, call.version) {
         None => context
             .image
             .topics()
@@ -157,14 +157,14 @@ fn answer(context: &mut RequestContext, call: &Call, request: &MetadataRequest<'
 
 fn response(
     context: &RequestContext,
-    call: &Call,
+    call: &ApiCall,
     topics: Vec<MetadataResponseTopic<'static>>,
 ) -> MetadataResponse<'static> {
     let mut nodes = cluster::nodes(context, call.listener, true);
     let now = context.counters.now;
     nodes.retain(|node| !node.fenced || context.departures.names(now, node.id));
     MetadataResponse {
-        controller_id: cluster::passes_on(context, &nodes),
+        controller_id: cluster::controller_for_clients(context, &nodes),
         brokers: nodes
             .into_iter()
             .map(|node| MetadataResponseBroker {
@@ -176,16 +176,16 @@ fn response(
             .collect(),
         cluster_id: Some(context.cluster_id.to_string().into()),
         topics,
-        cluster_authorized_operations: auth::NOT_ASKED,
+        cluster_authorized_operations: auth::NOT_REQUESTED,
         ..MetadataResponse::default()
     }
 }
 
 /// Builds a response with this error for each requested topic. It lists the brokers, because
 /// clients stop retrying if there are none.
-pub(crate) fn refuse(
+pub(crate) fn reject(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     code: ErrorCode,
 ) -> Result<Reply, DecodeError> {
     let request = MetadataRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
@@ -194,20 +194,20 @@ pub(crate) fn refuse(
         let topics = topics.map(|topic| (Some(topic.name.to_string()), topic.id));
         topics.collect::<Vec<_>>()
     };
-    let asked = match request.topics {
+    let requested = match request.topics {
         Some(topics) if !topics.is_empty() || call.version > 0 => topics
             .into_iter()
             .map(|topic| (topic.name.map(|name| name.into_owned()), topic.topic_id))
             .collect(),
         _ => all(),
     };
-    let topics = asked.into_iter().map(|(name, topic_id)| {
+    let topics = requested.into_iter().map(|(name, topic_id)| {
         // Older versions do not allow a null name.
         let name = name.or((call.version < 12).then(String::new));
         MetadataResponseTopic {
             name: name.map(Into::into),
             topic_id,
-            topic_authorized_operations: auth::NOT_ASKED,
+            topic_authorized_operations: auth::NOT_REQUESTED,
             ..error(code)
         }
     });
@@ -217,7 +217,7 @@ pub(crate) fn refuse(
 
 fn no_ids_yet(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     topics: &[MetadataRequestTopic<'_>],
 ) -> Reply {
     context
@@ -226,13 +226,13 @@ fn no_ids_yet(
     let topics = topics.iter().map(|topic| MetadataResponseTopic {
         name: Some(topic.name.as_deref().unwrap_or("").to_owned().into()),
         topic_id: topic.topic_id,
-        topic_authorized_operations: auth::NOT_ASKED,
+        topic_authorized_operations: auth::NOT_REQUESTED,
         ..error(ErrorCode::InvalidRequest)
     });
     let response = MetadataResponse {
         topics: topics.collect(),
         controller_id: -1,
-        cluster_authorized_operations: auth::NOT_ASKED,
+        cluster_authorized_operations: auth::NOT_REQUESTED,
         ..MetadataResponse::default()
     };
     context.encode(call, |w, version| response.encode(w, version))
@@ -248,12 +248,12 @@ fn error(code: ErrorCode) -> MetadataResponseTopic<'static> {
 /// Describes each requested topic once.
 fn look_up(
     context: &mut RequestContext,
-    call: &Call,
-    asked: &[MetadataRequestTopic<'_>],
+    call: &ApiCall,
+    requested: &[MetadataRequestTopic<'_>],
 ) -> Vec<MetadataResponseTopic<'static>> {
     let mut answered: BTreeSet<(Uuid, &str)> = BTreeSet::new();
     let mut topics = Vec::new();
-    for wanted in asked {
+    for wanted in requested {
         let by_id = !wanted.topic_id.is_zero();
         let name = wanted.name.as_deref().filter(|_| !by_id);
         if !answered.insert((wanted.topic_id, name.unwrap_or(""))) {
@@ -285,7 +285,7 @@ fn look_up(
 
 fn describe(
     context: &RequestContext,
-    call: &Call,
+    call: &ApiCall,
     topic: &Topic,
 ) -> MetadataResponseTopic<'static> {
     let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {

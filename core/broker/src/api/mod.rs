@@ -1,5 +1,5 @@
-//! The APIs, one per file. A request arrives as a [`Call`]. Its API responds immediately, or opens
-//! a pending request (or a fetch) and responds when that completes.
+//! The APIs, one per file. A request arrives as a [`ApiCall`]. Its API responds immediately, or
+//! opens a pending request (or a fetch) and responds when that completes.
 //!
 //! To add an API, add its message specs to the protocol crate, write its file here, and list it in
 //! the modules and in [`TABLE`].
@@ -14,7 +14,7 @@ pub(crate) mod auto_create;
 pub(crate) mod config_changes;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
-pub(crate) mod coordinate;
+pub(crate) mod controller_apis;
 pub(crate) mod create_acls;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
@@ -37,7 +37,7 @@ pub(crate) mod envelope;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod forwarded;
-pub(crate) mod from_nodes;
+pub(crate) mod group_requests;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
@@ -53,13 +53,13 @@ pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
-pub(crate) mod own_calls;
+pub(crate) mod partition_calls;
 pub(crate) mod produce;
 pub(crate) mod raft;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod sync_group;
-pub(crate) mod transact;
+pub(crate) mod transaction_requests;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod update_features;
@@ -71,8 +71,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
 use ottla_shard::{Isolation, PartitionId, Query, Refused, ShardCommand};
 
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 use crate::waiter::Waiter;
 
 /// The outcome of starting a request.
@@ -97,9 +97,9 @@ pub(crate) struct Api {
     /// The last version that is advertised and served.
     last: i16,
     /// Starts a request.
-    start: fn(&mut RequestContext, Now, Call) -> Result<Outcome, DecodeError>,
+    start: fn(&mut RequestContext, Now, ApiCall) -> Result<Outcome, DecodeError>,
     /// Builds the response to a pending request that has completed or timed out.
-    finish: fn(&mut RequestContext, Now, PendingRequest<Answer>) -> Reply,
+    finish: fn(&mut RequestContext, Now, PendingRequest<PartResult>) -> Reply,
 }
 
 /// The APIs of the client listeners.
@@ -179,16 +179,16 @@ static OF_CONTROLLER: &[Api] = &[
     raft::END_QUORUM_EPOCH,
     describe_quorum::API,
     describe_cluster::API,
-    from_nodes::ALTER_PARTITION,
+    controller_apis::ALTER_PARTITION,
     update_features::API,
     envelope::API,
     raft::FETCH_SNAPSHOT,
-    from_nodes::BROKER_REGISTRATION,
-    from_nodes::BROKER_HEARTBEAT,
+    controller_apis::BROKER_REGISTRATION,
+    controller_apis::BROKER_HEARTBEAT,
     unregister_broker::API,
-    from_nodes::ALLOCATE_PRODUCER_IDS,
-    from_nodes::CONTROLLER_REGISTRATION,
-    from_nodes::ASSIGN_REPLICAS_TO_DIRS,
+    controller_apis::ALLOCATE_PRODUCER_IDS,
+    controller_apis::CONTROLLER_REGISTRATION,
+    controller_apis::ASSIGN_REPLICAS_TO_DIRS,
     raft::ADD_RAFT_VOTER,
     raft::REMOVE_RAFT_VOTER,
     raft::UPDATE_RAFT_VOTER,
@@ -228,11 +228,11 @@ pub(crate) fn overlaps(frame: &[u8]) -> Option<i16> {
 pub(crate) fn start(
     context: &mut RequestContext,
     now: Now,
-    call: Call,
+    call: ApiCall,
 ) -> Result<Outcome, DecodeError> {
-    let of_controller = context.config.is_controllers(call.listener);
-    let is_client = !of_controller && call.home.conn().is_some();
-    if is_client && context.controller_is_elsewhere && forwarded::is_controllers(call.key) {
+    let of_controller = context.config.is_controller_listener(call.listener);
+    let is_client = !of_controller && call.reply_to.conn().is_some();
+    if is_client && context.controller_is_elsewhere && forwarded::is_controller_api(call.key) {
         forwarded::check_syntax(&call)?;
         context.forwarded.add(call);
         return Ok(Outcome::Parked);
@@ -245,9 +245,9 @@ pub(crate) fn start(
 pub(crate) fn finish(
     context: &mut RequestContext,
     now: Now,
-    pending: PendingRequest<Answer>,
+    pending: PendingRequest<PartResult>,
 ) -> Reply {
-    let of_controller = context.config.is_controllers(pending.call.listener);
+    let of_controller = context.config.is_controller_listener(pending.call.listener);
     let api = find(pending.call.key, of_controller).expect("only served APIs are started");
     (api.finish)(context, now, pending)
 }
@@ -261,31 +261,31 @@ fn when_complete(context: &mut RequestContext, now: Now, ticket: Ticket) -> Outc
 }
 
 /// The `finish` of APIs that never open a pending request.
-fn never(_: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
+fn never(_: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     unreachable!("{} opens no pending request", pending.call.key)
 }
 
 /// Queries the shard about a partition, unless the lookup or the validation has failed.
-fn ask(
+fn submit(
     context: &mut RequestContext,
     pending: Ticket,
     found: Result<PartitionId, ErrorCode>,
-    question: Result<Query, Answer>,
+    question: Result<Query, PartResult>,
 ) {
     match (found, question) {
         (Err(code), _) => context.pending.settle(pending, refused(code, None)),
-        (Ok(_), Err(answer)) => context.pending.settle(pending, answer),
+        (Ok(_), Err(outcome)) => context.pending.settle(pending, outcome),
         (Ok(id), Ok(question)) => {
             let ticket = context.pending.expect(pending);
-            let asked = ShardCommand::Query(ticket, id, question);
-            context.asks.push_back(asked);
+            let requested = ShardCommand::Query(ticket, id, question);
+            context.shard_commands.push_back(requested);
         }
     }
 }
 
 /// An error that arises before the shard is involved.
-fn refused(error: ErrorCode, message: Option<&str>) -> Answer {
-    Answer::Shard(ottla_shard::Answer::Refused(Refused {
+fn refused(error: ErrorCode, message: Option<&str>) -> PartResult {
+    PartResult::Shard(ottla_shard::Answer::Refused(Refused {
         error,
         message: message.map(str::to_owned),
         record_errors: Vec::new(),
@@ -321,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_served_can_be_read() {
+    fn served_versions_match_the_protocol_crate() {
         for api in TABLE.iter().chain(OF_CONTROLLER) {
             let known = ottla_protocol::versions(api.key);
             assert!(

@@ -18,11 +18,13 @@ use ottla_protocol::messages::offset_commit_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard, identity, patience, refused};
+use super::group_requests::{
+    code, coordinator_response, identity, refused, submit, write_deadline,
+};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetCommit,
@@ -36,10 +38,10 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 const FIRST_WITH_TOPIC_IDS: i16 = 10;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = OffsetCommitRequest::decode(&mut Reader::of_request(&body), version)?;
-    let until = patience(context, now);
+    let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let commits = known_commits(
         &context.image,
@@ -64,8 +66,8 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         transaction: None,
     };
     let commit = Request::Commit(Box::new(commit));
-    ask(context, pending, &request.group_id, commit);
-    let known = Answer::Known(Arc::clone(&context.image));
+    submit(context, pending, &request.group_id, commit);
+    let known = PartResult::Known(Arc::clone(&context.image));
     context.pending.settle(pending, known);
     Ok(when_complete(context, now, pending))
 }
@@ -118,15 +120,15 @@ fn has(topic: &Topic, partition: i32) -> bool {
     usize::try_from(partition).is_ok_and(|index| index < topic.partitions.len())
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = OffsetCommitRequest::decode(&mut Reader::of_request(&body), version) else {
         return Reply::Close;
     };
     let by_id = version >= FIRST_WITH_TOPIC_IDS;
-    match results(context, call.key, request.topics, by_id, answers) {
+    match topic_results(context, call.key, request.topics, by_id, results) {
         Some(topics) => {
             let response = OffsetCommitResponse {
                 topics,
@@ -140,27 +142,27 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 
 /// Builds each partition's result. `results` holds the coordinator's response, then the image at
 /// the time of the request.
-pub(super) fn results<'a>(
+pub(super) fn topic_results<'a>(
     context: &mut RequestContext,
     key: ApiKey,
     topics: Vec<OffsetCommitRequestTopic<'a>>,
     by_id: bool,
-    answers: Vec<Option<Answer>>,
+    results: Vec<Option<PartResult>>,
 ) -> Option<Vec<OffsetCommitResponseTopic<'a>>> {
-    let mut answers = answers.into_iter();
-    let answer = answers.next().flatten();
+    let mut results = results.into_iter();
+    let outcome = results.next().flatten();
     // A topic that was deleted meanwhile did reach the coordinator, so a group-level error applies
     // to it too.
-    let image = match answers.next() {
-        Some(Some(Answer::Known(image))) => image,
+    let image = match results.next() {
+        Some(Some(PartResult::Known(image))) => image,
         _ => Arc::clone(&context.image),
     };
-    let said = match heard(answer, ErrorCode::InvalidCommitOffsetSize) {
-        Response::Committed(said) => said,
+    let entry = match coordinator_response(outcome, ErrorCode::InvalidCommitOffsetSize) {
+        Response::Committed(entry) => entry,
         Response::Refused(error) => Err(error),
         _ => return None,
     };
-    let (each, all) = match said {
+    let (each, all) = match entry {
         Ok(each) => (each, None),
         Err(all) => (Vec::new(), Some(all)),
     };
@@ -173,32 +175,32 @@ pub(super) fn results<'a>(
             Ok(_) => ErrorCode::UnknownTopicOrPartition,
             Err(error) => error,
         };
-        let mut answer = OffsetCommitResponseTopic {
+        let mut outcome = OffsetCommitResponseTopic {
             topic_id: topic.topic_id,
             ..OffsetCommitResponseTopic::default()
         };
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let is_it = |said: &OffsetResult| {
+            let is_it = |entry: &OffsetResult| {
                 let same = match by_id {
-                    true => said.topic_id == topic.topic_id,
-                    false => *said.topic == *topic.name,
+                    true => entry.topic_id == topic.topic_id,
+                    false => *entry.topic == *topic.name,
                 };
-                same && said.partition == index
+                same && entry.partition == index
             };
             let known = find(&image, &topic, by_id).is_ok_and(|known| has(known, index));
             let error = match (each.next_if(is_it), all) {
-                (Some(said), _) => said.error,
+                (Some(entry), _) => entry.error,
                 (None, Some(all)) if known => all,
                 (None, _) => unknown,
             };
-            answer.partitions.push(OffsetCommitResponsePartition {
+            outcome.partitions.push(OffsetCommitResponsePartition {
                 partition_index: index,
                 error_code: code(context, key, error),
             });
         }
-        answer.name = topic.name;
-        results.push(answer);
+        outcome.name = topic.name;
+        results.push(outcome);
     }
     Some(results)
 }

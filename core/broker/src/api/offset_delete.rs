@@ -13,12 +13,12 @@ use ottla_protocol::messages::offset_delete_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard, patience};
+use super::group_requests::{code, coordinator_response, submit, write_deadline};
 use super::{Api, Outcome, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetDelete,
@@ -29,10 +29,10 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = OffsetDeleteRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let until = patience(context, now);
+    let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let image = Arc::clone(&context.image);
     let topics = request.topics.iter().map(|topic| {
@@ -44,48 +44,49 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         group: (*request.group_id).into(),
         topics: topics.collect(),
     };
-    ask(context, pending, &request.group_id, delete);
+    submit(context, pending, &request.group_id, delete);
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = OffsetDeleteRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
     };
-    let answer = answers.into_iter().next().flatten();
+    let outcome = results.into_iter().next().flatten();
     let mut response = OffsetDeleteResponse::default();
-    let said = match heard(answer, ErrorCode::UnknownServerError) {
-        Response::OffsetsDeleted(said) => said,
+    let entry = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
+        Response::OffsetsDeleted(entry) => entry,
         Response::Refused(error) => Err(error),
         _ => return Reply::Close,
     };
-    let mut said = match said {
-        Ok(said) => said.into_iter().peekable(),
+    let mut entry = match entry {
+        Ok(entry) => entry.into_iter().peekable(),
         Err(error) => {
             response.error_code = code(context, call.key, error);
             return context.encode(&call, |w, version| response.encode(w, version));
         }
     };
     for topic in request.topics {
-        let mut answer = OffsetDeleteResponseTopic::default();
+        let mut outcome = OffsetDeleteResponseTopic::default();
         for partition in &topic.partitions {
             let index = partition.partition_index;
             // A partition that was unknown at the time of the request was left out, even if it
             // exists now.
-            let is_it = |said: &OffsetResult| *said.topic == *topic.name && said.partition == index;
-            let said = said.next_if(is_it);
-            let error = said.map_or(ErrorCode::UnknownTopicOrPartition, |said| said.error);
-            answer.partitions.push(OffsetDeleteResponsePartition {
+            let is_it =
+                |entry: &OffsetResult| *entry.topic == *topic.name && entry.partition == index;
+            let entry = entry.next_if(is_it);
+            let error = entry.map_or(ErrorCode::UnknownTopicOrPartition, |entry| entry.error);
+            outcome.partitions.push(OffsetDeleteResponsePartition {
                 partition_index: index,
                 error_code: code(context, call.key, error),
             });
         }
-        answer.name = topic.name;
-        response.topics.push(answer);
+        outcome.name = topic.name;
+        response.topics.push(outcome);
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }

@@ -18,11 +18,11 @@ use ottla_protocol::messages::offset_fetch_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::coordinate::{ask, code, heard, patience};
+use super::group_requests::{code, coordinator_response, submit, write_deadline};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetFetch,
@@ -37,27 +37,27 @@ const FIRST_WITH_GROUP_ERROR: i16 = 2;
 const FIRST_WITH_GROUPS: i16 = 8;
 
 /// The request for one group, independent of the version.
-struct Asked {
+struct GroupRequest {
     group: Arc<str>,
     /// The requested topics, or `None` for all.
-    topics: Option<Vec<AskedTopic>>,
+    topics: Option<Vec<TopicRequest>>,
 }
 
 /// A topic, by its name or its id.
-struct AskedTopic {
+struct TopicRequest {
     name: Arc<str>,
     id: Uuid,
     partitions: Vec<i32>,
 }
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = OffsetFetchRequest::decode(&mut Reader::of_request(&body), version)?;
-    let until = patience(context, now);
+    let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let image = Arc::clone(&context.image);
     let require_stable = request.require_stable;
-    for Asked { group, topics } in asked(request, version) {
+    for GroupRequest { group, topics } in requested(request, version) {
         let topics = topics.map(|topics| {
             let known = topics.into_iter();
             let known =
@@ -69,13 +69,13 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             topics,
             require_stable,
         };
-        ask(context, pending, &group, fetch);
+        submit(context, pending, &group, fetch);
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn asked(request: OffsetFetchRequest<'_>, version: i16) -> Vec<Asked> {
-    let topic = |name: &str, id, partitions| AskedTopic {
+fn requested(request: OffsetFetchRequest<'_>, version: i16) -> Vec<GroupRequest> {
+    let topic = |name: &str, id, partitions| TopicRequest {
         name: name.into(),
         id,
         partitions,
@@ -87,9 +87,9 @@ fn asked(request: OffsetFetchRequest<'_>, version: i16) -> Vec<Asked> {
             topics.collect()
         });
         let group = (*request.group_id).into();
-        return vec![Asked { group, topics }];
+        return vec![GroupRequest { group, topics }];
     }
-    let groups = request.groups.into_iter().map(|group| Asked {
+    let groups = request.groups.into_iter().map(|group| GroupRequest {
         group: (*group.group_id).into(),
         topics: group.topics.map(|topics| {
             let topics = topics.into_iter();
@@ -101,7 +101,7 @@ fn asked(request: OffsetFetchRequest<'_>, version: i16) -> Vec<Asked> {
 }
 
 /// The name of a requested topic, or `None` for an unknown id.
-fn name_of(image: &Image, topic: &AskedTopic) -> Option<Arc<str>> {
+fn name_of(image: &Image, topic: &TopicRequest) -> Option<Arc<str>> {
     if topic.id.is_zero() && !topic.name.is_empty() {
         return Some(Arc::clone(&topic.name));
     }
@@ -109,14 +109,14 @@ fn name_of(image: &Image, topic: &AskedTopic) -> Option<Arc<str>> {
 }
 
 /// The result for one topic, independent of the version.
-struct Said {
+struct TopicResult {
     name: Arc<str>,
     id: Uuid,
     partitions: Vec<(i32, Result<FetchedOffset, ErrorCode>)>,
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = OffsetFetchRequest::decode(&mut Reader::of_request(&body), version) else {
@@ -124,18 +124,18 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     };
     let image = Arc::clone(&context.image);
     let mut response = OffsetFetchResponse::default();
-    let asked = asked(request, version);
-    for (asked, answer) in asked.iter().zip(answers) {
-        let said = match heard(answer, ErrorCode::UnknownServerError) {
-            Response::Offsets(offsets) => Ok(say(&image, asked, offsets)),
+    let requested = requested(request, version);
+    for (requested, outcome) in requested.iter().zip(results) {
+        let entry = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
+            Response::Offsets(offsets) => Ok(build_response(&image, requested, offsets)),
             Response::Refused(error) => Err(error),
             _ => return Reply::Close,
         };
         if version < FIRST_WITH_GROUPS {
-            let (topics, error) = alone(context, asked, said, version);
+            let (topics, error) = single_group_response(context, requested, entry, version);
             (response.topics, response.error_code) = (topics, error);
         } else {
-            let group = among_many(context, asked, said);
+            let group = group_response(context, requested, entry);
             response.groups.push(group);
         }
     }
@@ -143,20 +143,20 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
 }
 
 /// Merges the fetched offsets with errors for unknown topic ids, in request order.
-fn say(
+fn build_response(
     image: &Image,
-    asked: &Asked,
+    requested: &GroupRequest,
     mut offsets: Vec<ottla_coordinator::FetchedTopic>,
-) -> Vec<Said> {
-    let Some(topics) = &asked.topics else {
-        let all = offsets.into_iter().map(|(name, partitions)| Said {
+) -> Vec<TopicResult> {
+    let Some(topics) = &requested.topics else {
+        let all = offsets.into_iter().map(|(name, partitions)| TopicResult {
             id: image.topic_named(&name).map_or(Uuid::ZERO, |it| it.id),
             name,
             partitions,
         });
         return all.collect();
     };
-    let said = topics.iter().map(|topic| {
+    let entry = topics.iter().map(|topic| {
         // The topic may have been deleted since the request arrived.
         let fetched = name_of(image, topic).and_then(|name| {
             let at = offsets.iter().position(|(of, _)| *of == name)?;
@@ -167,30 +167,30 @@ fn say(
             none.map(|it| (*it, Err(ErrorCode::UnknownTopicId)))
                 .collect()
         };
-        Said {
+        TopicResult {
             name: Arc::clone(&topic.name),
             id: topic.id,
             partitions: fetched.map_or_else(unknown, |(_, partitions)| partitions),
         }
     });
-    said.collect()
+    entry.collect()
 }
 
 /// Builds the single-group response of versions below 8. Version 1 reports an error in every
 /// partition.
-fn alone<'a>(
+fn single_group_response<'a>(
     context: &mut RequestContext,
-    asked: &Asked,
-    said: Result<Vec<Said>, ErrorCode>,
+    requested: &GroupRequest,
+    entry: Result<Vec<TopicResult>, ErrorCode>,
     version: i16,
 ) -> (Vec<OffsetFetchResponseTopic<'a>>, i16) {
-    let said = match said {
+    let entry = match entry {
         Err(error) if version >= FIRST_WITH_GROUP_ERROR => {
             return (Vec::new(), code(context, ApiKey::OffsetFetch, error));
         }
         Err(error) => {
-            let topics = asked.topics.iter().flatten();
-            let topics = topics.map(|topic| Said {
+            let topics = requested.topics.iter().flatten();
+            let topics = topics.map(|topic| TopicResult {
                 name: Arc::clone(&topic.name),
                 id: topic.id,
                 partitions: topic
@@ -201,9 +201,9 @@ fn alone<'a>(
             });
             topics.collect()
         }
-        Ok(said) => said,
+        Ok(entry) => entry,
     };
-    let topics = said.into_iter().map(|topic| {
+    let topics = entry.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter();
         OffsetFetchResponseTopic {
             name: topic.name.to_string().into(),
@@ -230,23 +230,23 @@ fn alone<'a>(
     (topics.collect(), 0)
 }
 
-fn among_many<'a>(
+fn group_response<'a>(
     context: &mut RequestContext,
-    asked: &Asked,
-    said: Result<Vec<Said>, ErrorCode>,
+    requested: &GroupRequest,
+    entry: Result<Vec<TopicResult>, ErrorCode>,
 ) -> OffsetFetchResponseGroup<'a> {
     let mut group = OffsetFetchResponseGroup {
-        group_id: asked.group.to_string().into(),
+        group_id: requested.group.to_string().into(),
         ..OffsetFetchResponseGroup::default()
     };
-    let said = match said {
-        Ok(said) => said,
+    let entry = match entry {
+        Ok(entry) => entry,
         Err(error) => {
             group.error_code = code(context, ApiKey::OffsetFetch, error);
             return group;
         }
     };
-    for topic in said {
+    for topic in entry {
         let partitions = topic.partitions.into_iter();
         group.topics.push(OffsetFetchResponseTopics {
             name: topic.name.to_string().into(),

@@ -11,11 +11,11 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
-use super::{Api, Outcome, ask, epoch, when_complete};
+use super::{Api, Outcome, epoch, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetForLeaderEpoch,
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request =
         OffsetForLeaderEpochRequest::decode(&mut Reader::of_request(&body), call.version)?;
@@ -38,14 +38,14 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                 current_leader_epoch: epoch(partition.current_leader_epoch),
                 leader_epoch: epoch(partition.leader_epoch),
             };
-            ask(context, pending, found, Ok(question));
+            submit(context, pending, found, Ok(question));
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) =
@@ -53,7 +53,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     else {
         return Reply::Close;
     };
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let topics = request
         .topics
         .into_iter()
@@ -61,7 +61,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
             partitions: topic
                 .partitions
                 .iter()
-                .map(|partition| say(context, partition.partition, answers.next().flatten()))
+                .map(|partition| {
+                    build_response(context, partition.partition, results.next().flatten())
+                })
                 .collect(),
             topic: topic.topic,
         });
@@ -72,15 +74,19 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-fn say(context: &mut RequestContext, partition: i32, answer: Option<Answer>) -> EpochEndOffset {
+fn build_response(
+    context: &mut RequestContext,
+    partition: i32,
+    outcome: Option<PartResult>,
+) -> EpochEndOffset {
     let none = EpochEndOffset {
         error_code: 0,
         partition,
         leader_epoch: -1,
         end_offset: -1,
     };
-    let code = match answer {
-        Some(Answer::Shard(ottla_shard::Answer::EpochEnd {
+    let code = match outcome {
+        Some(PartResult::Shard(ottla_shard::Answer::EpochEnd {
             leader_epoch,
             end_offset,
         })) => {
@@ -90,7 +96,7 @@ fn say(context: &mut RequestContext, partition: i32, answer: Option<Answer>) -> 
                 ..none
             };
         }
-        Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => refused.error,
+        Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => refused.error,
         _ => ErrorCode::RequestTimedOut,
     };
     context.counters.error(ApiKey::OffsetForLeaderEpoch, code);

@@ -23,12 +23,12 @@ use ottla_protocol::messages::produce_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Records};
 use ottla_shard::{Append, Appended, PartitionId, Refused, ShardCommand, Transactional};
 
-use super::transact::transaction_version;
+use super::transaction_requests::transaction_version;
 use super::{Api, Outcome, refused, when_complete};
 use crate::cluster::{self, Node};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Produce,
@@ -44,7 +44,7 @@ const FIRST_THAT_JOINS: i16 = 12;
 /// The first version with TRANSACTION_ABORTABLE.
 const FIRST_WITH_ABORTABLE: i16 = 11;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version, pins) = (call.body.clone(), call.version, call.pins);
     let request = ProduceRequest::decode(&mut Reader::of_request(&body), version)?;
     let transaction = request.transactional_id.as_deref().map(|id| Transactional {
@@ -57,8 +57,9 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     let pending = context.pending.open(call, deadline);
     for topic in &request.topic_data {
         for partition in &topic.partition_data {
-            let judged = judge(context, version, request.acks, topic, partition.index);
-            match (judged, partition.records) {
+            let validated =
+                validate_request(context, version, request.acks, topic, partition.index);
+            match (validated, partition.records) {
                 (Err((code, message)), _) => {
                     context.pending.settle(pending, refused(code, message))
                 }
@@ -71,7 +72,9 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                         transaction: transaction.clone(),
                     };
                     let ticket = context.pending.expect(pending);
-                    context.asks.push_back(ShardCommand::Append(ticket, append));
+                    context
+                        .shard_commands
+                        .push_back(ShardCommand::Append(ticket, append));
                 }
                 (Ok(_), _) => {
                     let message = "The records of a partition must not be null.";
@@ -94,15 +97,15 @@ fn has_followers(context: &RequestContext, request: &ProduceRequest<'_>) -> bool
     })
 }
 
-type Judged = Result<PartitionId, (ErrorCode, Option<&'static str>)>;
+type Validated = Result<PartitionId, (ErrorCode, Option<&'static str>)>;
 
-fn judge(
+fn validate_request(
     context: &RequestContext,
     version: i16,
     acks: i16,
     topic: &TopicProduceData<'_>,
     partition: i32,
-) -> Judged {
+) -> Validated {
     let found = if version >= 13 {
         cluster::find_by_id(&context.image, topic.topic_id, partition)
     } else {
@@ -121,22 +124,22 @@ fn judge(
     Ok(id)
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ProduceRequest::decode(&mut Reader::of_request(&body), call.version) else {
         return Reply::Close;
     };
     let mut response = ProduceResponse::default();
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let mut worst = None;
     let mut leaders = Vec::new();
     for topic in &request.topic_data {
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for partition in &topic.partition_data {
-            let mut said = say(call.version, partition.index, answers.next().flatten());
-            match ErrorCode::from_code(said.error_code) {
+            let mut entry = build_response(call.version, partition.index, results.next().flatten());
+            match ErrorCode::from_code(entry.error_code) {
                 Some(ErrorCode::None) => {
                     context.counters.produced_bytes +=
                         partition.records.map_or(0, |records| records.len()) as u64;
@@ -150,11 +153,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
                             context,
                             call.listener,
                             topic,
-                            said.index,
+                            entry.index,
                             &mut leaders,
                         );
                         if let Some((leader_id, leader_epoch)) = leader {
-                            said.current_leader = LeaderIdAndEpoch {
+                            entry.current_leader = LeaderIdAndEpoch {
                                 leader_id,
                                 leader_epoch,
                             };
@@ -163,7 +166,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
                 }
                 None => {}
             }
-            partition_responses.push(said);
+            partition_responses.push(entry);
         }
         let (name, topic_id) = (topic.name.clone(), topic.topic_id);
         response.responses.push(TopicProduceResponse {
@@ -210,14 +213,18 @@ pub(super) fn producer_error(error: ErrorCode, version: i16) -> ErrorCode {
 }
 
 /// Builds one partition's response. A missing result means that the request timed out.
-fn say(version: i16, index: i32, answer: Option<Answer>) -> PartitionProduceResponse<'static> {
+fn build_response(
+    version: i16,
+    index: i32,
+    outcome: Option<PartResult>,
+) -> PartitionProduceResponse<'static> {
     let none = PartitionProduceResponse {
         index,
         base_offset: -1,
         ..PartitionProduceResponse::default()
     };
-    match answer {
-        Some(Answer::Shard(ottla_shard::Answer::Appended(Appended {
+    match outcome {
+        Some(PartResult::Shard(ottla_shard::Answer::Appended(Appended {
             base_offset,
             log_append_time_ms,
             log_start_offset,
@@ -227,7 +234,7 @@ fn say(version: i16, index: i32, answer: Option<Answer>) -> PartitionProduceResp
             log_start_offset: log_start_offset.0,
             ..none
         },
-        Some(Answer::Shard(ottla_shard::Answer::Refused(Refused {
+        Some(PartResult::Shard(ottla_shard::Answer::Refused(Refused {
             error,
             message,
             record_errors,

@@ -16,8 +16,8 @@ use ottla_quorum::PeerResponse;
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
 use crate::peers::raft;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const VOTE: Api = api(ApiKey::Vote, 0, 2);
 pub(super) const BEGIN_QUORUM_EPOCH: Api = api(ApiKey::BeginQuorumEpoch, 0, 1);
@@ -39,36 +39,36 @@ const fn api(key: ApiKey, first: i16, last: i16) -> Api {
     }
 }
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
-    let asked = raft::read_request(call.key, call.version, &call.body)?;
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+    let requested = raft::read_request(call.key, call.version, &call.body)?;
     let pending = context.pending.open(call, None);
     // A node that does not know its cluster id yet cannot report a mismatch.
     let same = |id: &String| context.cluster_id.is_empty() || **id == *context.cluster_id;
-    let refused = if !asked.cluster_id.as_ref().is_none_or(same) {
+    let refused = if !requested.cluster_id.as_ref().is_none_or(same) {
         Some(ErrorCode::InconsistentClusterId)
-    } else if asked.request.is_none() {
+    } else if requested.request.is_none() {
         Some(ErrorCode::UnknownTopicOrPartition)
     } else {
         None
     };
-    match (refused, asked.request) {
+    match (refused, requested.request) {
         (None, Some(request)) => {
             let ticket = context.pending.expect(pending);
             context.raft.push_back((ticket, request));
         }
         (error, _) => {
             let error = error.unwrap_or(ErrorCode::InvalidRequest);
-            let refusal = Answer::Raft(Box::new(PeerResponse::refusal(error)));
+            let refusal = PartResult::Raft(Box::new(PeerResponse::refusal(error)));
             context.pending.settle(pending, refusal);
         }
     }
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let response = match answers.into_iter().next().flatten() {
-        Some(Answer::Raft(response)) => *response,
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let response = match results.into_iter().next().flatten() {
+        Some(PartResult::Raft(response)) => *response,
         _ => PeerResponse::refusal(ErrorCode::RequestTimedOut),
     };
     context.encode(&call, |w, version| {

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::{Api, Outcome, never};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
@@ -22,7 +22,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     SaslAuthenticateRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let code = ErrorCode::IllegalSaslState;
     context.counters.error(ApiKey::SaslAuthenticate, code);

@@ -14,11 +14,11 @@ use ottla_machine::{Now, plant};
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, code, heard, identity};
+use super::group_requests::{code, coordinator_response, identity, submit};
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::SyncGroup,
@@ -31,16 +31,16 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_PROTOCOL: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = SyncGroupRequest::decode(&mut Reader::of_request(&body), version)?;
     let pending = context.pending.open(call, None);
-    let said = request.protocol_type.is_some() && request.protocol_name.is_some();
-    if version >= FIRST_WITH_PROTOCOL && !said {
+    let entry = request.protocol_type.is_some() && request.protocol_name.is_some();
+    if version >= FIRST_WITH_PROTOCOL && !entry {
         let error = ErrorCode::InconsistentGroupProtocol;
         context
             .pending
-            .settle(pending, super::coordinate::refused(error));
+            .settle(pending, super::group_requests::refused(error));
         return Ok(when_complete(context, now, pending));
     }
     let instance = request.group_instance_id.as_ref();
@@ -58,7 +58,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             .map(|it| ((*it.member_id).into(), it.assignment.to_vec().into()))
             .collect(),
     };
-    ask(
+    submit(
         context,
         pending,
         &request.group_id,
@@ -67,10 +67,10 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let answer = answers.into_iter().next().flatten();
-    let synced = match heard(answer, ErrorCode::UnknownServerError) {
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let outcome = results.into_iter().next().flatten();
+    let synced = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
         Response::Synced(synced) => synced,
         Response::Refused(ErrorCode::CoordinatorLoadInProgress) => {
             let error = ErrorCode::RebalanceInProgress;

@@ -18,13 +18,13 @@ use ottla_protocol::messages::txn_offset_commit_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::coordinate::{ask, identity, patience, refused};
-use super::offset_commit::{known_commits, results};
-use super::transact::transaction_version;
+use super::group_requests::{identity, refused, submit, write_deadline};
+use super::offset_commit::{known_commits, topic_results};
+use super::transaction_requests::transaction_version;
 use super::{Api, Outcome, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::TxnOffsetCommit,
@@ -40,10 +40,10 @@ const FIRST_WITH_ABORTABLE: i16 = 4;
 const FIRST_THAT_JOINS: i16 = 5;
 const FIRST_WITH_TOPIC_IDS: i16 = 6;
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)?;
-    let until = patience(context, now);
+    let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let topics: Vec<_> = request.topics.into_iter().map(plain).collect();
     let commits = known_commits(&context.image, &topics, version >= FIRST_WITH_TOPIC_IDS);
@@ -70,8 +70,8 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
         transaction: Some((transactional, producer)),
     };
     let commit = Request::Commit(Box::new(commit));
-    ask(context, pending, &request.group_id, commit);
-    let known = Answer::Known(std::sync::Arc::clone(&context.image));
+    submit(context, pending, &request.group_id, commit);
+    let known = PartResult::Known(std::sync::Arc::clone(&context.image));
     context.pending.settle(pending, known);
     Ok(when_complete(context, now, pending))
 }
@@ -117,11 +117,11 @@ fn commit_error(error: ErrorCode, version: i16) -> ErrorCode {
     }
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let (call, mut answers) = (pending.call, pending.answers);
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let (call, mut results) = (pending.call, pending.results);
     let (body, version) = (call.body.clone(), call.version);
-    if let Some(Some(Answer::Shard(ottla_shard::Answer::Group(Response::Refused(error))))) =
-        answers.first_mut()
+    if let Some(Some(PartResult::Shard(ottla_shard::Answer::Group(Response::Refused(error))))) =
+        results.first_mut()
     {
         let translated = commit_error(*error, version);
         plant!(context.switch, "txn-commit-gets-produce-errors" => let translated = if *error == ErrorCode::NotEnoughReplicas { *error } else { translated });
@@ -134,7 +134,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
     };
     let topics = request.topics.into_iter().map(plain).collect();
     let by_id = version >= FIRST_WITH_TOPIC_IDS;
-    let Some(topics) = results(context, call.key, topics, by_id, answers) else {
+    let Some(topics) = topic_results(context, call.key, topics, by_id, results) else {
         return Reply::Close;
     };
     let topics = topics

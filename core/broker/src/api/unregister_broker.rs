@@ -10,8 +10,8 @@ use ottla_protocol::{ApiKey, DecodeError, Reader};
 
 use super::{Api, Outcome, late, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::UnregisterBroker,
@@ -22,7 +22,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = UnregisterBrokerRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let broker = NodeId(request.broker_id);
@@ -36,11 +36,11 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
     Ok(when_complete(context, now, pending))
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
-    let result = match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::UnregisterBroker(result))) => result,
-        Some(Answer::Controller(Response::Refused(refusal))) => Err(refusal),
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
+    let result = match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::UnregisterBroker(result))) => result,
+        Some(PartResult::Controller(Response::Refused(refusal))) => Err(refusal),
         _ => Err(late()),
     };
     let mut response = UnregisterBrokerResponse::default();

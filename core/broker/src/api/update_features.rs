@@ -19,8 +19,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::api_versions::FEATURES;
 use super::{Api, Outcome, late, when_complete};
 use crate::connection::Reply;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::UpdateFeatures,
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let body = call.body.clone();
     let request = UpdateFeaturesRequest::decode(&mut Reader::of_request(&body), call.version)?;
     match updates(context, &request, call.version) {
@@ -47,7 +47,12 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
             context.requests.push_back((ticket, request));
             Ok(when_complete(context, now, pending))
         }
-        Err(refusal) => Ok(Outcome::Now(say(context, &call, &request, Err(refusal)))),
+        Err(refusal) => Ok(Outcome::Now(build_response(
+            context,
+            &call,
+            &request,
+            Err(refusal),
+        ))),
     }
 }
 
@@ -109,17 +114,17 @@ fn updates(
     updates.collect()
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = UpdateFeaturesRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
     };
-    let result = match answers.into_iter().next().flatten() {
-        Some(Answer::Controller(Response::UpdateFeatures(result))) => result,
-        Some(Answer::Controller(Response::Refused(refusal))) => Err(refusal),
+    let result = match results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::UpdateFeatures(result))) => result,
+        Some(PartResult::Controller(Response::Refused(refusal))) => Err(refusal),
         _ => Err(late()),
     };
     if result.is_ok() && !request.validate_only {
@@ -129,12 +134,12 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         let text = format!("features updated by {}: {levels}", context.client(&call));
         context.note(Level::Info, text);
     }
-    say(context, &call, &request, result)
+    build_response(context, &call, &request, result)
 }
 
-fn say(
+fn build_response(
     context: &mut RequestContext,
-    call: &Call,
+    call: &ApiCall,
     request: &UpdateFeaturesRequest<'_>,
     result: Result<(), ApiError>,
 ) -> Reply {

@@ -19,13 +19,13 @@ use ottla_protocol::messages::write_txn_markers_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{EndTransaction, ShardCommand};
 
-use super::coordinate::code;
+use super::group_requests::code;
 use super::{Api, Outcome, refused, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
-use crate::pending_request::{Call, PendingRequest};
-use crate::request_context::{Answer, RequestContext};
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::WriteTxnMarkers,
@@ -36,7 +36,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = WriteTxnMarkersRequest::decode(&mut Reader::of_request(&body), version)?;
     if is_superseded(context, &call) {
@@ -45,7 +45,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
              a newer connection",
             context.client(&call)
         );
-        context.warn_sometimes(now, "late transaction markers", text);
+        context.warn_throttled(now, "late transaction markers", text);
         return Ok(Outcome::Now(Reply::Close));
     }
     let deadline = now.mono.after_ms(limits::MARKER_REPLICATION_TIMEOUT_MS);
@@ -64,7 +64,7 @@ fn start(context: &mut RequestContext, now: Now, call: Call) -> Result<Outcome, 
                     Ok(partition) => {
                         let ticket = context.pending.expect(pending);
                         let end = ShardCommand::EndTransaction(ticket, partition, end);
-                        context.asks.push_back(end);
+                        context.shard_commands.push_back(end);
                     }
                     Err(error) => context.pending.settle(pending, refused(error, None)),
                 }
@@ -82,9 +82,9 @@ pub(crate) fn is_request(frame: &[u8]) -> bool {
 
 /// Whether the broker that sent this request has sent markers on a newer connection. A broker uses
 /// one connection for markers at a time, and resends whatever was in flight when it replaces it.
-fn is_superseded(context: &mut RequestContext, call: &Call) -> bool {
+fn is_superseded(context: &mut RequestContext, call: &ApiCall) -> bool {
     plant!(context.switch, "late-marker-applied" => return false);
-    let Some(conn) = call.home.conn() else {
+    let Some(conn) = call.reply_to.conn() else {
         return false;
     };
     let connection = context.connections.get(conn);
@@ -107,7 +107,7 @@ fn broker_of(client_id: &str) -> Option<NodeId> {
 
 /// Maps an error to one that a transaction coordinator retries. Kafka's coordinator gives up on a
 /// group coordinator's errors, and the transaction would never complete.
-fn told(error: ErrorCode) -> ErrorCode {
+fn coordinator_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
@@ -117,15 +117,15 @@ fn told(error: ErrorCode) -> ErrorCode {
     }
 }
 
-fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>) -> Reply {
-    let PendingRequest { call, answers, .. } = pending;
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = WriteTxnMarkersRequest::decode(&mut Reader::of_request(&body), version)
     else {
         return Reply::Close;
     };
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let mut response = WriteTxnMarkersResponse::default();
     for marker in request.markers {
         let mut result = WritableTxnMarkerResult {
@@ -135,10 +135,10 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<Answer>)
         for topic in marker.topics {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for partition_index in topic.partition_indexes {
-                let error = match answers.next().flatten() {
-                    Some(Answer::Shard(ottla_shard::Answer::Appended(_))) => ErrorCode::None,
-                    Some(Answer::Shard(ottla_shard::Answer::Refused(refused))) => {
-                        told(refused.error)
+                let error = match results.next().flatten() {
+                    Some(PartResult::Shard(ottla_shard::Answer::Appended(_))) => ErrorCode::None,
+                    Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => {
+                        coordinator_error(refused.error)
                     }
                     _ => ErrorCode::RequestTimedOut,
                 };

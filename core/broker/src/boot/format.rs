@@ -19,9 +19,9 @@ pub struct FreshFile {
     pub bytes: Bytes,
 }
 
-/// The files of a fresh directory, in the order in which they must become durable. `features` are the values of the bootstrap
-/// feature records; `now` is wall time in milliseconds. With `catching_up` the node starts without
-/// the right to vote.
+/// The files of a fresh directory, in the order in which they must become durable. `features` are
+/// the values of the bootstrap feature records; `now` is wall time in milliseconds. With
+/// `catching_up` the node starts without the right to vote.
 pub fn fresh_files(
     meta: &MetaProperties,
     endpoint: Option<VoterEndpoint>,
@@ -82,15 +82,16 @@ fn only_voter(meta: &MetaProperties, endpoint: VoterEndpoint) -> Snapshot {
     }
 }
 
-/// Checks a configured cluster id. Kafka accepts any text, so ids need not be UUIDs, but they have to
-/// survive in `meta.properties` without escaping.
+/// Checks a configured cluster id. Kafka accepts any text, so ids need not be UUIDs, but they have
+/// to survive in `meta.properties` without escaping.
 pub fn check_cluster_id(id: &str) -> Result<(), String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.+/=".contains(c);
     if id.len() <= 255 && id.chars().all(is_plain) {
         return Ok(());
     }
     Err(format!(
-        "cluster.id (or CLUSTER_ID) is {id:?}, which is not a valid cluster id: use up to 255 letters, digits and -_.+/=, or unset it to get a random id"
+        "cluster.id (or CLUSTER_ID) is {id:?}, which is not a valid cluster id: use up to 255 \
+         letters, digits and -_.+/=, or unset it to get a random id"
     ))
 }
 

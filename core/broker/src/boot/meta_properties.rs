@@ -74,7 +74,7 @@ mod tests {
     const KAFKA: &str = "#\n#Sat Nov 21 07:36:41 UTC 2026\nnode.id=1\ndirectory.id=ZhOtR48KSQisOqQ74ErAaw\nversion=1\ncluster.id=Ip6hSbp6TBigrc68cVDhzg\n";
 
     #[test]
-    fn kafkas_file_is_read_and_ours_comes_back() {
+    fn kafkas_file_parses_and_ours_round_trips() {
         let meta = MetaProperties::parse(KAFKA.as_bytes()).unwrap();
         assert_eq!(
             (meta.node_id, meta.cluster_id.as_str()),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_named() {
+    fn error_names_the_missing_or_invalid_property() {
         for (from, to, named) in [
             ("node.id=1", "node.id=x", "node.id"),
             ("directory.id=Z", "directory.id=!", "directory.id"),

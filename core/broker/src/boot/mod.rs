@@ -5,21 +5,23 @@
 //! | stage | event | next |
 //! |---|---|---|
 //! | Identity | `meta.properties` exists | Marker |
-//! | Identity | it is absent | Judging (checks the other entries), then Formatting, then Ready |
-//! | Judging | the cluster id must come from other nodes | Asking (`founding`), then Formatting |
-//! | Marker | absent | Syncing (the directory), Kept (reads the epoch whose promises still hold), Durable (reads the metadata log's durable offset), then Bootstrap, unclean |
+//! | Identity | it is absent | CheckingEmpty (checks the other entries), then Formatting, then Ready |
+//! | CheckingEmpty | the cluster id must come from other nodes | Discovering (`cluster_discovery`), then Formatting |
+//! | Marker | absent | Syncing (the directory), DurableEpoch, RecoveryPoint (of the metadata log), then Bootstrap, unclean |
 //! | Marker | read | Removing, Syncing, then Bootstrap, clean |
-//! | Bootstrap | read, or absent | Other (the further directories, see `other_dirs`), then Ready |
+//! | Bootstrap | read, or absent | Other (the additional directories, see `additional_dirs`), then Ready |
 //!
-//! - B1: `meta.properties` becomes durable last, so formatting is repeated after a crash.
-//! - B2: the marker's removal is durable before any log opens, so a later crash counts as unclean.
-//! - B3: a directory that contains anything but a partial format is never formatted.
+//! - Identity last: `meta.properties` becomes durable last, so formatting is repeated after a
+//!   crash.
+//! - Marker removed first: the marker's removal is durable before any log opens, so a later crash
+//!   counts as unclean.
+//! - No foreign files: a directory that contains anything but a partial format is never formatted.
 
+mod additional_dirs;
 pub mod clean_shutdown;
+pub(crate) mod cluster_discovery;
 mod format;
-pub(crate) mod founding;
 mod meta_properties;
-mod other_dirs;
 #[cfg(test)]
 mod tests;
 
@@ -36,10 +38,10 @@ use ottla_metadata::METADATA_TOPIC;
 use ottla_protocol::Uuid;
 use ottla_quorum::{Snapshot, VoterEndpoint};
 
+pub use additional_dirs::AdditionalDir;
+use additional_dirs::DirStage;
 use format::FreshFile;
 pub use meta_properties::MetaProperties;
-use other_dirs::Looking;
-pub use other_dirs::OtherDir;
 
 /// The part of the broker that boots.
 pub const BOOT: u16 = 1;
@@ -50,7 +52,7 @@ const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The root of a new ext4 volume holds this directory.
 const LOST_AND_FOUND: &str = "lost+found";
 /// The entries that an unformatted directory may contain, including those of an interrupted format.
-const HALF_MADE: [&str; 6] = [
+const PARTIAL_FORMAT: [&str; 6] = [
     LOST_AND_FOUND,
     ".lock",
     BOOTSTRAP,
@@ -75,7 +77,7 @@ pub struct BootSettings {
     /// static quorum.
     pub endpoint: Option<VoterEndpoint>,
     /// Whether an empty directory's cluster id must be requested from other nodes.
-    pub asks: bool,
+    pub needs_discovery: bool,
     /// Whether this is a multi-node cluster, whose controller needs to know what survived a crash.
     pub is_multi_node: bool,
     /// The values of the bootstrap feature records.
@@ -97,7 +99,7 @@ pub struct Booted {
     /// The bootstrap records for an empty metadata log, or the reason why they cannot be read.
     pub bootstrap: Result<Vec<Bytes>, String>,
     /// The additional log directories.
-    pub others: Vec<OtherDir>,
+    pub others: Vec<AdditionalDir>,
 }
 
 impl Booted {
@@ -115,40 +117,40 @@ impl Booted {
 
 /// The progress of a boot.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Booting {
+pub enum BootProgress {
     /// More completions are needed.
-    Going,
+    Pending,
     /// The boot has succeeded.
     Ready(Booted),
     /// The directory is empty, and other nodes may know its cluster. The caller queries them and
     /// continues with [`Boot::on_discovered`].
-    Asking,
+    Discovering,
     /// The directory is unusable, with an error message.
     Refused(String),
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum BootStage {
     Identity(Load),
-    EnteringMetadata,
-    Judging,
-    JudgingMetadata,
-    Asking,
+    CreatingMetadataDir,
+    CheckingEmpty,
+    CheckingMetadataDir,
+    Discovering,
     Formatting(Rewrite),
     Marker(Load),
     Removing,
     Syncing {
         clean: bool,
     },
-    Kept(Load),
-    Durable(Load),
+    DurableEpoch(Load),
+    RecoveryPoint(Load),
     Bootstrap {
         load: Load,
         clean: bool,
         durable: Offset,
     },
     /// Checking the first of `others`.
-    Other(Looking),
+    Other(DirStage),
     Ended,
 }
 
@@ -161,7 +163,7 @@ pub struct Boot {
     names: Names,
     rng: Rng,
     next_seq: u64,
-    stage: Stage,
+    stage: BootStage,
     meta: Option<MetaProperties>,
     stopped_epoch: Option<i64>,
     fresh: VecDeque<FreshFile>,
@@ -190,7 +192,7 @@ impl Boot {
             names,
             rng,
             next_seq: 0,
-            stage: Stage::Identity(load),
+            stage: BootStage::Identity(load),
             meta: None,
             stopped_epoch: None,
             fresh: VecDeque::new(),
@@ -206,10 +208,10 @@ impl Boot {
         seq: u64,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
-    ) -> Booting {
-        match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Identity(mut load) => match load.on_done(result, fx) {
-                Loading::Pending => self.go(Stage::Identity(load)),
+    ) -> BootProgress {
+        match std::mem::replace(&mut self.stage, BootStage::Ended) {
+            BootStage::Identity(mut load) => match load.on_done(result, fx) {
+                Loading::Pending => self.set_stage(BootStage::Identity(load)),
                 Loading::Done(bytes) => self.on_identity(&bytes, fx),
                 Loading::Failed(Fault::Gone) => {
                     self.disk(
@@ -220,57 +222,57 @@ impl Boot {
                             most: LIST,
                         },
                     );
-                    self.go(Stage::Judging)
+                    self.set_stage(BootStage::CheckingEmpty)
                 }
                 other => refused(format!("cannot read {META}: {other:?}")),
             },
-            Stage::Judging => self.on_listed(result, fx),
-            Stage::EnteringMetadata => self.on_entered(result, fx),
-            Stage::JudgingMetadata => self.on_metadata_listed(now, result, fx),
-            Stage::Formatting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
-                Progress::Pending => self.go(Stage::Formatting(rewrite)),
+            BootStage::CheckingEmpty => self.on_listed(result, fx),
+            BootStage::CreatingMetadataDir => self.on_entered(result, fx),
+            BootStage::CheckingMetadataDir => self.on_metadata_listed(now, result, fx),
+            BootStage::Formatting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
+                Progress::Pending => self.set_stage(BootStage::Formatting(rewrite)),
                 Progress::Done => self.format_next(fx),
                 Progress::Failed(fault) => refused(format!(
                     "cannot format the directory ({fault:?}): check disk space and permissions"
                 )),
             },
-            Stage::Marker(mut load) => match load.on_done(result, fx) {
-                Loading::Pending => self.go(Stage::Marker(load)),
+            BootStage::Marker(mut load) => match load.on_done(result, fx) {
+                Loading::Pending => self.set_stage(BootStage::Marker(load)),
                 loaded => self.on_marker(loaded, fx),
             },
-            Stage::Removing | Stage::Syncing { .. } if result.is_err() => refused(format!(
+            BootStage::Removing | BootStage::Syncing { .. } if result.is_err() => refused(format!(
                 "cannot remove {} ({result:?}): check disk space and permissions",
                 clean_shutdown::FILE
             )),
-            Stage::Removing => self.sync(true, fx),
-            Stage::Syncing { clean: true } => self.read_bootstrap(true, Offset(0), fx),
-            Stage::Syncing { clean: false } => self.read_kept(fx),
-            Stage::Kept(mut load) => match load.on_done(result, fx) {
-                Loading::Pending => self.go(Stage::Kept(load)),
-                loaded => self.on_kept(loaded, fx),
+            BootStage::Removing => self.sync(true, fx),
+            BootStage::Syncing { clean: true } => self.read_bootstrap(true, Offset(0), fx),
+            BootStage::Syncing { clean: false } => self.read_durable_epoch(fx),
+            BootStage::DurableEpoch(mut load) => match load.on_done(result, fx) {
+                Loading::Pending => self.set_stage(BootStage::DurableEpoch(load)),
+                loaded => self.on_durable_epoch(loaded, fx),
             },
-            Stage::Durable(mut load) => match load.on_done(result, fx) {
-                Loading::Pending => self.go(Stage::Durable(load)),
+            BootStage::RecoveryPoint(mut load) => match load.on_done(result, fx) {
+                Loading::Pending => self.set_stage(BootStage::RecoveryPoint(load)),
                 loaded => self.on_recovery_points(loaded, fx),
             },
-            Stage::Bootstrap {
+            BootStage::Bootstrap {
                 mut load,
                 clean,
                 durable,
             } => match load.on_done(result, fx) {
-                Loading::Pending => self.go(Stage::Bootstrap {
+                Loading::Pending => self.set_stage(BootStage::Bootstrap {
                     load,
                     clean,
                     durable,
                 }),
                 loaded => self.ready(clean, durable, self.bootstrap(loaded), fx),
             },
-            Stage::Other(looking) => self.on_other(looking, seq, result, fx),
-            Stage::Asking | Stage::Ended => Booting::Going,
+            BootStage::Other(stage) => self.on_other(stage, seq, result, fx),
+            BootStage::Discovering | BootStage::Ended => BootProgress::Pending,
         }
     }
 
-    fn on_marker(&mut self, loaded: Loading, fx: &mut impl Emit) -> Booting {
+    fn on_marker(&mut self, loaded: Loading, fx: &mut impl Emit) -> BootProgress {
         match loaded {
             Loading::Failed(Fault::Gone) => {
                 sometimes!(fx, "the last stop was not clean");
@@ -290,28 +292,28 @@ impl Boot {
                     false => DiskOp::Remove { dir, name: marker },
                 };
                 self.disk(fx, marker);
-                self.go(Stage::Removing)
+                self.set_stage(BootStage::Removing)
             }
             other => refused(format!("cannot read {}: {other:?}", clean_shutdown::FILE)),
         }
     }
 
-    fn read_kept(&mut self, fx: &mut impl Emit) -> Booting {
+    fn read_durable_epoch(&mut self, fx: &mut impl Emit) -> BootProgress {
         let load = self.load(clean_shutdown::DURABLE_EPOCH_FILE, SMALL_FILE, fx);
-        self.go(Stage::Kept(load))
+        self.set_stage(BootStage::DurableEpoch(load))
     }
 
     /// Without a readable epoch, the controller assumes that the crash lost data.
-    fn on_kept(&mut self, loaded: Loading, fx: &mut impl Emit) -> Booting {
+    fn on_durable_epoch(&mut self, loaded: Loading, fx: &mut impl Emit) -> BootProgress {
         if let Loading::Done(bytes) = loaded {
             self.stopped_epoch = clean_shutdown::parse(&bytes);
         }
         let load = self.load(RECOVERY_POINTS, CHECKPOINT_BYTES, fx);
-        self.go(Stage::Durable(load))
+        self.set_stage(BootStage::RecoveryPoint(load))
     }
 
     /// An unreadable checkpoint only means that no offset is known to be durable.
-    fn on_recovery_points(&mut self, loaded: Loading, fx: &mut impl Emit) -> Booting {
+    fn on_recovery_points(&mut self, loaded: Loading, fx: &mut impl Emit) -> BootProgress {
         let points = match loaded {
             Loading::Done(bytes) => parse_offsets(&bytes).unwrap_or_default(),
             _ => Offsets::default(),
@@ -327,9 +329,9 @@ impl Boot {
         Load::begin(owner(), seq, self.root, name(file), most, names, fx)
     }
 
-    fn read_bootstrap(&mut self, clean: bool, durable: Offset, fx: &mut impl Emit) -> Booting {
+    fn read_bootstrap(&mut self, clean: bool, durable: Offset, fx: &mut impl Emit) -> BootProgress {
         let load = self.load(BOOTSTRAP, BOOTSTRAP_BYTES, fx);
-        self.go(Stage::Bootstrap {
+        self.set_stage(BootStage::Bootstrap {
             load,
             clean,
             durable,
@@ -349,32 +351,34 @@ impl Boot {
         }
     }
 
-    fn on_identity(&mut self, bytes: &[u8], fx: &mut impl Emit) -> Booting {
+    fn on_identity(&mut self, bytes: &[u8], fx: &mut impl Emit) -> BootProgress {
         match MetaProperties::parse(bytes) {
             Ok(meta) if meta.node_id != self.settings.node => refused(format!(
-                "{META} has node.id={}, but the configuration has node.id={}: use the directory and the configuration of the same node",
+                "{META} has node.id={}, but the configuration has node.id={}: use the directory \
+                 and the configuration of the same node",
                 meta.node_id, self.settings.node
             )),
             Ok(meta) => {
                 self.meta = Some(meta);
                 let load = self.load(clean_shutdown::FILE, SMALL_FILE, fx);
-                self.go(Stage::Marker(load))
+                self.set_stage(BootStage::Marker(load))
             }
             Err(why) => refused(why),
         }
     }
 
     /// Checks that the log directory contains at most a partial format.
-    fn on_listed(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Booting {
+    fn on_listed(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> BootProgress {
         let Ok(DiskOutput::Listed(entries)) = result else {
             return refused(format!("cannot list the directory: {result:?}"));
         };
         if let Some(entry) = entries
             .iter()
-            .find(|entry| !HALF_MADE.contains(&entry.name.as_str()))
+            .find(|entry| !PARTIAL_FORMAT.contains(&entry.name.as_str()))
         {
             return refused(format!(
-                "the directory contains {:?} but no {META}, so it is not a data directory: choose an empty one, or restore {META}",
+                "the directory contains {:?} but no {META}, so it is not a data directory: choose \
+                 an empty one, or restore {META}",
                 entry.name
             ));
         }
@@ -386,10 +390,14 @@ impl Boot {
                 made: self.metadata_dir,
             },
         );
-        self.go(Stage::EnteringMetadata)
+        self.set_stage(BootStage::CreatingMetadataDir)
     }
 
-    fn on_entered(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Booting {
+    fn on_entered(
+        &mut self,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut impl Emit,
+    ) -> BootProgress {
         if let Err(fault) = result {
             return refused(format!(
                 "cannot create {METADATA_DIR} ({fault:?}): check disk space and permissions"
@@ -403,7 +411,7 @@ impl Boot {
                 most: LIST,
             },
         );
-        self.go(Stage::JudgingMetadata)
+        self.set_stage(BootStage::CheckingMetadataDir)
     }
 
     /// Checks the same for the metadata log's directory.
@@ -412,13 +420,14 @@ impl Boot {
         now: Now,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
-    ) -> Booting {
+    ) -> BootProgress {
         let Ok(DiskOutput::Listed(entries)) = result else {
             return refused(format!("cannot list {METADATA_DIR}: {result:?}"));
         };
         if let Some(entry) = entries.iter().find(|entry| !format::is_leftover(entry)) {
             return refused(format!(
-                "the directory has no {META}, but {METADATA_DIR} contains {:?}: restore {META} from a backup",
+                "the directory has no {META}, but {METADATA_DIR} contains {:?}: restore {META} \
+                 from a backup",
                 entry.name
             ));
         }
@@ -431,30 +440,35 @@ impl Boot {
         {
             return refused(why);
         }
-        if self.settings.asks {
-            self.stage = Stage::Asking;
-            return Booting::Asking;
+        if self.settings.needs_discovery {
+            self.stage = BootStage::Discovering;
+            return BootProgress::Discovering;
         }
         self.format(now, None, fx)
     }
 
     /// Formats the directory for the cluster that discovery has found, or founds a new one if
     /// `cluster_id` is `None`.
-    pub fn belongs(&mut self, now: Now, cluster_id: Option<String>, fx: &mut impl Emit) -> Booting {
+    pub fn on_discovered(
+        &mut self,
+        now: Now,
+        cluster_id: Option<String>,
+        fx: &mut impl Emit,
+    ) -> BootProgress {
         assert!(
-            matches!(self.stage, Stage::Asking),
+            matches!(self.stage, BootStage::Discovering),
             "the boot is waiting for cluster discovery"
         );
         self.format(now, cluster_id, fx)
     }
 
-    fn format(&mut self, now: Now, joins: Option<String>, fx: &mut impl Emit) -> Booting {
-        let drawn = format::random_id(&mut self.rng);
+    fn format(&mut self, now: Now, joins: Option<String>, fx: &mut impl Emit) -> BootProgress {
+        let random = format::random_id(&mut self.rng);
         let own = self
             .settings
             .cluster_id
             .clone()
-            .unwrap_or_else(|| drawn.to_string());
+            .unwrap_or_else(|| random.to_string());
         let endpoint = self.settings.endpoint.clone().filter(|_| joins.is_none());
         let meta = MetaProperties {
             cluster_id: joins.unwrap_or(own),
@@ -462,14 +476,14 @@ impl Boot {
             directory_id: format::random_id(&mut self.rng),
         };
         // Only a node that founds a cluster as its sole voter knows that it has lost nothing.
-        let catching_up = self.settings.asks && endpoint.is_none();
+        let catching_up = self.settings.needs_discovery && endpoint.is_none();
         let features = self.settings.features.clone();
         self.fresh = format::fresh_files(&meta, endpoint, catching_up, features, now.wall.0).into();
         self.meta = Some(meta);
         self.format_next(fx)
     }
 
-    fn format_next(&mut self, fx: &mut impl Emit) -> Booting {
+    fn format_next(&mut self, fx: &mut impl Emit) -> BootProgress {
         let Some(file) = self.fresh.pop_front() else {
             let features = self.settings.features.clone();
             return self.ready(true, Offset(0), Ok(features), fx);
@@ -489,14 +503,14 @@ impl Boot {
             &mut self.names,
             fx,
         );
-        self.go(Stage::Formatting(rewrite))
+        self.set_stage(BootStage::Formatting(rewrite))
     }
 
     /// Syncs the directory, even without a marker: an earlier run may have removed it and been
     /// killed before its sync.
-    fn sync(&mut self, clean: bool, fx: &mut impl Emit) -> Booting {
+    fn sync(&mut self, clean: bool, fx: &mut impl Emit) -> BootProgress {
         self.disk(fx, DiskOp::SyncDir(self.root));
-        self.go(Stage::Syncing { clean })
+        self.set_stage(BootStage::Syncing { clean })
     }
 
     fn ready(
@@ -505,7 +519,7 @@ impl Boot {
         durable: Offset,
         bootstrap: Result<Vec<Bytes>, String>,
         fx: &mut impl Emit,
-    ) -> Booting {
+    ) -> BootProgress {
         let meta = self
             .meta
             .clone()
@@ -521,9 +535,9 @@ impl Boot {
         self.next_other(fx)
     }
 
-    fn go(&mut self, stage: Stage) -> Booting {
+    fn set_stage(&mut self, stage: BootStage) -> BootProgress {
         self.stage = stage;
-        Booting::Going
+        BootProgress::Pending
     }
 
     fn seqs(&mut self) -> u64 {
@@ -549,6 +563,6 @@ fn name(text: &str) -> Name {
     Name::new(text).expect("the broker's file names are valid")
 }
 
-fn refused(why: String) -> Booting {
-    Booting::Refused(why)
+fn refused(why: String) -> BootProgress {
+    BootProgress::Refused(why)
 }

@@ -35,7 +35,7 @@ fn rng(seed: u64) -> Rng {
 
 fn settings() -> BootSettings {
     BootSettings {
-        asks: false,
+        needs_discovery: false,
         is_multi_node: false,
         node: NodeId(1),
         cluster_id: None,
@@ -54,7 +54,7 @@ fn boot(
     settings: BootSettings,
     seed: u64,
     mut show: impl FnMut(&Disk),
-) -> Booting {
+) -> BootProgress {
     let (mut fx, mut underway, mut rng) = (Out::default(), Underway::default(), rng(seed));
     let mut boot = Boot::begin(settings, ROOT, Vec::new(), rng.child(1), &mut fx);
     for _ in 0..1_000 {
@@ -65,10 +65,13 @@ fn boot(
         show(disk);
         if let Some((op, result)) = ended {
             match boot.on_done(NOW, op.seq, result, &mut fx) {
-                Booting::Going => {}
-                Booting::Asking => {
+                BootProgress::Pending => {}
+                BootProgress::Discovering => {
                     let joins = Some("existing".to_owned());
-                    assert_eq!(boot.belongs(NOW, joins, &mut fx), Booting::Going);
+                    assert_eq!(
+                        boot.on_discovered(NOW, joins, &mut fx),
+                        BootProgress::Pending
+                    );
                 }
                 end => return end,
             }
@@ -77,15 +80,15 @@ fn boot(
     panic!("booting never ends");
 }
 
-fn ready(end: Booting) -> Booted {
+fn ready(end: BootProgress) -> Booted {
     match end {
-        Booting::Ready(booted) => booted,
+        BootProgress::Ready(booted) => booted,
         other => panic!("{other:?}"),
     }
 }
 
-fn refusal(end: Booting, words: &[&str]) {
-    let Booting::Refused(why) = end else {
+fn refusal(end: BootProgress, words: &[&str]) {
+    let BootProgress::Refused(why) = end else {
         panic!("{words:?}: {end:?}")
     };
     assert!(!why.contains('\n') && !why.ends_with('.'), "{why}");
@@ -119,9 +122,15 @@ fn cut(media: &Media, subset: u64, rng: &mut Rng) -> Disk {
 
 /// Checks that a directory with `meta.properties` is completely formatted.
 fn judge(disk: &Disk) -> Option<MetaProperties> {
-    let meta = MetaProperties::parse(&disk.bytes(META)?).expect("B1: whole");
-    let snapshot =
-        |path| Snapshot::parse(&disk.bytes(path).expect("B1: before")).expect("B1: whole");
+    let meta = MetaProperties::parse(&disk.bytes(META)?).expect("the file is intact");
+    let snapshot = |path| {
+        Snapshot::parse(
+            &disk
+                .bytes(path)
+                .expect("the file is written before meta.properties"),
+        )
+        .expect("the file is intact")
+    };
     let zero = snapshot(ZERO);
     assert_eq!(zero.voters.voters[0].directory_id, meta.directory_id);
     assert_eq!(zero.voters.voters[0].id, meta.node_id);
@@ -130,7 +139,7 @@ fn judge(disk: &Disk) -> Option<MetaProperties> {
 }
 
 #[test]
-fn formatting_cut_short_at_any_operation_is_done_again_or_was_complete() {
+fn interrupted_format_is_repeated_or_already_complete() {
     let (mut complete, mut cuts) = (0, 0);
     for seed in 0..10 {
         let mut rng = rng(seed);
@@ -173,7 +182,7 @@ fn formatting_cut_short_at_any_operation_is_done_again_or_was_complete() {
 }
 
 #[test]
-fn what_a_ready_directory_needs_is_durable() {
+fn formatted_directory_is_durable() {
     for seed in 0..20 {
         let mut disk = empty();
         let booted = ready(boot(&mut disk, settings(), seed, |_| {}));
@@ -186,7 +195,7 @@ fn what_a_ready_directory_needs_is_durable() {
 }
 
 #[test]
-fn the_marker_is_gone_for_good_before_anybody_hears_of_it() {
+fn marker_removal_is_durable_before_boot_completes() {
     let (mut disk, _) = formatted();
     disk.put("", clean_shutdown::FILE, &clean_shutdown::print(77));
     for seed in 0..20 {
@@ -197,10 +206,13 @@ fn the_marker_is_gone_for_good_before_anybody_hears_of_it() {
         }));
         assert_eq!((booted.clean, booted.stopped_epoch), (true, Some(77)));
         let mut after = cut(&disk.media, 0, &mut rng(seed));
-        assert!(after.bytes(clean_shutdown::FILE).is_none(), "B2");
+        assert!(
+            after.bytes(clean_shutdown::FILE).is_none(),
+            "the marker is durably removed"
+        );
         assert!(
             !ready(boot(&mut after, settings(), seed, |_| {})).clean,
-            "B2"
+            "the marker is durably removed"
         );
         for media in moments {
             // The process is killed between the removal and its sync, so the removal is not durable
@@ -209,7 +221,10 @@ fn the_marker_is_gone_for_good_before_anybody_hears_of_it() {
             killed.media.kill();
             ready(boot(&mut killed, settings(), seed, |_| {}));
             let durable = killed.media.durable_image();
-            assert!(durable.status(clean_shutdown::FILE).is_err(), "B2");
+            assert!(
+                durable.status(clean_shutdown::FILE).is_err(),
+                "the marker is durably removed"
+            );
             let mut left = cut(&media, seed % 3, &mut rng(seed));
             let there = left.bytes(clean_shutdown::FILE).is_some();
             assert_eq!(
@@ -221,7 +236,7 @@ fn the_marker_is_gone_for_good_before_anybody_hears_of_it() {
 }
 
 #[test]
-fn a_life_that_kept_its_promises_is_known_by_its_epoch_after_a_crash() {
+fn durable_epoch_survives_a_crash() {
     let (mut disk, _) = formatted();
     disk.put(
         "",
@@ -245,7 +260,7 @@ fn a_life_that_kept_its_promises_is_known_by_its_epoch_after_a_crash() {
 }
 
 #[test]
-fn what_the_directory_was_formatted_with_is_known_at_every_start() {
+fn bootstrap_records_are_read_at_every_start() {
     let (disk, booted) = formatted();
     assert_eq!(booted.bootstrap, Ok(settings().features));
     let with_users = [settings().features, vec![Bytes::from_static(b"a user")]].concat();
@@ -269,7 +284,7 @@ fn what_the_directory_was_formatted_with_is_known_at_every_start() {
 }
 
 #[test]
-fn a_marker_that_says_nothing_is_still_a_clean_stop() {
+fn malformed_marker_still_counts_as_clean_shutdown() {
     let (mut disk, _) = formatted();
     disk.put("", clean_shutdown::FILE, b"");
     let booted = ready(boot(&mut disk, settings(), 1, |_| {}));
@@ -280,14 +295,22 @@ fn a_marker_that_says_nothing_is_still_a_clean_stop() {
 fn untouched(mut disk: Disk, settings: BootSettings, words: &[&str]) {
     let before = disk.clone();
     refusal(boot(&mut disk, settings, 1, |_| {}), words);
-    assert_eq!(disk.names(""), before.names(""), "B3");
+    assert_eq!(
+        disk.names(""),
+        before.names(""),
+        "the directory is unchanged"
+    );
     for name in disk.names("") {
-        assert_eq!(disk.bytes(&name), before.bytes(&name), "B3: {name}");
+        assert_eq!(
+            disk.bytes(&name),
+            before.bytes(&name),
+            "{name} is unchanged"
+        );
     }
 }
 
 #[test]
-fn a_directory_of_something_else_is_never_formatted() {
+fn directory_with_foreign_files_is_never_formatted() {
     for name in [
         "thesis.txt",
         "t-0",
@@ -325,7 +348,7 @@ fn a_directory_of_something_else_is_never_formatted() {
 }
 
 #[test]
-fn another_nodes_directory_is_refused() {
+fn directory_of_another_node_is_rejected() {
     let (disk, _) = formatted();
     let other = BootSettings {
         node: NodeId(2),
@@ -335,7 +358,7 @@ fn another_nodes_directory_is_refused() {
 }
 
 #[test]
-fn an_identity_that_cannot_be_read_is_refused() {
+fn malformed_meta_properties_is_rejected() {
     let (disk, booted) = formatted();
     let text = String::from_utf8(booted.meta.print()).expect("text");
     for (bytes, word) in [
@@ -360,7 +383,7 @@ fn an_identity_that_cannot_be_read_is_refused() {
 }
 
 #[test]
-fn whatever_fails_is_said_in_a_sentence_and_the_next_start_goes_on() {
+fn disk_failure_is_reported_and_the_next_boot_succeeds() {
     let (mut marked, _) = formatted();
     marked.put("", clean_shutdown::FILE, b"");
     for start in [empty(), marked] {
@@ -454,7 +477,7 @@ fn malformed_cluster_id_founds_nothing() {
 #[test]
 fn joined_directory_never_has_an_identity_without_catching_up() {
     let joins = BootSettings {
-        asks: true,
+        needs_discovery: true,
         ..settings()
     };
     let mut moments = Vec::new();

@@ -7,11 +7,12 @@
 //! Below `transaction.version` 2 a producer keeps its epoch, so a partition would apply a late copy
 //! of a marker to the producer's next transaction. These rules keep copies from being late:
 //!
-//! - U1: a decision is complete only when no request for it is queued or in flight, and every
-//!   partition that still exists has its marker.
-//! - U2: calls for the same decision share their attempts, however often the coordinator reloads.
-//! - U3: at most one request is in flight to each other broker. Markers that arrive meanwhile wait
-//!   here, not in a socket, and go into the next request together.
+//! - Complete decisions: a decision is complete only when no request for it is queued or in flight,
+//!   and every partition that still exists has its marker.
+//! - Shared attempts: calls for the same decision share their attempts, however often the
+//!   coordinator reloads.
+//! - One request in flight: at most one request is in flight to each other broker. Markers that
+//!   arrive meanwhile wait here, not in a socket, and go into the next request together.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -47,21 +48,21 @@ struct Unwritten {
 pub(crate) struct MarkerQueue {
     unwritten: BTreeMap<Decision, Unwritten>,
     retries: Timers<Decision>,
-    /// Parts that wait for the next request to another broker (U3).
+    /// Parts that wait for the next request to another broker.
     queued: BTreeMap<NodeId, VecDeque<Markers>>,
-    /// The brokers to which a request is in flight (U3).
+    /// The brokers to which a request is in flight.
     busy: BTreeSet<NodeId>,
 }
 
 impl MarkerQueue {
-    /// Registers a coordinator's call. Returns the decision if it is new and needs an attempt (U2).
+    /// Registers a coordinator's call. Returns the decision if it is new and needs an attempt.
     pub fn add(&mut self, caller: CallId, markers: Markers) -> Option<Decision> {
         let key = decision(&markers);
         let unwritten = self.unwritten.entry(key).or_insert(Unwritten {
             markers,
             callers: Vec::new(),
             open_parts: 0,
-            backoff_ms: limits::CALL_AGAIN_MS,
+            backoff_ms: limits::CALL_BACKOFF_MS,
         });
         unwritten.callers.push(caller);
         (unwritten.callers.len() == 1).then_some(key)
@@ -76,7 +77,7 @@ impl MarkerQueue {
     pub fn start_attempt(&mut self, key: Decision, parts: usize) {
         let unwritten = self.unwritten(key);
         unwritten.open_parts = parts;
-        unwritten.backoff_ms = limits::CALL_AGAIN_MS;
+        unwritten.backoff_ms = limits::CALL_BACKOFF_MS;
     }
 
     /// Records that a partition needs no further marker of this decision.
@@ -143,7 +144,7 @@ impl MarkerQueue {
         stale
     }
 
-    /// Takes the next request for a broker, unless one is in flight to it (U3).
+    /// Takes the next request for a broker, unless one is in flight to it.
     pub fn next_request(&mut self, leader: NodeId) -> Option<Vec<Markers>> {
         let queue = self.queued.get_mut(&leader)?;
         if queue.is_empty() || !self.busy.insert(leader) {

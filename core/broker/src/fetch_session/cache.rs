@@ -4,9 +4,9 @@
 
 use ottla_machine::{Switch, Time};
 
-use super::{Fetch, Interest, Life, Session, Sessions, TopicKey};
+use super::{Fetch, Interest, Session, SessionEntry, Sessions, TopicKey};
 use crate::limits;
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 use ottla_shard::{PartitionId, WatchKey};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -73,17 +73,17 @@ impl Session {
 
     /// Removes partitions, and returns the watches to cancel.
     pub(super) fn forget(&mut self, forgotten: &[(TopicKey, i32)]) -> Vec<(u32, PartitionId)> {
-        let mut given_up = Vec::new();
+        let mut cancelled_watches = Vec::new();
         for key in forgotten {
             let Some(slot) = self.slots.remove(key) else {
                 continue;
             };
             if let Some(interest) = self.interests[slot as usize].take() {
-                given_up.extend(interest.watched.map(|id| (slot, id)));
+                cancelled_watches.extend(interest.watched.map(|id| (slot, id)));
             }
             self.free.push(slot);
         }
-        given_up
+        cancelled_watches
     }
 
     /// Appends a slot to the ready queue, unless it is already queued.
@@ -110,10 +110,10 @@ impl Session {
 
 impl Sessions {
     /// Whether a new session can be cached. This may evict another one.
-    pub(super) fn has_room(&mut self, now: Time, new: &Session, cut_off: &mut Vec<Call>) -> bool {
+    pub(super) fn admit(&mut self, now: Time, new: &Session, evicted: &mut Vec<ApiCall>) -> bool {
         let size = new.slots.len();
         if new.follower().is_some() {
-            self.drop_idle_followers(now, cut_off);
+            self.drop_idle_followers(now, evicted);
         }
         if size == 0 || size + self.partitions > limits::SESSION_PARTITIONS || self.most == 0 {
             return false;
@@ -136,22 +136,22 @@ impl Sessions {
             return false;
         };
         self.evicted += 1;
-        cut_off.extend(self.remove(index));
+        evicted.extend(self.remove(index));
         true
     }
 
     fn cached(&self) -> impl Iterator<Item = (u32, &Session)> {
-        let session = |index: &u32| Some((*index, self.lives[*index as usize].session.as_ref()?));
+        let session = |index: &u32| Some((*index, self.entries[*index as usize].session.as_ref()?));
         self.ids.values().filter_map(session)
     }
 
     /// Every restart of a follower may leave a session behind, and these are large.
-    fn drop_idle_followers(&mut self, now: Time, cut_off: &mut Vec<Call>) {
+    fn drop_idle_followers(&mut self, now: Time, evicted: &mut Vec<ApiCall>) {
         let left = self
             .cached()
             .filter(|(_, it)| it.follower().is_some() && it.is_stale(now));
         for index in left.map(|(index, _)| index).collect::<Vec<_>>() {
-            cut_off.extend(self.remove(index));
+            evicted.extend(self.remove(index));
         }
     }
 
@@ -166,40 +166,41 @@ impl Sessions {
 
     pub(super) fn insert(&mut self, session: Session) -> u32 {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.lives.push(Life::default());
-            (self.lives.len() - 1) as u32
+            self.entries.push(SessionEntry::default());
+            (self.entries.len() - 1) as u32
         });
         if session.id != 0 {
             self.ids.insert(session.id, index);
             self.partitions += session.slots.len();
         }
-        let life = &mut self.lives[index as usize];
-        life.generation = life.generation.wrapping_add(1);
-        life.session = Some(session);
+        let entry = &mut self.entries[index as usize];
+        entry.generation = entry.generation.wrapping_add(1);
+        entry.session = Some(session);
         index
     }
 
     /// Removes a session, and returns its fetch if one was in progress.
-    pub(super) fn remove(&mut self, index: u32) -> Option<Call> {
-        let life = self.lives.get_mut(index as usize)?;
-        let session = life.session.take()?;
-        let generation = life.generation;
-        life.generation = generation.wrapping_add(1);
+    pub(super) fn remove(&mut self, index: u32) -> Option<ApiCall> {
+        let entry = self.entries.get_mut(index as usize)?;
+        let session = entry.session.take()?;
+        let generation = entry.generation;
+        entry.generation = generation.wrapping_add(1);
         if self.ids.get(&session.id) == Some(&index) {
             self.ids.remove(&session.id);
             self.partitions -= session.slots.len();
         }
         self.deadlines.set(index, None);
-        self.given_up.extend(session.watches().map(|(slot, id)| {
-            (
-                WatchKey {
-                    session: index,
-                    generation,
-                    slot,
-                },
-                id,
-            )
-        }));
+        self.cancelled_watches
+            .extend(session.watches().map(|(slot, id)| {
+                (
+                    WatchKey {
+                        session: index,
+                        generation,
+                        slot,
+                    },
+                    id,
+                )
+            }));
         self.free.push(index);
         session.round.map(|round| round.fetch.call)
     }

@@ -18,7 +18,7 @@ pub(crate) enum TopicKey {
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct PartitionFetch {
     /// The topic.
     pub topic: TopicKey,
     /// The partition index.
@@ -39,7 +39,7 @@ pub(crate) struct Wanted {
 
 /// A partition's offsets at its last read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct SeenOffsets {
     /// The high watermark.
     pub high_watermark: i64,
     /// The last stable offset.
@@ -50,9 +50,9 @@ pub(crate) struct Seen {
     pub caught_up: bool,
 }
 
-impl Seen {
+impl SeenOffsets {
     /// The offsets of a partition that could not be read.
-    pub const NOTHING: Seen = Seen {
+    pub const NOTHING: SeenOffsets = SeenOffsets {
         high_watermark: -1,
         last_stable_offset: -1,
         log_start_offset: -1,
@@ -62,7 +62,7 @@ impl Seen {
 
 /// The result of the current fetch for one partition.
 #[derive(Clone, Debug)]
-pub(crate) enum Found {
+pub(crate) enum ReadOutcome {
     /// Not read in this fetch.
     Unread,
     /// The partition was read. `records` is empty if they did not fit into the response.
@@ -88,13 +88,13 @@ pub(crate) enum Found {
 #[derive(Clone, Debug)]
 pub(crate) struct Interest {
     /// The client's fetch parameters.
-    pub wanted: Wanted,
+    pub wanted: PartitionFetch,
     /// The result of the current fetch.
-    pub found: Found,
+    pub found: ReadOutcome,
     /// The offsets at the last read.
-    pub seen: Seen,
+    pub seen: SeenOffsets,
     /// The high watermark and log start offset that were last sent to the client.
-    pub told: (i64, i64),
+    pub last_sent: (i64, i64),
     /// Whether it is in the ready queue.
     pub queued: bool,
     /// The partition on which the shard holds a watch.
@@ -107,12 +107,12 @@ pub(crate) struct Interest {
 
 impl Interest {
     /// Creates a partition that has not been read yet.
-    pub fn new(wanted: Wanted) -> Interest {
+    pub fn new(wanted: PartitionFetch) -> Interest {
         Interest {
             wanted,
-            found: Found::Unread,
-            seen: Seen::NOTHING,
-            told: (-1, -1),
+            found: ReadOutcome::Unread,
+            seen: SeenOffsets::NOTHING,
+            last_sent: (-1, -1),
             queued: false,
             watched: None,
             reading: None,
@@ -123,7 +123,7 @@ impl Interest {
     /// The size of the records that were read.
     pub fn bytes(&self) -> usize {
         match &self.found {
-            Found::Read { records, .. } => records.len(),
+            ReadOutcome::Read { records, .. } => records.len(),
             _ => 0,
         }
     }
@@ -157,7 +157,7 @@ impl Interest {
     /// Stores a read's result, of which at most `room` bytes fit. Returns whether the fetch must
     /// complete immediately.
     pub fn on_read(&mut self, answer: ReadAnswer, room: Option<usize>) -> bool {
-        self.seen = Seen {
+        self.seen = SeenOffsets {
             high_watermark: answer.high_watermark.0,
             last_stable_offset: answer.last_stable_offset.0,
             log_start_offset: answer.log_start_offset.0,
@@ -165,8 +165,8 @@ impl Interest {
         };
         let held_back =
             room.is_some_and(|room| answer.records.len() > room.min(self.wanted.max_bytes));
-        let at_once = answer.diverging.is_some() || answer.preferred.is_some();
-        self.found = Found::Read {
+        let is_urgent = answer.diverging.is_some() || answer.preferred.is_some();
+        self.found = ReadOutcome::Read {
             records: if held_back {
                 Parts::default()
             } else {
@@ -177,7 +177,7 @@ impl Interest {
             diverging: answer.diverging,
             preferred: answer.preferred,
         };
-        at_once
+        is_urgent
     }
 
     /// Whether the last read reached the end of the partition, so that only its watch makes it
@@ -189,7 +189,7 @@ impl Interest {
             Isolation::Replica(_) => self.seen.caught_up,
         };
         match &self.found {
-            Found::Read {
+            ReadOutcome::Read {
                 records,
                 diverging,
                 preferred,
@@ -206,17 +206,17 @@ impl Interest {
     }
 
     /// Whether an incremental response must list the partition.
-    pub fn has_news(&self) -> bool {
-        let moved = self.told != (self.seen.high_watermark, self.seen.log_start_offset);
+    pub fn has_changes(&self) -> bool {
+        let moved = self.last_sent != (self.seen.high_watermark, self.seen.log_start_offset);
         match &self.found {
-            Found::Unread => self.passed && moved,
-            Found::Read {
+            ReadOutcome::Unread => self.passed && moved,
+            ReadOutcome::Read {
                 records,
                 diverging,
                 preferred,
                 ..
             } => !records.is_empty() || diverging.is_some() || preferred.is_some() || moved,
-            Found::Refused(_) | Found::Unknown(_) => true,
+            ReadOutcome::Refused(_) | ReadOutcome::Unknown(_) => true,
         }
     }
 }

@@ -18,14 +18,14 @@
 //! | parked | a ready partition, or a timeout | reading |
 //! | any | closed, evicted, emptied, its connection ends in the middle of a fetch | (none), next generation |
 //!
-//! - F1: a partition is in the ready queue, is being read, or has a watch from a read that reached
-//!   its end.
-//! - F2: a response holds at most `max_bytes`, but always includes its first batch.
-//! - F3: partitions that returned data move to the back of the queue, and those that did not fit
-//!   stay at the front, so none starves.
-//! - F4: an incremental response lists a partition only for data, an error, or a changed high
-//!   watermark or log start offset.
-//! - F5: a follower's caught-up partitions are reread [`limits::SWEEPS`] times per
+//! - No lost wakeup: a partition is in the ready queue, is being read, or has a watch from a read
+//!   that reached its end.
+//! - Size limit: a response holds at most `max_bytes`, but always includes its first batch.
+//! - Fairness: partitions that returned data move to the back of the queue, and those that did not
+//!   fit stay at the front, so none starves.
+//! - Changes only: an incremental response lists a partition only for data, an error, or a changed
+//!   high watermark or log start offset.
+//! - Follower liveness: a follower's caught-up partitions are reread [`limits::SWEEPS`] times per
 //!   `replica.lag.time.max.ms`, so that the leader knows it still follows. Its other partitions are
 //!   read on every fetch.
 
@@ -41,18 +41,18 @@ use ottla_protocol::ErrorCode;
 
 use crate::config::BrokerConfig;
 use crate::limits;
-use crate::pending_request::Call;
-pub(crate) use interest::{Found, Interest, TopicKey, Wanted};
+use crate::pending_request::ApiCall;
+pub(crate) use interest::{Interest, PartitionFetch, ReadOutcome, TopicKey};
 use ottla_shard::{Answer, Isolation, PartitionId, ShardCommand, WatchKey};
 use replicas::Replicas;
-use round::Round;
-pub(crate) use round::Verdict;
+use round::FetchProgress;
+pub(crate) use round::FetchStatus;
 
 /// A fetch request, decoded.
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
     /// The request's header and reply target.
-    pub call: Call,
+    pub call: ApiCall,
     /// The session id, or 0 for none.
     pub session_id: i32,
     /// The session epoch: 0 opens a session, and -1 requests none.
@@ -66,7 +66,7 @@ pub(crate) struct Fetch {
     /// The isolation level.
     pub isolation: Isolation,
     /// Partitions new to the session or changed.
-    pub wanted: Vec<Wanted>,
+    pub wanted: Vec<PartitionFetch>,
     /// The partitions to remove from the session.
     pub forgotten: Vec<(TopicKey, i32)>,
 }
@@ -88,12 +88,12 @@ struct Session {
     free: Vec<u32>,
     slots: BTreeMap<(TopicKey, i32), u32>,
     ready: VecDeque<u32>,
-    round: Option<Round>,
+    round: Option<FetchProgress>,
     switch: Switch,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Life {
+struct SessionEntry {
     generation: u32,
     session: Option<Session>,
 }
@@ -101,7 +101,7 @@ struct Life {
 /// All sessions.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
-    lives: Vec<Life>,
+    entries: Vec<SessionEntry>,
     free: Vec<u32>,
     ids: BTreeMap<i32, u32>,
     most: usize,
@@ -109,7 +109,7 @@ pub(crate) struct Sessions {
     rng: Rng,
     deadlines: Timers<u32>,
     active: VecDeque<u32>,
-    given_up: VecDeque<(WatchKey, PartitionId)>,
+    cancelled_watches: VecDeque<(WatchKey, PartitionId)>,
     evicted: u64,
     replicas: Replicas,
     switch: Switch,
@@ -117,18 +117,18 @@ pub(crate) struct Sessions {
 
 /// The result of submitting a fetch.
 #[derive(Debug)]
-pub(crate) enum Taken {
+pub(crate) enum Submitted {
     /// The session with this index is processing it.
     Session(u32),
     /// It is rejected with a top-level error.
-    Refused(Call, ErrorCode),
+    Refused(ApiCall, ErrorCode),
 }
 
 impl Sessions {
     /// Creates an empty cache.
     pub fn new(config: &BrokerConfig, rng: Rng, switch: Switch) -> Sessions {
         Sessions {
-            lives: Vec::new(),
+            entries: Vec::new(),
             free: Vec::new(),
             ids: BTreeMap::new(),
             most: config.max_incremental_fetch_session_cache_slots,
@@ -136,7 +136,7 @@ impl Sessions {
             rng,
             deadlines: Timers::default(),
             active: VecDeque::new(),
-            given_up: VecDeque::new(),
+            cancelled_watches: VecDeque::new(),
             evicted: 0,
             replicas: Replicas::new(config),
             switch,
@@ -145,34 +145,34 @@ impl Sessions {
 
     /// Starts a fetch. The caller must fail the fetches in `evicted`, whose sessions this one has
     /// closed.
-    pub fn on_fetch(&mut self, now: Time, fetch: Fetch, cut_off: &mut Vec<Call>) -> Taken {
+    pub fn on_fetch(&mut self, now: Time, fetch: Fetch, evicted: &mut Vec<ApiCall>) -> Submitted {
         let taken = if fetch.session_epoch == 0 || fetch.session_epoch == -1 {
-            Ok(self.full(now, &fetch, cut_off))
+            Ok(self.full(now, &fetch, evicted))
         } else {
             self.incremental(now, &fetch)
         };
         let index = match taken {
             Ok(index) => index,
-            Err(code) => return Taken::Refused(fetch.call, code),
+            Err(code) => return Submitted::Refused(fetch.call, code),
         };
         let Some(session) = self.session(index) else {
-            return Taken::Refused(fetch.call, ErrorCode::FetchSessionIdNotFound);
+            return Submitted::Refused(fetch.call, ErrorCode::FetchSessionIdNotFound);
         };
-        let whole = fetch.session_epoch <= 0;
-        session.round = Some(Round::new(fetch, whole));
+        let is_full_fetch = fetch.session_epoch <= 0;
+        session.round = Some(FetchProgress::new(fetch, is_full_fetch));
         if session.follower().is_some() {
             self.on_replica_fetch(now, index);
         }
         self.active.push_back(index);
-        Taken::Session(index)
+        Submitted::Session(index)
     }
 
-    fn full(&mut self, now: Time, fetch: &Fetch, cut_off: &mut Vec<Call>) -> u32 {
+    fn full(&mut self, now: Time, fetch: &Fetch, evicted: &mut Vec<ApiCall>) -> u32 {
         if let Some(index) = self.ids.get(&fetch.session_id).copied() {
-            cut_off.extend(self.remove(index));
+            evicted.extend(self.remove(index));
         }
         let mut session = Session::new(now, fetch, self.switch);
-        if fetch.session_epoch == 0 && self.has_room(now, &session, cut_off) {
+        if fetch.session_epoch == 0 && self.admit(now, &session, evicted) {
             session.id = self.new_id();
         }
         session.epoch = 1;
@@ -210,23 +210,24 @@ impl Sessions {
         };
         session.used = now;
         let before = session.slots.len();
-        let (given_up, emptied) = {
+        let (cancelled_watches, emptied) = {
             session.watch_for(fetch);
             (session.forget(&fetch.forgotten), session.slots.is_empty())
         };
         let after = session.slots.len();
         self.partitions = self.partitions + after - before;
-        let generation = self.lives[index as usize].generation;
-        self.given_up.extend(given_up.into_iter().map(|(slot, id)| {
-            (
-                WatchKey {
-                    session: index,
-                    generation,
-                    slot,
-                },
-                id,
-            )
-        }));
+        let generation = self.entries[index as usize].generation;
+        self.cancelled_watches
+            .extend(cancelled_watches.into_iter().map(|(slot, id)| {
+                (
+                    WatchKey {
+                        session: index,
+                        generation,
+                        slot,
+                    },
+                    id,
+                )
+            }));
         if emptied {
             // A session without partitions ends. Its last request is served like a sessionless
             // fetch.
@@ -239,28 +240,28 @@ impl Sessions {
     }
 
     fn session(&mut self, index: u32) -> Option<&mut Session> {
-        self.lives.get_mut(index as usize)?.session.as_mut()
+        self.entries.get_mut(index as usize)?.session.as_mut()
     }
 
-    fn lives(&self, index: u32, generation: u32) -> bool {
-        let life = self.lives.get(index as usize);
-        life.is_some_and(|life| life.generation == generation)
+    fn is_current(&self, index: u32, generation: u32) -> bool {
+        let entry = self.entries.get(index as usize);
+        entry.is_some_and(|entry| entry.generation == generation)
     }
 
     /// Handles the result of a read.
-    pub fn on_answer(&mut self, index: u32, ticket: Ticket, answer: Answer) {
-        if !self.lives(index, ticket.generation) {
+    pub fn on_result(&mut self, index: u32, ticket: Ticket, answer: Answer) {
+        if !self.is_current(index, ticket.generation) {
             return;
         }
         if let Some(session) = self.session(index) {
-            session.on_answer(ticket.slot, answer);
+            session.on_result(ticket.slot, answer);
             self.active.push_back(index);
         }
     }
 
     /// Handles a watch that has fired.
     pub fn on_ready(&mut self, key: WatchKey) {
-        if !self.lives(key.session, key.generation) {
+        if !self.is_current(key.session, key.generation) {
             return;
         }
         if let Some(session) = self.session(key.session)
@@ -288,7 +289,7 @@ impl Sessions {
     }
 
     /// Requeues a session that has used up its share of this step.
-    pub fn go_on_later(&mut self, index: u32) {
+    pub fn requeue(&mut self, index: u32) {
         self.active.push_back(index);
     }
 
@@ -300,30 +301,30 @@ impl Sessions {
         index: u32,
         most: usize,
         resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
-        asks: &mut VecDeque<ShardCommand>,
-    ) -> Verdict {
+        commands: &mut VecDeque<ShardCommand>,
+    ) -> FetchStatus {
         let generation = self
-            .lives
+            .entries
             .get(index as usize)
-            .map_or(0, |life| life.generation);
+            .map_or(0, |entry| entry.generation);
         let key = WatchKey {
             session: index,
             generation,
             slot: 0,
         };
         let Some(session) = self.session(index) else {
-            return Verdict::Waits;
+            return FetchStatus::Waiting;
         };
         let mut moved = Vec::new();
-        let verdict = session.advance(now, key, most, resolve, asks, &mut moved);
+        let verdict = session.advance(now, key, most, resolve, commands, &mut moved);
         let until = session.parked_until();
-        self.given_up.extend(moved);
+        self.cancelled_watches.extend(moved);
         self.deadlines.set(index, until);
         verdict
     }
 
     /// Ends the session's fetch, and removes a single-request session.
-    pub fn answered(&mut self, index: u32) {
+    pub fn finish_fetch(&mut self, index: u32) {
         let Some(session) = self.session(index) else {
             return;
         };
@@ -337,8 +338,8 @@ impl Sessions {
 
     /// The data for a fetch response: the request, session id, isolation level and partitions in
     /// response order.
-    pub fn results(&self, index: u32) -> Option<(&Call, i32, Isolation, Vec<&Interest>)> {
-        let session = self.lives.get(index as usize)?.session.as_ref()?;
+    pub fn results(&self, index: u32) -> Option<(&ApiCall, i32, Isolation, Vec<&Interest>)> {
+        let session = self.entries.get(index as usize)?.session.as_ref()?;
         let round = session.round.as_ref()?;
         Some((
             &round.fetch.call,
@@ -354,18 +355,18 @@ impl Sessions {
     }
 
     /// Cancels at most `most` watches that are no longer needed.
-    pub fn give_up(&mut self, most: usize, asks: &mut VecDeque<ShardCommand>) {
+    pub fn cancel_watches(&mut self, most: usize, commands: &mut VecDeque<ShardCommand>) {
         for _ in 0..most {
-            let Some((key, partition)) = self.given_up.pop_front() else {
+            let Some((key, partition)) = self.cancelled_watches.pop_front() else {
                 return;
             };
-            asks.push_back(ShardCommand::Unwatch(key, partition));
+            commands.push_back(ShardCommand::Unwatch(key, partition));
         }
     }
 
     /// When there is work to do next.
     pub fn deadline(&self) -> Option<Time> {
-        if !self.active.is_empty() || !self.given_up.is_empty() {
+        if !self.active.is_empty() || !self.cancelled_watches.is_empty() {
             return Some(Time::ZERO);
         }
         self.deadlines.next()
@@ -374,7 +375,7 @@ impl Sessions {
     /// Panics if a partition is neither ready nor watched, or the counts are wrong.
     pub fn check(&self) {
         let cached = self.ids.values().filter_map(|index| {
-            let session = self.lives[*index as usize].session.as_ref();
+            let session = self.entries[*index as usize].session.as_ref();
             assert!(
                 session.is_some_and(|session| session.id != 0),
                 "an id names a session"
@@ -383,20 +384,29 @@ impl Sessions {
         });
         let partitions: usize = cached.map(|session| session.slots.len()).sum();
         assert_eq!(self.partitions, partitions, "partitions of cached sessions");
-        let sessions = self.lives.iter().filter_map(|life| life.session.as_ref());
+        let sessions = self
+            .entries
+            .iter()
+            .filter_map(|entry| entry.session.as_ref());
         sessions.for_each(Session::check);
     }
 
     /// The start time of the oldest read that may become part of a response.
     pub fn reads_since(&self) -> Time {
-        let sessions = self.lives.iter().filter_map(|life| life.session.as_ref());
+        let sessions = self
+            .entries
+            .iter()
+            .filter_map(|entry| entry.session.as_ref());
         let oldest = sessions.filter_map(Session::reads_since).min();
         oldest.unwrap_or(Time::NEVER)
     }
 
     /// The partitions of all fetches in progress.
-    pub fn waiting(&self) -> impl Iterator<Item = (&Call, &Wanted)> {
-        let sessions = self.lives.iter().filter_map(|life| life.session.as_ref());
+    pub fn waiting(&self) -> impl Iterator<Item = (&ApiCall, &PartitionFetch)> {
+        let sessions = self
+            .entries
+            .iter()
+            .filter_map(|entry| entry.session.as_ref());
         sessions.flat_map(|session| {
             let interests = session.interests.iter().flatten();
             interests.filter_map(|it| Some((&session.round.as_ref()?.fetch.call, &it.wanted)))

@@ -1,4 +1,4 @@
-//! Follower sessions. A follower's fetch shows liveness for all its partitions (F5), and waits only
+//! Follower sessions. A follower's fetch shows liveness for all its partitions, and waits only
 //! briefly after an election.
 //!
 //! A follower has one fetch in flight per leader. While that waits for other partitions, the
@@ -67,8 +67,8 @@ impl Sessions {
         if now < std::mem::replace(&mut self.replicas.brief_until, until) {
             return; // their waits are already short
         }
-        for (index, life) in (0..).zip(&mut self.lives) {
-            if let Some(session) = life.session.as_mut().filter(|it| it.follower().is_some()) {
+        for (index, entry) in (0..).zip(&mut self.entries) {
+            if let Some(session) = entry.session.as_mut().filter(|it| it.follower().is_some()) {
                 session.wait_briefly(now);
                 self.deadlines.set(index, session.parked_until());
             }

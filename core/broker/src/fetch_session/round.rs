@@ -8,35 +8,35 @@ use ottla_machine::{Ticket, Time, plant};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, PartitionId, ShardCommand, WatchKey};
 
-use super::interest::{Found, Interest, Seen, TopicKey};
+use super::interest::{Interest, ReadOutcome, SeenOffsets, TopicKey};
 use super::{Fetch, Session};
 use crate::waiter::Waiter;
 
 /// A fetch in progress.
 #[derive(Clone, Debug)]
-pub(super) struct Round {
+pub(super) struct FetchProgress {
     pub(super) fetch: Fetch,
     /// Whether the response lists every partition instead of only the changed ones.
-    whole: bool,
+    is_full_fetch: bool,
     /// The slots this round visits, in order.
     order: Vec<u32>,
     issued: usize,
-    answered: usize,
+    completed: usize,
     reserved: usize,
     taken: usize,
     /// Whether a result requires an immediate response.
-    at_once: bool,
+    is_urgent: bool,
     /// The number of visited partitions that exist.
     known: usize,
     /// The slots that reached their end in an earlier round.
     passed: Vec<u32>,
     /// When this round started.
     began: Time,
-    state: State,
+    state: RoundState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum RoundState {
     /// The round has not selected its partitions yet.
     Fresh,
     /// Reads are issued or awaited. `woken`: something became ready meanwhile.
@@ -47,30 +47,30 @@ enum State {
 
 /// The status of a fetch after it was advanced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum FetchStatus {
     /// It waits for read results or for a partition to become ready.
-    Waits,
+    Waiting,
     /// It has more work, but has used up its share of this step.
-    GoesOn,
+    Yielded,
     /// The response is due.
     Done,
 }
 
-impl Round {
-    pub(super) fn new(fetch: Fetch, whole: bool) -> Round {
-        Round {
+impl FetchProgress {
+    pub(super) fn new(fetch: Fetch, is_full_fetch: bool) -> FetchProgress {
+        FetchProgress {
             fetch,
-            whole,
+            is_full_fetch,
             order: Vec::new(),
             issued: 0,
-            answered: 0,
+            completed: 0,
             reserved: 0,
             taken: 0,
-            at_once: false,
+            is_urgent: false,
             known: 0,
             passed: Vec::new(),
             began: Time::NEVER,
-            state: State::Fresh,
+            state: RoundState::Fresh,
         }
     }
 
@@ -98,14 +98,14 @@ impl Session {
     pub(super) fn parked_until(&self) -> Option<Time> {
         let round = self.round.as_ref()?;
         plant!(self.switch, "long-poll-never-answered" => if !self.ready.is_empty() { return None });
-        matches!(round.state, State::Parked { .. }).then_some(round.fetch.until)
+        matches!(round.state, RoundState::Parked { .. }).then_some(round.fetch.until)
     }
 
     /// When the current reads started, if there are any. Their results may become part of the
     /// response.
     pub(super) fn reads_since(&self) -> Option<Time> {
         let round = self.round.as_ref()?;
-        matches!(round.state, State::Reading { .. }).then_some(round.began)
+        matches!(round.state, RoundState::Reading { .. }).then_some(round.began)
     }
 
     /// Handles a watch that has fired. Returns whether the fetch must be advanced.
@@ -119,17 +119,17 @@ impl Session {
             return false;
         };
         match &mut round.state {
-            State::Fresh => false,
-            State::Reading { woken } => {
+            RoundState::Fresh => false,
+            RoundState::Reading { woken } => {
                 *woken = true;
                 false
             }
-            State::Parked { woken } => !std::mem::replace(woken, true),
+            RoundState::Parked { woken } => !std::mem::replace(woken, true),
         }
     }
 
     /// Handles the result of a read.
-    pub(super) fn on_answer(&mut self, slot: u32, answer: Answer) {
+    pub(super) fn on_result(&mut self, slot: u32, answer: Answer) {
         let Some(round) = &mut self.round else { return };
         let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
             return;
@@ -138,18 +138,18 @@ impl Session {
             return;
         };
         round.reserved -= reserved;
-        round.answered += 1;
+        round.completed += 1;
         match answer {
             Answer::Read(read) => {
                 let room =
                     (round.taken > 0).then(|| round.fetch.max_bytes.saturating_sub(round.taken));
-                round.at_once |= interest.on_read(read, room);
+                round.is_urgent |= interest.on_read(read, room);
                 round.taken += interest.bytes();
             }
             Answer::Refused(refused) => {
-                interest.found = Found::Refused(refused.error);
-                interest.seen = Seen::NOTHING;
-                round.at_once = true;
+                interest.found = ReadOutcome::Refused(refused.error);
+                interest.seen = SeenOffsets::NOTHING;
+                round.is_urgent = true;
             }
             // The shard responds to a read only with the two variants above.
             Answer::Appended(_)
@@ -174,22 +174,22 @@ impl Session {
         key: WatchKey,
         most: usize,
         resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
-        asks: &mut VecDeque<ShardCommand>,
+        commands: &mut VecDeque<ShardCommand>,
         moved: &mut Vec<(WatchKey, PartitionId)>,
-    ) -> Verdict {
+    ) -> FetchStatus {
         let Some(round) = &self.round else {
-            return Verdict::Waits;
+            return FetchStatus::Waiting;
         };
         match round.state {
-            State::Fresh => self.begin(now),
-            State::Parked { woken } if woken || now >= round.fetch.until => self.begin(now),
-            State::Parked { .. } => return Verdict::Waits,
-            State::Reading { .. } => {}
+            RoundState::Fresh => self.begin(now),
+            RoundState::Parked { woken } if woken || now >= round.fetch.until => self.begin(now),
+            RoundState::Parked { .. } => return FetchStatus::Waiting,
+            RoundState::Reading { .. } => {}
         }
-        if self.issue(now, key, most, resolve, asks, moved) {
-            return Verdict::GoesOn;
+        if self.issue(now, key, most, resolve, commands, moved) {
+            return FetchStatus::Yielded;
         }
-        self.judge(now)
+        self.evaluate(now)
     }
 
     fn begin(&mut self, now: Time) {
@@ -205,9 +205,9 @@ impl Session {
                 round.order.push(slot);
             }
         }
-        (round.issued, round.answered, round.reserved, round.taken) = (0, 0, 0, 0);
-        (round.at_once, round.known) = (false, 0);
-        round.state = State::Reading { woken: false };
+        (round.issued, round.completed, round.reserved, round.taken) = (0, 0, 0, 0);
+        (round.is_urgent, round.known) = (false, 0);
+        round.state = RoundState::Reading { woken: false };
     }
 
     /// Issues reads, and returns whether more can be issued immediately.
@@ -217,7 +217,7 @@ impl Session {
         key: WatchKey,
         most: usize,
         resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
-        asks: &mut VecDeque<ShardCommand>,
+        commands: &mut VecDeque<ShardCommand>,
         moved: &mut Vec<(WatchKey, PartitionId)>,
     ) -> bool {
         let caches = self.id != 0;
@@ -231,12 +231,12 @@ impl Session {
             let Some(room) = round.room() else {
                 return false;
             };
-            if round.is_full() && !round.whole {
+            if round.is_full() && !round.is_full_fetch {
                 return false;
             }
             round.issued += 1;
             let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
-                round.answered += 1;
+                round.completed += 1;
                 continue;
             };
             let id = resolve(&interest.wanted.topic, interest.wanted.partition);
@@ -248,9 +248,9 @@ impl Session {
             let partition = match id {
                 Ok(partition) => partition,
                 Err(code) => {
-                    interest.found = Found::Unknown(code);
-                    interest.seen = Seen::NOTHING;
-                    round.answered += 1;
+                    interest.found = ReadOutcome::Unknown(code);
+                    interest.seen = SeenOffsets::NOTHING;
+                    round.completed += 1;
                     continue;
                 }
             };
@@ -267,23 +267,23 @@ impl Session {
                 generation,
                 slot,
             };
-            asks.push_back(ShardCommand::Read(ticket, read));
+            commands.push_back(ShardCommand::Read(ticket, read));
         }
         round.issued < round.order.len()
             && round.room().is_some()
-            && (round.whole || !round.is_full())
+            && (round.is_full_fetch || !round.is_full())
     }
 
-    fn judge(&mut self, now: Time) -> Verdict {
+    fn evaluate(&mut self, now: Time) -> FetchStatus {
         let isolation = self.isolation;
         let Some(round) = &mut self.round else {
-            return Verdict::Waits;
+            return FetchStatus::Waiting;
         };
-        if round.answered < round.issued {
-            return Verdict::Waits;
+        if round.completed < round.issued {
+            return FetchStatus::Waiting;
         }
-        let State::Reading { woken } = round.state else {
-            return Verdict::Waits;
+        let RoundState::Reading { woken } = round.state else {
+            return FetchStatus::Waiting;
         };
         let nothing_here = round.known == 0 && self.slots.len() == round.order.len();
         let enough = round.taken >= round.fetch.min_bytes.min(round.fetch.max_bytes);
@@ -291,18 +291,18 @@ impl Session {
         // round.
         let overtaken = woken && round.taken == 0 && round.began < round.fetch.until;
         let over = now >= round.fetch.until && !overtaken;
-        if enough || round.at_once || nothing_here || over {
-            return Verdict::Done;
+        if enough || round.is_urgent || nothing_here || over {
+            return FetchStatus::Done;
         }
         // Too little data: partitions at their end wait for their watch, and the others are read
         // again.
-        round.state = State::Parked { woken };
+        round.state = RoundState::Parked { woken };
         for slot in round.order.drain(..) {
             let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
             if interest.is_at_end(isolation) {
-                interest.found = Found::Unread;
+                interest.found = ReadOutcome::Unread;
                 if !std::mem::replace(&mut interest.passed, true) {
                     round.passed.push(slot);
                 }
@@ -311,9 +311,9 @@ impl Session {
             }
         }
         if woken {
-            Verdict::GoesOn
+            FetchStatus::Yielded
         } else {
-            Verdict::Waits
+            FetchStatus::Waiting
         }
     }
 
@@ -345,7 +345,7 @@ impl Session {
         };
         let passed = round.passed.iter().copied().filter(|slot| {
             let interest = self.interests.get(*slot as usize).and_then(Option::as_ref);
-            interest.is_some_and(|interest| matches!(interest.found, Found::Unread))
+            interest.is_some_and(|interest| matches!(interest.found, ReadOutcome::Unread))
         });
         round.order[..round.issued]
             .iter()
@@ -356,14 +356,14 @@ impl Session {
 
     /// The partitions of the response, grouped by topic.
     pub(super) fn results(&self) -> Vec<&Interest> {
-        let whole = self.round.as_ref().is_some_and(|round| round.whole);
+        let is_full_fetch = self.round.as_ref().is_some_and(|round| round.is_full_fetch);
         let mut ranks = BTreeMap::new();
         let mut results: Vec<(usize, &Interest)> = Vec::new();
         for slot in self.visited() {
             let Some(interest) = self.interests.get(slot as usize).and_then(Option::as_ref) else {
                 continue;
             };
-            if whole || interest.has_news() {
+            if is_full_fetch || interest.has_changes() {
                 let next = ranks.len();
                 results.push((
                     *ranks.entry(&interest.wanted.topic).or_insert(next),
@@ -388,18 +388,19 @@ impl Session {
             let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
-            interest.told = (interest.seen.high_watermark, interest.seen.log_start_offset);
+            interest.last_sent = (interest.seen.high_watermark, interest.seen.log_start_offset);
             // A result of this round overrides the fact that an earlier round reached the end.
-            let passed = interest.passed && matches!(interest.found, Found::Unread);
+            let passed = interest.passed && matches!(interest.found, ReadOutcome::Unread);
             let waits = interest.is_at_end(isolation) || passed;
-            let sated = interest.bytes() > 0 || !matches!(interest.found, Found::Read { .. });
-            interest.found = Found::Unread;
+            let was_served =
+                interest.bytes() > 0 || !matches!(interest.found, ReadOutcome::Read { .. });
+            interest.found = ReadOutcome::Unread;
             interest.passed = false;
             if waits || interest.queued {
                 continue;
             }
             interest.queued = true;
-            if sated {
+            if was_served {
                 back.push_back(slot)
             } else {
                 front.push_back(slot)
@@ -409,7 +410,7 @@ impl Session {
             let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
-            (interest.found, interest.passed) = (Found::Unread, false);
+            (interest.found, interest.passed) = (ReadOutcome::Unread, false);
             plant!(self.switch, "fetch-session-forgets-a-partition" => continue);
             if !std::mem::replace(&mut interest.queued, true) {
                 front.push_back(slot);

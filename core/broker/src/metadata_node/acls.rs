@@ -10,36 +10,40 @@ impl MetadataNode {
         let Some(acls) = self.new_acls() else {
             return true;
         };
-        let given_up = self.settings.statics.configured("authorizer.class.name") == Some("");
-        let tells = if given_up {
+        let is_waived = self.settings.statics.configured("authorizer.class.name") == Some("");
+        let event = if is_waived {
             MetadataNodeEvent::Warning(format!(
-                "the cluster metadata contains ACLs ({acls}), which are not enforced because authorizer.class.name is empty: every client has full access"
+                "the cluster metadata contains ACLs ({acls}), which are not enforced because \
+                 authorizer.class.name is empty: every client has full access"
             ))
         } else {
             MetadataNodeEvent::Refused(format!(
-                "the cluster metadata contains ACLs ({acls}), but Ottla has no authorizer, so every client would have full access; to serve anyway, set authorizer.class.name to an empty value (--override authorizer.class.name=)"
+                "the cluster metadata contains ACLs ({acls}), but Ottla has no authorizer, so \
+                 every client would have full access; to serve anyway, set authorizer.class.name \
+                 to an empty value (--override authorizer.class.name=)"
             ))
         };
-        self.tells.push_back(tells);
-        self.acls_told = given_up;
-        given_up
+        self.outbox.push_back(event);
+        self.acls_reported = is_waived;
+        is_waived
     }
 
     /// Warns about ACLs that appear while this node serves.
     pub(super) fn warn_of_acls(&mut self) {
         if let Some(acls) = self.new_acls() {
-            self.acls_told = true;
-            self.tells.push_back(MetadataNodeEvent::Warning(format!(
-                "the cluster now has ACLs ({acls}), which Ottla does not enforce: every client has full access on this broker"
+            self.acls_reported = true;
+            self.outbox.push_back(MetadataNodeEvent::Warning(format!(
+                "the cluster now has ACLs ({acls}), which Ottla does not enforce: every client \
+                 has full access on this broker"
             )));
         }
     }
 
     /// The number of ACLs, unless there are none or they have been reported.
     fn new_acls(&self) -> Option<usize> {
-        let looks = !self.acls_told;
-        looks
-            .then(|| self.fold.image().acls())
+        let is_unreported = !self.acls_reported;
+        is_unreported
+            .then(|| self.builder.image().acls())
             .filter(|acls| *acls > 0)
     }
 }

@@ -8,7 +8,7 @@ use ottla_machine::{Cause, Emit, Level, NodeId, Now, Offset, ProducerId, Ticket,
 use ottla_quorum::{AppendError, Quorum};
 use ottla_replicated::{AppendRejection, Runtime, StepOutcome, Tail};
 
-use super::controller_channel::NOTHING;
+use super::controller_channel::IGNORED;
 use super::{MetadataNode, MetadataNodeEvent};
 use crate::peers::PeerCall;
 
@@ -56,25 +56,25 @@ impl MetadataNode {
         now: Now,
         ticket: Ticket,
         mut request: Request,
-        travels: bool,
+        may_forward: bool,
         fx: &mut impl Emit,
     ) {
         self.due = Some(Time::ZERO);
         if self.runtime.leads() {
-            match self.judge_upgrade(ticket, &mut request) {
+            match self.validate_upgrade(ticket, &mut request) {
                 Ok(()) => self.decide(now, Cause::Request(ticket, request), fx),
                 Err(refusal) => {
                     let response = Response::UpdateFeatures(Err(refusal));
-                    self.tells
-                        .push_back(MetadataNodeEvent::Answer(ticket, response));
+                    self.outbox
+                        .push_back(MetadataNodeEvent::Response(ticket, response));
                 }
             }
-        } else if let Some(at) = self.elsewhere.as_ref().filter(|_| travels) {
+        } else if let Some(at) = self.remote_controller.as_ref().filter(|_| may_forward) {
             let call = PeerCall::Controller(ticket, request);
-            self.tells
-                .push_back(MetadataNodeEvent::Ask(at.clone(), call));
+            self.outbox
+                .push_back(MetadataNodeEvent::SendRequest(at.clone(), call));
         } else {
-            self.tells.push_back(MetadataNodeEvent::Answer(
+            self.outbox.push_back(MetadataNodeEvent::Response(
                 ticket,
                 Response::Refused(refusal(AppendRejection::NotLeader)),
             ));
@@ -100,17 +100,18 @@ impl MetadataNode {
         }
         self.due = Some(Time::ZERO);
         let text = format!(
-            "fencing broker {node} before its session ends: it refuses connections (broker.fast.failover.enable)"
+            "fencing broker {node} before its session ends: it refuses connections \
+             (broker.fast.failover.enable)"
         );
         fx.note(Level::Info, text);
-        let beat = Request::BrokerHeartbeat(Heartbeat {
+        let heartbeat = Request::BrokerHeartbeat(Heartbeat {
             broker: node,
             epoch,
             metadata_offset: Offset(-1),
             want_fence: true,
             want_shutdown: false,
         });
-        self.ask_about(now, NOTHING, beat, fx);
+        self.call_controller_for(now, IGNORED, heartbeat, fx);
     }
 
     pub(super) fn on_leading(&mut self, now: Now, fx: &mut impl Emit) -> Result<(), String> {
@@ -120,18 +121,18 @@ impl MetadataNode {
         if !self.may_serve() {
             return Ok(());
         }
-        let committed = Controller::from_committed(self.fold.clone());
-        let end = self.fold.image().offset.plus(1);
+        let committed = Controller::from_committed(self.builder.clone());
+        let end = self.builder.image().offset.plus(1);
         self.runtime = Runtime::new(committed, end);
         let passed = self.runtime.begin(now, &self.view);
         self.on_replies(now, passed.replies, fx);
         self.controllers += 1;
-        self.elsewhere = None;
-        self.tells.push_back(MetadataNodeEvent::Leading);
+        self.remote_controller = None;
+        self.outbox.push_back(MetadataNodeEvent::Leading);
         // The controller decides each request on the records of the previous one, and one sync
         // covers them all.
         let records = self.settings.booted.bootstrap.clone();
-        self.ask(now, Request::Bootstrap { records }, fx);
+        self.call_controller(now, Request::Bootstrap { records }, fx);
         self.join(now, fx);
         Ok(())
     }

@@ -13,14 +13,14 @@ const OWN: u32 = u32::MAX;
 
 /// The ticket slots, by the purpose of the request.
 const MEMBERSHIP: u32 = 0;
-pub(super) const ALTERING: u32 = 1;
+pub(super) const ALTER_PARTITION: u32 = 1;
 /// The response is ignored.
-pub(super) const NOTHING: u32 = 2;
+pub(super) const IGNORED: u32 = 2;
 
 impl MetadataNode {
     /// The address of the active controller, if it is another node.
-    pub(crate) fn elsewhere(&self) -> Option<&Endpoint> {
-        self.elsewhere.as_ref()
+    pub(crate) fn remote_controller(&self) -> Option<&Endpoint> {
+        self.remote_controller.as_ref()
     }
 
     fn own(&self, about: u32) -> Ticket {
@@ -31,24 +31,30 @@ impl MetadataNode {
         }
     }
 
-    pub(super) fn ask(&mut self, now: Now, request: Request, fx: &mut impl Emit) {
-        self.ask_about(now, MEMBERSHIP, request, fx);
+    pub(super) fn call_controller(&mut self, now: Now, request: Request, fx: &mut impl Emit) {
+        self.call_controller_for(now, MEMBERSHIP, request, fx);
     }
 
-    pub(super) fn ask_about(&mut self, now: Now, about: u32, request: Request, fx: &mut impl Emit) {
+    pub(super) fn call_controller_for(
+        &mut self,
+        now: Now,
+        about: u32,
+        request: Request,
+        fx: &mut impl Emit,
+    ) {
         let own = self.own(about);
-        match &self.elsewhere {
+        match &self.remote_controller {
             Some(at) => {
                 let call = PeerCall::Controller(own, request);
-                self.tells
-                    .push_back(MetadataNodeEvent::Ask(at.clone(), call));
+                self.outbox
+                    .push_back(MetadataNodeEvent::SendRequest(at.clone(), call));
             }
             None if self.runtime.leads() => {
                 self.decide(now, Cause::Request(own, request), fx);
             }
             // There is no active controller.
-            None if about == ALTERING => self.on_altered(now, None, fx),
-            None => self.on_silence(now, fx),
+            None if about == ALTER_PARTITION => self.on_altered(now, None, fx),
+            None => self.on_no_response(now, fx),
         }
     }
 
@@ -67,8 +73,8 @@ impl MetadataNode {
                 let refused = Response::Refused(refusal(AppendRejection::NotLeader));
                 self.on_replies(now, vec![(ticket, refused)], fx);
             }
-            None if ticket == self.own(ALTERING) => self.on_altered(now, None, fx),
-            None if ticket == self.own(MEMBERSHIP) => self.on_silence(now, fx),
+            None if ticket == self.own(ALTER_PARTITION) => self.on_altered(now, None, fx),
+            None if ticket == self.own(MEMBERSHIP) => self.on_no_response(now, fx),
             None => {}
         }
     }
@@ -81,7 +87,7 @@ impl MetadataNode {
     ) {
         for (ticket, response) in replies {
             if ticket.request == OWN {
-                if ticket == self.own(ALTERING) {
+                if ticket == self.own(ALTER_PARTITION) {
                     self.on_altered(now, Some(response), fx);
                     continue;
                 }
@@ -90,10 +96,10 @@ impl MetadataNode {
                 }
                 let committed = self.quorum.high_watermark();
                 let moved = self.membership.on_response(now, response, committed);
-                self.on_move(now, moved, fx);
+                self.on_transition(now, moved, fx);
             } else if let Some(response) = self.upgrade_first(now, ticket, response, fx) {
-                self.tells
-                    .push_back(MetadataNodeEvent::Answer(ticket, response));
+                self.outbox
+                    .push_back(MetadataNodeEvent::Response(ticket, response));
             }
         }
     }

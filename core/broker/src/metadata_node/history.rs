@@ -1,10 +1,11 @@
-//! Checks that a snapshot from the leader continues this node's metadata, before it replaces the log.
-//! A topic that is missing from the snapshot counts as deleted, so a snapshot of another history
-//! would destroy data. The quorum compares logs by itself, but cannot read a snapshot's records.
+//! Checks that a snapshot from the leader continues this node's metadata, before it replaces the
+//! log. A topic that is missing from the snapshot counts as deleted, so a snapshot of another
+//! history would destroy data. The quorum compares logs by itself, but cannot read a snapshot's
+//! records.
 //!
-//! Topic ids, incarnation ids and directory ids are random, so two histories that share one have the
-//! same origin. A partition epoch that has gone back, or a registration at an offset where this node
-//! has seen none, shows a history that was rolled back.
+//! Topic ids, incarnation ids and directory ids are random, so two histories that share one have
+//! the same origin. A partition epoch that has gone back, or a registration at an offset where this
+//! node has seen none, shows a history that was rolled back.
 
 use std::collections::BTreeMap;
 
@@ -54,8 +55,8 @@ impl SnapshotCheck {
         let id = NodeId(record.broker_id);
         self.broker_epochs.insert(id, record.broker_epoch);
         let Some(own) = known.broker(id) else { return };
-        // Kafka's brokers register with any controller that has their cluster id. A broker with data
-        // at stake therefore relies on its own directories only.
+        // Kafka's brokers register with any controller that has their cluster id. A broker with
+        // data at stake therefore relies on its own directories only.
         let counts = own.id == node || known.broker(node).is_none();
         let same_directory = record.log_dirs.iter().any(|dir| own.dirs.contains(dir));
         let same_registration =
@@ -93,14 +94,17 @@ impl MetadataNode {
         if first {
             self.offered = SnapshotCheck::default();
         }
-        let (known, node) = (self.fold.image(), self.settings.booted.meta.node_id);
+        let (known, node) = (self.builder.image(), self.settings.booted.meta.node_id);
         let check = &mut self.offered;
         let compared = values
             .iter()
             .try_for_each(|value| check.compare(known, node, value));
         let verdict = compared.and_then(|()| if last { check.finish(known) } else { Ok(()) });
         verdict.map_err(|found| {
-            format!("the controller's snapshot does not continue this node's metadata: {found}. {OTHER_HISTORY}")
+            format!(
+                "the controller's snapshot does not continue this node's metadata: {found}. \
+                 {OTHER_HISTORY}"
+            )
         })
     }
 }
@@ -123,16 +127,16 @@ mod tests {
 
     /// Checks a snapshot with these registrations on a node that has seen those at 8 and 20.
     fn check(epochs: &[i64]) -> Result<(), String> {
-        let mut fold = ImageBuilder::new();
+        let mut builder = ImageBuilder::new();
         for epoch in [8, 20] {
-            let applied = fold.apply(Offset(epoch), LeaderEpoch(1), &registration(epoch));
+            let applied = builder.apply(Offset(epoch), LeaderEpoch(1), &registration(epoch));
             applied.expect("the record fits");
         }
         let mut check = SnapshotCheck::default();
         for epoch in epochs {
-            check.compare(fold.image(), NodeId(2), &registration(*epoch))?;
+            check.compare(builder.image(), NodeId(2), &registration(*epoch))?;
         }
-        check.finish(fold.image())
+        check.finish(builder.image())
     }
 
     #[test]

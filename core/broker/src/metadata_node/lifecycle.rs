@@ -6,11 +6,11 @@ use ottla_controller::Request;
 use ottla_machine::{Emit, Now, Time};
 use ottla_protocol::Uuid;
 
-use super::membership::Move;
+use super::membership::Transition;
 use super::{MetadataNode, MetadataNodeEvent};
 
 /// The maximum number of replicas per AssignReplicasToDirs request, whose records form one batch.
-const PLACED: usize = 1000;
+const MAX_ASSIGNMENTS: usize = 1000;
 
 impl MetadataNode {
     /// Sends the next heartbeat, or retries the registration.
@@ -23,7 +23,7 @@ impl MetadataNode {
             if self.membership.is_unknown() {
                 self.join(now, fx);
             } else {
-                self.beat(now, fx);
+                self.heartbeat(now, fx);
             }
         }
     }
@@ -34,16 +34,19 @@ impl MetadataNode {
         self.on_altered(now, None, fx);
         self.join_deferred = self.membership.is_unknown() && !self.may_register();
         if self.join_deferred {
-            return self.on_silence(now, fx);
+            return self.on_no_response(now, fx);
         }
         let interval = self
             .settings
             .statics
             .integer("broker.heartbeat.interval.ms");
-        let is_alone = self.elsewhere.is_none() && !self.settings.quorum.is_multi_node();
-        let keeps_session = (!is_alone).then_some(interval);
-        for request in self.membership.begin(now, &self.settings, keeps_session) {
-            self.ask(now, request, fx);
+        let is_alone = self.remote_controller.is_none() && !self.settings.quorum.is_multi_node();
+        let heartbeat_interval_ms = (!is_alone).then_some(interval);
+        for request in self
+            .membership
+            .begin(now, &self.settings, heartbeat_interval_ms)
+        {
+            self.call_controller(now, request, fx);
         }
     }
 
@@ -54,13 +57,13 @@ impl MetadataNode {
         self.quorum.shares_history() && !self.quorum.is_catching_up()
     }
 
-    pub(super) fn beat(&mut self, now: Now, fx: &mut impl Emit) {
+    pub(super) fn heartbeat(&mut self, now: Now, fx: &mut impl Emit) {
         // Check before the broker is unfenced, so that no client is sent to it.
         if !self.membership.has_served() && !self.may_serve() {
             return;
         }
-        let beat = self.membership.beat(self.quorum.high_watermark());
-        self.ask(now, beat, fx);
+        let heartbeat = self.membership.heartbeat(self.quorum.high_watermark());
+        self.call_controller(now, heartbeat, fx);
     }
 
     /// Starts the controlled shutdown.
@@ -68,7 +71,7 @@ impl MetadataNode {
         self.due = Some(Time::ZERO);
         self.snapshots.end();
         let moved = self.membership.leave();
-        self.on_move(now, moved, fx);
+        self.on_transition(now, moved, fx);
     }
 
     /// Reports a failed log directory.
@@ -76,11 +79,11 @@ impl MetadataNode {
         self.due = Some(Time::ZERO);
         self.failed.push(dir);
         if self.membership.has_served() {
-            self.tell_failed(now, fx);
+            self.report_failed_dirs(now, fx);
         }
     }
 
-    fn tell_failed(&mut self, now: Now, fx: &mut impl Emit) {
+    fn report_failed_dirs(&mut self, now: Now, fx: &mut impl Emit) {
         let dirs = std::mem::take(&mut self.failed);
         if !dirs.is_empty() {
             let request = Request::FailDirectories {
@@ -88,20 +91,20 @@ impl MetadataNode {
                 epoch: self.membership.broker_epoch(),
                 dirs,
             };
-            self.ask(now, request, fx);
+            self.call_controller(now, request, fx);
         }
     }
 
     /// Reports replicas that are in other directories than the metadata assigns them to.
     pub(crate) fn place(&mut self, now: Now, partitions: &[(Uuid, i32, Uuid)], fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
-        for some in partitions.chunks(PLACED) {
+        for some in partitions.chunks(MAX_ASSIGNMENTS) {
             let request = Request::AssignReplicasToDirs {
                 broker: self.settings.booted.meta.node_id,
                 epoch: self.membership.broker_epoch(),
                 partitions: some.to_vec(),
             };
-            self.ask(now, request, fx);
+            self.call_controller(now, request, fx);
         }
     }
 
@@ -110,37 +113,40 @@ impl MetadataNode {
         self.membership.broker_epoch()
     }
 
-    pub(super) fn on_silence(&mut self, now: Now, fx: &mut impl Emit) {
-        let moved = self.membership.on_silence(now);
-        self.on_move(now, moved, fx);
+    pub(super) fn on_no_response(&mut self, now: Now, fx: &mut impl Emit) {
+        let moved = self.membership.on_no_response(now);
+        self.on_transition(now, moved, fx);
     }
 
     /// Reports that this node serves, once its own metadata shows it unfenced. The controller's
     /// response can overtake that record, and a client that receives an empty broker list may never
     /// retry.
     pub(super) fn report_serving(&mut self) {
-        let own = self.fold.image().broker(self.settings.booted.meta.node_id);
+        let own = self
+            .builder
+            .image()
+            .broker(self.settings.booted.meta.node_id);
         let is_listed = own.is_some_and(|it| it.epoch == self.broker_epoch() && !it.fenced);
         if self.serving_deferred && (is_listed || self.settings.listeners.is_empty()) {
             self.serving_deferred = false;
             self.stale = true;
-            self.tells.push_back(MetadataNodeEvent::Serving);
+            self.outbox.push_back(MetadataNodeEvent::Serving);
         }
     }
 
     /// Acts on a transition of the membership.
-    pub(super) fn on_move(&mut self, now: Now, moved: Move, fx: &mut impl Emit) {
+    pub(super) fn on_transition(&mut self, now: Now, moved: Transition, fx: &mut impl Emit) {
         match moved {
-            Move::Stay => {}
-            Move::Beat => self.beat(now, fx),
-            Move::Serving => {
-                self.tell_failed(now, fx);
+            Transition::Stay => {}
+            Transition::Heartbeat => self.heartbeat(now, fx),
+            Transition::Serving => {
+                self.report_failed_dirs(now, fx);
                 self.serving_deferred = true;
                 self.report_serving();
             }
-            Move::Left => self.tells.push_back(MetadataNodeEvent::Left),
-            Move::Waits(why) => self.tells.push_back(MetadataNodeEvent::Warning(why)),
-            Move::Refused(why) => self.tells.push_back(MetadataNodeEvent::Offline(why)),
+            Transition::Left => self.outbox.push_back(MetadataNodeEvent::Left),
+            Transition::Waits(why) => self.outbox.push_back(MetadataNodeEvent::Warning(why)),
+            Transition::Refused(why) => self.outbox.push_back(MetadataNodeEvent::Offline(why)),
         }
     }
 }

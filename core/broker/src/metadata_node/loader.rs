@@ -12,17 +12,19 @@ impl MetadataNode {
     /// Discards the metadata because this node was too far behind. A snapshot follows, as at
     /// startup.
     pub(super) fn on_reset(&mut self) {
-        self.fold = ImageBuilder::new();
-        self.told = 0;
+        self.builder = ImageBuilder::new();
+        self.snapshot_records_seen = 0;
         self.snapshots.reset();
     }
 
     pub(super) fn on_snapshot_records(&mut self, values: &[Bytes]) -> Result<(), String> {
         for value in values {
             // The epoch comes from the snapshot's file name, after the records.
-            let applied = self.fold.apply(Offset(self.told), LeaderEpoch::NONE, value);
-            applied.map_err(does_not_fit)?;
-            self.told += 1;
+            let applied =
+                self.builder
+                    .apply(Offset(self.snapshot_records_seen), LeaderEpoch::NONE, value);
+            applied.map_err(inconsistent_snapshot)?;
+            self.snapshot_records_seen += 1;
         }
         self.snapshots.holds(values);
         Ok(())
@@ -30,11 +32,11 @@ impl MetadataNode {
 
     pub(super) fn on_snapshot(&mut self, id: SnapshotId) -> Result<(), String> {
         // The snapshot that formatting writes lists only the voters.
-        if self.told > 0 {
+        if self.snapshot_records_seen > 0 {
             let last = id.end.plus(-1);
-            self.fold
+            self.builder
                 .finish_snapshot(last, id.epoch)
-                .map_err(does_not_fit)?;
+                .map_err(inconsistent_snapshot)?;
             self.stale = true;
         }
         Ok(())
@@ -50,12 +52,14 @@ impl MetadataNode {
                 )
             })?;
             for (offset, _, value) in records {
-                self.fold.apply(offset, batch.epoch, &value).map_err(|unfit| {
-                    format!("the metadata log is inconsistent at offset {}: {}; restore the directory from a backup", unfit.offset, unfit.why)
+                self.builder.apply(offset, batch.epoch, &value).map_err(|error| {
+                    format!(
+                        "the metadata log is inconsistent at offset {}: {}; restore the directory \
+                         from a backup", error.offset, error.why)
                 })?;
             }
         }
-        self.fold
+        self.builder
             .advance_to(batch.next_offset.plus(-1), batch.epoch);
         self.snapshots.passed(batch);
         self.stale = true;
@@ -63,9 +67,10 @@ impl MetadataNode {
     }
 }
 
-fn does_not_fit(unfit: ReplayError) -> String {
+fn inconsistent_snapshot(error: ReplayError) -> String {
     format!(
-        "the metadata snapshot is inconsistent at record {}: {}; restore the directory from a backup",
-        unfit.offset, unfit.why
+        "the metadata snapshot is inconsistent at record {}: {}; restore the directory from a \
+         backup",
+        error.offset, error.why
     )
 }

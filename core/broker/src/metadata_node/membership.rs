@@ -1,15 +1,15 @@
 //! This broker's lifecycle in the cluster: registration, unfencing and controlled shutdown. The
 //! inputs are controller responses and the request to leave. The outputs are controller requests,
-//! and a [`Move`] when a response changes the state.
+//! and a [`Transition`] when a response changes the state.
 //!
 //! | state | event | next |
 //! |---|---|---|
-//! | Loading | `begin`: there is a controller | Beginning (`RegisterController`, `RegisterBroker`) |
-//! | Beginning | the controller cannot be reached, or changes | Loading, retried after a backoff |
-//! | Beginning | all granted and committed: the broker epoch is known | Waking (a heartbeat) |
-//! | Beginning | the same, on a node that is not a broker | Serving (which needs no heartbeats) |
-//! | Waking | no longer fenced | Serving (periodic heartbeats, unless it is alone) |
-//! | Waking, Serving | the controller does not know it | Loading: it registers again |
+//! | Loading | `begin`: there is a controller | Registering (`RegisterController`, `RegisterBroker`) |
+//! | Registering | the controller cannot be reached, or changes | Loading, retried after a backoff |
+//! | Registering | all granted and committed: the broker epoch is known | Unfencing (a heartbeat) |
+//! | Registering | the same, on a node that is not a broker | Serving (which needs no heartbeats) |
+//! | Unfencing | no longer fenced | Serving (periodic heartbeats, unless it is alone) |
+//! | Unfencing, Serving | the controller does not know it | Loading: it registers again |
 //! | Serving | `leave` | Leaving (a heartbeat that requests shutdown) |
 //! | any before | `leave` | Left |
 //! | Leaving | it may stop, or the controller does not know it | Left |
@@ -25,19 +25,19 @@ use super::MetadataNodeSettings;
 use crate::config::ListenerAddress;
 
 /// The delay before a heartbeat that reports nothing new, in milliseconds.
-const BEAT_MS: i64 = 100;
+const HEARTBEAT_DELAY_MS: i64 = 100;
 /// The retry backoff when the controller has not responded, in milliseconds.
-const AGAIN_MS: i64 = 200;
+const RETRY_BACKOFF_MS: i64 = 200;
 /// How long a stopping broker looks for a controller, in milliseconds.
-const ALONE_MS: i64 = 2_000;
+const NO_CONTROLLER_TIMEOUT_MS: i64 = 2_000;
 
 /// The consequence of a controller response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Move {
+pub(super) enum Transition {
     /// Nothing changes.
     Stay,
     /// The next heartbeat is due now.
-    Beat,
+    Heartbeat,
     /// The broker is registered and unfenced.
     Serving,
     /// The broker leads no partition any more and is fenced.
@@ -49,10 +49,10 @@ pub(super) enum Move {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Life {
+enum MemberState {
     Loading,
-    Beginning,
-    Waking,
+    Registering,
+    Unfencing,
     Serving,
     Leaving,
     Left,
@@ -63,18 +63,18 @@ enum Life {
 pub(super) struct Membership {
     node: NodeId,
     incarnation: Uuid,
-    life: Life,
+    state: MemberState,
     broker_epoch: i64,
     /// When the next heartbeat or registration attempt is due.
-    beat_at: Option<Time>,
+    heartbeat_at: Option<Time>,
     /// Since when a stopping broker has found no controller.
     alone_since: Option<Time>,
     /// Whether the node has the broker role.
     is_broker: bool,
     /// The heartbeat interval in milliseconds, or `None` for a single node, which needs no session.
-    keeps_session: Option<i64>,
+    heartbeat_interval_ms: Option<i64>,
     /// The high watermark that the last heartbeat reported.
-    beat_told: Offset,
+    reported_offset: Offset,
     /// Whether the warning about a duplicate registration has been logged.
     waits: bool,
 }
@@ -86,12 +86,12 @@ impl Membership {
             node,
             incarnation,
             is_broker,
-            life: Life::Loading,
+            state: MemberState::Loading,
             broker_epoch: -1,
-            beat_at: None,
-            keeps_session: None,
+            heartbeat_at: None,
+            heartbeat_interval_ms: None,
             alone_since: None,
-            beat_told: Offset(-1),
+            reported_offset: Offset(-1),
             waits: false,
         }
     }
@@ -103,27 +103,32 @@ impl Membership {
 
     /// Whether it has been unfenced. No client is served before that.
     pub(super) fn has_served(&self) -> bool {
-        !matches!(self.life, Life::Loading | Life::Beginning | Life::Waking)
+        !matches!(
+            self.state,
+            MemberState::Loading | MemberState::Registering | MemberState::Unfencing
+        )
     }
 
     /// Whether it has left the cluster.
     pub(super) fn has_left(&self) -> bool {
-        self.life == Life::Left
+        self.state == MemberState::Left
     }
 
     /// When the next heartbeat is due.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.beat_at
+        self.heartbeat_at
     }
 
     /// Schedules an immediate heartbeat, because the controller waits for this broker's metadata
     /// offset. Returns whether it did.
-    pub(super) fn has_news(&mut self) -> bool {
-        let tells = self.life == Life::Serving && self.keeps_session.is_some() && self.is_broker;
-        if tells {
-            self.beat_at = Some(Time::ZERO);
+    pub(super) fn expedite_heartbeat(&mut self) -> bool {
+        let is_expedited = self.state == MemberState::Serving
+            && self.heartbeat_interval_ms.is_some()
+            && self.is_broker;
+        if is_expedited {
+            self.heartbeat_at = Some(Time::ZERO);
         }
-        tells
+        is_expedited
     }
 
     /// Returns the requests for a new controller, in order.
@@ -131,13 +136,13 @@ impl Membership {
         &mut self,
         now: Now,
         settings: &MetadataNodeSettings,
-        keeps_session: Option<i64>,
+        heartbeat_interval_ms: Option<i64>,
     ) -> Vec<Request> {
-        self.keeps_session = keeps_session;
-        self.beat_at = None;
-        match self.life {
-            Life::Loading | Life::Beginning => {
-                self.life = Life::Beginning;
+        self.heartbeat_interval_ms = heartbeat_interval_ms;
+        self.heartbeat_at = None;
+        match self.state {
+            MemberState::Loading | MemberState::Registering => {
+                self.state = MemberState::Registering;
                 let controller = settings
                     .quorum
                     .controller
@@ -150,59 +155,59 @@ impl Membership {
             _ if !self.is_broker => Vec::new(),
             // The new controller knows this broker from the log, and needs a heartbeat before the
             // session expires.
-            Life::Waking | Life::Serving | Life::Leaving => {
-                self.beat_at = Some(now.mono);
+            MemberState::Unfencing | MemberState::Serving | MemberState::Leaving => {
+                self.heartbeat_at = Some(now.mono);
                 Vec::new()
             }
-            Life::Left => Vec::new(),
+            MemberState::Left => Vec::new(),
         }
     }
 
     /// Whether it has yet to register: `begin` is called again when it is due.
     pub(super) fn is_unknown(&self) -> bool {
-        self.life == Life::Loading
+        self.state == MemberState::Loading
     }
 
     /// Schedules a retry because the controller has not responded. A stopping broker gives up after
     /// a while, since the other nodes may be stopping too.
-    pub(super) fn on_silence(&mut self, now: Now) -> Move {
-        match self.life {
-            Life::Left => return Move::Stay,
-            Life::Leaving => {
+    pub(super) fn on_no_response(&mut self, now: Now) -> Transition {
+        match self.state {
+            MemberState::Left => return Transition::Stay,
+            MemberState::Leaving => {
                 let since = *self.alone_since.get_or_insert(now.mono);
-                if since.after_ms(ALONE_MS) <= now.mono {
-                    self.life = Life::Left;
-                    return Move::Left;
+                if since.after_ms(NO_CONTROLLER_TIMEOUT_MS) <= now.mono {
+                    self.state = MemberState::Left;
+                    return Transition::Left;
                 }
             }
-            Life::Beginning => self.life = Life::Loading,
-            Life::Loading | Life::Waking | Life::Serving => {}
+            MemberState::Registering => self.state = MemberState::Loading,
+            MemberState::Loading | MemberState::Unfencing | MemberState::Serving => {}
         }
-        self.beat_at = Some(now.mono.after_ms(AGAIN_MS));
-        Move::Stay
+        self.heartbeat_at = Some(now.mono.after_ms(RETRY_BACKOFF_MS));
+        Transition::Stay
     }
 
     /// Starts the controlled shutdown.
-    pub(super) fn leave(&mut self) -> Move {
-        if self.life == Life::Serving && self.is_broker {
-            self.life = Life::Leaving;
-            Move::Beat
+    pub(super) fn leave(&mut self) -> Transition {
+        if self.state == MemberState::Serving && self.is_broker {
+            self.state = MemberState::Leaving;
+            Transition::Heartbeat
         } else {
-            self.life = Life::Left;
-            Move::Left
+            self.state = MemberState::Left;
+            Transition::Left
         }
     }
 
     /// Builds a heartbeat that reports this high watermark.
-    pub(super) fn beat(&mut self, high_watermark: Offset) -> Request {
-        self.beat_at = None;
-        self.beat_told = high_watermark;
+    pub(super) fn heartbeat(&mut self, high_watermark: Offset) -> Request {
+        self.heartbeat_at = None;
+        self.reported_offset = high_watermark;
         Request::BrokerHeartbeat(Heartbeat {
             broker: self.node,
             epoch: self.broker_epoch,
             metadata_offset: high_watermark.plus(-1),
             want_fence: false,
-            want_shutdown: self.life == Life::Leaving,
+            want_shutdown: self.state == MemberState::Leaving,
         })
     }
 
@@ -212,64 +217,73 @@ impl Membership {
         now: Now,
         response: Response,
         high_watermark: Offset,
-    ) -> Move {
-        match (self.life, response) {
+    ) -> Transition {
+        match (self.state, response) {
             // The broker stopped before it served, so the response no longer matters.
-            (Life::Left, _) => Move::Stay,
-            (Life::Beginning, Response::RegisterController(Ok(()))) if !self.is_broker => {
-                self.life = Life::Serving;
-                Move::Serving
+            (MemberState::Left, _) => Transition::Stay,
+            (MemberState::Registering, Response::RegisterController(Ok(()))) if !self.is_broker => {
+                self.state = MemberState::Serving;
+                Transition::Serving
             }
             (
-                Life::Beginning,
+                MemberState::Registering,
                 Response::Bootstrap(Ok(_)) | Response::RegisterController(Ok(())),
-            ) => Move::Stay,
-            (Life::Beginning, Response::RegisterBroker(Ok(epoch))) => {
+            ) => Transition::Stay,
+            (MemberState::Registering, Response::RegisterBroker(Ok(epoch))) => {
                 self.broker_epoch = epoch;
-                self.life = Life::Waking;
-                Move::Beat
+                self.state = MemberState::Unfencing;
+                Transition::Heartbeat
             }
-            (_, Response::AssignReplicasToDirs(_) | Response::FailDirectories(_)) => Move::Stay,
-            (_, Response::BrokerHeartbeat(Ok(answer))) => self.on_beat(now, answer, high_watermark),
+            (_, Response::AssignReplicasToDirs(_) | Response::FailDirectories(_)) => {
+                Transition::Stay
+            }
+            (_, Response::BrokerHeartbeat(Ok(answer))) => {
+                self.on_heartbeat(now, answer, high_watermark)
+            }
             (_, response) => self.on_refused(now, response),
         }
     }
 
-    fn on_beat(&mut self, now: Now, answer: HeartbeatReply, high_watermark: Offset) -> Move {
+    fn on_heartbeat(
+        &mut self,
+        now: Now,
+        answer: HeartbeatReply,
+        high_watermark: Offset,
+    ) -> Transition {
         self.alone_since = None;
-        match self.life {
-            Life::Waking if !answer.fenced => {
-                self.life = Life::Serving;
-                self.beat_at = self.keeps_session.map(|ms| now.mono.after_ms(ms));
-                Move::Serving
+        match self.state {
+            MemberState::Unfencing if !answer.fenced => {
+                self.state = MemberState::Serving;
+                self.heartbeat_at = self.heartbeat_interval_ms.map(|ms| now.mono.after_ms(ms));
+                Transition::Serving
             }
-            Life::Leaving if answer.should_shut_down => {
-                self.life = Life::Left;
-                Move::Left
+            MemberState::Leaving if answer.should_shut_down => {
+                self.state = MemberState::Left;
+                Transition::Left
             }
-            Life::Waking | Life::Leaving => {
+            MemberState::Unfencing | MemberState::Leaving => {
                 // Report progress immediately, but delay a heartbeat that would repeat the last
                 // one.
-                let wait_ms = if high_watermark > self.beat_told {
+                let wait_ms = if high_watermark > self.reported_offset {
                     0
                 } else {
-                    BEAT_MS
+                    HEARTBEAT_DELAY_MS
                 };
-                self.beat_at = Some(now.mono.after_ms(wait_ms));
-                Move::Stay
+                self.heartbeat_at = Some(now.mono.after_ms(wait_ms));
+                Transition::Stay
             }
-            Life::Serving => {
-                let interval = self.keeps_session.map(|ms| now.mono.after_ms(ms));
-                self.beat_at = interval;
-                Move::Stay
+            MemberState::Serving => {
+                let interval = self.heartbeat_interval_ms.map(|ms| now.mono.after_ms(ms));
+                self.heartbeat_at = interval;
+                Transition::Stay
             }
-            _ => Move::Stay,
+            _ => Transition::Stay,
         }
     }
 
     /// Handles an error from the controller. Transient errors are retried, such as a controller
     /// change or a previous incarnation's session. Any other error stops the node.
-    fn on_refused(&mut self, now: Now, response: Response) -> Move {
+    fn on_refused(&mut self, now: Now, response: Response) -> Transition {
         let (Response::Refused((code, why))
         | Response::Bootstrap(Err((code, why)))
         | Response::RegisterController(Err((code, why)))
@@ -277,39 +291,40 @@ impl Membership {
         | Response::BrokerHeartbeat(Err((code, why)))) = response
         else {
             // A late response to a request from before the broker registered again.
-            return Move::Stay;
+            return Transition::Stay;
         };
         match code {
-            ErrorCode::NotController => return self.on_silence(now),
-            _ if self.keeps_session.is_none() => return Move::Refused(why),
+            ErrorCode::NotController => return self.on_no_response(now),
+            _ if self.heartbeat_interval_ms.is_none() => return Transition::Refused(why),
             // Kafka's controller waits for the session to expire even after a clean shutdown.
             ErrorCode::DuplicateBrokerRegistration if !self.waits => {
                 self.waits = true;
-                self.on_silence(now);
-                return Move::Waits(format!(
-                    "broker {} is still registered by another process; waiting for that session to expire \
-                     (broker.session.timeout.ms). This is normal after a quick restart. If the wait does not end, \
-                     check whether another running node has the same node.id",
+                self.on_no_response(now);
+                return Transition::Waits(format!(
+                    "broker {} is still registered by another process; waiting for that session \
+                     to expire (broker.session.timeout.ms). This is normal after a quick restart. \
+                     If the wait does not end, check whether another running node has the same \
+                     node.id",
                     self.node
                 ));
             }
             ErrorCode::DuplicateBrokerRegistration
             | ErrorCode::RequestTimedOut
-            | ErrorCode::UnknownServerError => return self.on_silence(now),
+            | ErrorCode::UnknownServerError => return self.on_no_response(now),
             // The broker was unregistered while it ran, or another process has taken its id.
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered
-                if self.life == Life::Leaving =>
+                if self.state == MemberState::Leaving =>
             {
-                self.life = Life::Left;
-                return Move::Left;
+                self.state = MemberState::Left;
+                return Transition::Left;
             }
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
-                self.life = Life::Loading;
-                self.beat_at = Some(now.mono);
+                self.state = MemberState::Loading;
+                self.heartbeat_at = Some(now.mono);
             }
-            _ => return Move::Refused(why),
+            _ => return Transition::Refused(why),
         }
-        Move::Stay
+        Transition::Stay
     }
 
     fn controller_node(&self, settings: &MetadataNodeSettings) -> ControllerNode {
@@ -369,7 +384,7 @@ mod tests {
     use ottla_machine::WallMs;
 
     #[test]
-    fn who_was_unregistered_registers_anew_unless_it_wants_to_stop() {
+    fn unregistered_broker_registers_again_unless_it_is_stopping() {
         let now = Now {
             mono: Time(1_000_000_000),
             wall: WallMs(0),
@@ -379,12 +394,18 @@ mod tests {
             Response::BrokerHeartbeat(Err(why))
         };
         let mut serving = Membership::new(NodeId(3), Uuid([3; 16]), true);
-        (serving.life, serving.keeps_session) = (Life::Serving, Some(2_000));
+        (serving.state, serving.heartbeat_interval_ms) = (MemberState::Serving, Some(2_000));
         let mut leaving = serving.clone();
-        assert_eq!(leaving.leave(), Move::Beat);
-        assert_eq!(serving.on_response(now, unknown(), Offset(9)), Move::Stay);
+        assert_eq!(leaving.leave(), Transition::Heartbeat);
+        assert_eq!(
+            serving.on_response(now, unknown(), Offset(9)),
+            Transition::Stay
+        );
         assert!(serving.is_unknown());
-        assert_eq!(leaving.on_response(now, unknown(), Offset(9)), Move::Left);
+        assert_eq!(
+            leaving.on_response(now, unknown(), Offset(9)),
+            Transition::Left
+        );
         assert!(leaving.has_left());
     }
 }

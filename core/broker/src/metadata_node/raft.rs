@@ -11,10 +11,10 @@ use crate::peers::PeerCall;
 use crate::quorum_view::QuorumView;
 
 /// The high watermark, log end offset and leadership. The quorum view is rebuilt when they change.
-pub(super) type Shown = (Offset, Offset, Option<LeaderEpoch>);
+pub(super) type ViewKey = (Offset, Offset, Option<LeaderEpoch>);
 
 /// The maximum age of the quorum view on an active node, in milliseconds.
-const SHOWN_MS: i64 = 20;
+const VIEW_MAX_AGE_MS: i64 = 20;
 
 impl MetadataNode {
     /// Handles a completion of the quorum's files.
@@ -55,7 +55,7 @@ impl MetadataNode {
         self.due = Some(Time::ZERO);
         let refusal = response.as_ref().map(|it| it.error);
         if refusal == Ok(ErrorCode::InconsistentClusterId) {
-            self.warn_of_stranger(number);
+            self.warn_of_foreign_controller(number);
         }
         self.quorum
             .on_response(now, number, response, fx, &mut self.events);
@@ -64,17 +64,19 @@ impl MetadataNode {
 
     /// Both sides log this, and neither can tell which one is misplaced, so it gives no advice that
     /// would cost the healthy one its data.
-    fn warn_of_stranger(&mut self, number: u64) {
+    fn warn_of_foreign_controller(&mut self, number: u64) {
         let Some(Peer { endpoint, .. }) = self.quorum.addressee(number) else {
             return;
         };
-        if self.strangers.insert(endpoint.clone()) {
+        if self.foreign_controllers.insert(endpoint.clone()) {
             let text = format!(
-                "the controller at {}:{} belongs to another cluster than this node (cluster {}), so they ignore each other: \
-                 compare cluster.id in meta.properties on all nodes, and check that each has its own volume mounted and the right controller addresses",
+                "the controller at {}:{} belongs to another cluster than this node (cluster {}), \
+                 so they ignore each other: compare cluster.id in meta.properties on all nodes, \
+                 and check that each has its own volume mounted and the right controller \
+                 addresses",
                 endpoint.host, endpoint.port, self.settings.booted.meta.cluster_id
             );
-            self.tells.push_back(MetadataNodeEvent::Warning(text));
+            self.outbox.push_back(MetadataNodeEvent::Warning(text));
         }
     }
 
@@ -91,7 +93,7 @@ impl MetadataNode {
     /// A controller has refused the connection for a fetch. That matters if it is the leader.
     pub(crate) fn on_leader_gone(&mut self, now: Now, number: u64, fx: &mut impl Emit) {
         let refused_at = self.quorum.addressee(number).map(|peer| &peer.endpoint);
-        if refused_at == self.elsewhere.as_ref() {
+        if refused_at == self.remote_controller.as_ref() {
             self.quorum.on_leader_gone(now);
         }
         self.on_raft_response(now, number, Err(Unreachable), fx);
@@ -121,7 +123,7 @@ impl MetadataNode {
                     Ok(())
                 }
                 QuorumEvent::SnapshotAborted(why) => {
-                    self.on_snapshot_given_up(now, &why);
+                    self.on_snapshot_aborted(now, &why);
                     Ok(())
                 }
                 QuorumEvent::Committed(batch) => self.on_committed(&batch),
@@ -131,18 +133,18 @@ impl MetadataNode {
                     self.on_leading(now, fx)
                 }
                 QuorumEvent::Closed => {
-                    self.tells.push_back(MetadataNodeEvent::Closed);
+                    self.outbox.push_back(MetadataNodeEvent::Closed);
                     Ok(())
                 }
                 QuorumEvent::Offline(why) => Err(why),
                 QuorumEvent::SendRequest(peer, number, request) => {
                     let call = PeerCall::Raft(number, request);
-                    self.tells
-                        .push_back(MetadataNodeEvent::Ask(peer.endpoint, call));
+                    self.outbox
+                        .push_back(MetadataNodeEvent::SendRequest(peer.endpoint, call));
                     Ok(())
                 }
                 QuorumEvent::SendResponse(ticket, response) => {
-                    self.tells
+                    self.outbox
                         .push_back(MetadataNodeEvent::Raft(ticket, response));
                     Ok(())
                 }
@@ -170,7 +172,7 @@ impl MetadataNode {
                 }
             };
             if let Err(why) = fits {
-                self.tells.push_back(MetadataNodeEvent::Offline(why));
+                self.outbox.push_back(MetadataNodeEvent::Offline(why));
             }
         }
         self.resume_waiting(now, fx);
@@ -192,8 +194,8 @@ impl MetadataNode {
 
     /// Handles a new leader on another node, or the loss of the leader.
     fn on_leader(&mut self, now: Now, leader: Option<Peer>, fx: &mut impl Emit) {
-        self.elsewhere = leader.map(|leader| leader.endpoint);
-        if let Some(at) = &self.elsewhere {
+        self.remote_controller = leader.map(|leader| leader.endpoint);
+        if let Some(at) = &self.remote_controller {
             self.controllers += 1;
             let text = format!("the active controller is at {}:{}", at.host, at.port);
             fx.note(Level::Info, text);
@@ -210,15 +212,15 @@ impl MetadataNode {
         );
         // The fetch times of other replicas change even if the log does not.
         let fresh = |since: Time| {
-            !self.settings.quorum.is_multi_node() || since.after_ms(SHOWN_MS) > now.mono
+            !self.settings.quorum.is_multi_node() || since.after_ms(VIEW_MAX_AGE_MS) > now.mono
         };
         if self
-            .shown
-            .is_some_and(|(shown, since)| shown == at && fresh(since))
+            .published
+            .is_some_and(|(published, since)| published == at && fresh(since))
         {
             return None;
         }
-        self.shown = Some((at, now.mono));
+        self.published = Some((at, now.mono));
         Some(self.quorum_view())
     }
 }

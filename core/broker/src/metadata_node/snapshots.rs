@@ -6,15 +6,15 @@
 //!
 //! | state | event | next |
 //! |---|---|---|
-//! | Waiting | new records, and the byte limit, growth limit or interval is reached | Printing |
-//! | Printing | all records were handed over | Writing |
-//! | Printing, Writing | the quorum completed it | Waiting |
-//! | Printing, Writing | the quorum aborted it (disk full) | Waiting, with a backoff |
+//! | Waiting | new records, and the byte limit, growth limit or interval is reached | Serializing |
+//! | Serializing | all records were handed over | Writing |
+//! | Serializing, Writing | the quorum completed it | Waiting |
+//! | Serializing, Writing | the quorum aborted it (disk full) | Waiting, with a backoff |
 //!
-//! - S1: a snapshot is an image of committed records (F2), at a batch boundary and outside any
-//!   transaction.
-//! - S2: startup replays at most a few times the size of the metadata, however often the node has
-//!   restarted. Each restart changes every partition twice.
+//! - Committed contents: a snapshot is an image of committed records, at a batch boundary and
+//!   outside any transaction.
+//! - Bounded replay: startup replays at most a few times the size of the metadata, however often
+//!   the node has restarted. Each restart changes every partition twice.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ use crate::limits;
 
 /// The snapshots of one metadata node.
 #[derive(Clone, Debug)]
-pub(super) struct Snapshots {
+pub(super) struct SnapshotSchedule {
     /// `metadata.log.max.record.bytes.between.snapshots`.
     most_bytes: u64,
     /// A smaller log replays too quickly to be worth a snapshot.
@@ -44,31 +44,31 @@ pub(super) struct Snapshots {
     /// When the last snapshot or this run started.
     since: Option<Time>,
     /// Whether a snapshot is in progress.
-    taking: bool,
+    in_progress: bool,
     /// The records that remain to be written.
     records: Option<SnapshotRecords>,
     /// The end of the backoff after an aborted snapshot.
-    again_at: Option<Time>,
+    retry_at: Option<Time>,
     /// Whether the abort has been logged.
     warned: bool,
     /// Whether the node is shutting down, so that no snapshot starts.
     over: bool,
 }
 
-impl Snapshots {
-    pub(super) fn new(statics: &StaticConfig, switch: Switch) -> Snapshots {
+impl SnapshotSchedule {
+    pub(super) fn new(statics: &StaticConfig, switch: Switch) -> SnapshotSchedule {
         let whole = |name| u64::try_from(statics.integer(name)).unwrap_or(0);
         let interval = whole("metadata.log.max.snapshot.interval.ms");
-        Snapshots {
+        SnapshotSchedule {
             most_bytes: whole("metadata.log.max.record.bytes.between.snapshots"),
-            least_bytes: limits::FOLDED_BYTES.of(switch) as u64,
+            least_bytes: limits::MIN_BYTES_BETWEEN_SNAPSHOTS.of(switch) as u64,
             interval: (interval > 0).then(|| Duration::from_millis(interval)),
             bytes: 0,
             size: 0,
             since: None,
-            taking: false,
+            in_progress: false,
             records: None,
-            again_at: None,
+            retry_at: None,
             warned: false,
             over: false,
         }
@@ -86,7 +86,7 @@ impl Snapshots {
 
     /// Discards the snapshot in progress, because the metadata is reloaded.
     pub(super) fn reset(&mut self) {
-        self.taking = false;
+        self.in_progress = false;
         self.records = None;
         (self.bytes, self.size) = (0, 0);
     }
@@ -98,21 +98,22 @@ impl Snapshots {
 
     /// Handles a snapshot that has become durable.
     pub(super) fn on_taken(&mut self) {
-        self.taking = false;
+        self.in_progress = false;
         self.records = None;
         self.warned = false;
     }
 
     /// Handles an aborted snapshot. Returns a warning for the first of consecutive aborts.
-    pub(super) fn on_given_up(&mut self, now: Now, why: &str) -> Option<String> {
-        self.taking = false;
+    pub(super) fn on_aborted(&mut self, now: Now, why: &str) -> Option<String> {
+        self.in_progress = false;
         self.records = None;
-        self.again_at = Some(now.mono.after(RETRY));
+        self.retry_at = Some(now.mono.after(RETRY));
         self.bytes = self.bytes.max(self.most_bytes);
         let first = !std::mem::replace(&mut self.warned, true);
         first.then(|| {
             format!(
-                "aborted a metadata snapshot: {why}; the metadata log keeps growing until a retry succeeds"
+                "aborted a metadata snapshot: {why}; the metadata log keeps growing until a retry \
+                 succeeds"
             )
         })
     }
@@ -120,7 +121,7 @@ impl Snapshots {
     /// When the next snapshot is due.
     fn due(&self) -> Option<Time> {
         let since = self.since?;
-        if self.over || self.taking || self.bytes == 0 {
+        if self.over || self.in_progress || self.bytes == 0 {
             return None;
         }
         let by_time = self.interval.map(|interval| since.after(interval));
@@ -132,7 +133,7 @@ impl Snapshots {
         } else {
             by_time
         };
-        due.max(self.again_at.filter(|_| due.is_some()))
+        due.max(self.retry_at.filter(|_| due.is_some()))
     }
 
     /// Whether the log since the last snapshot is at least twice the size of that snapshot.
@@ -162,17 +163,17 @@ impl MetadataNode {
         if self.snapshots.records.is_some() && self.quorum.wants_snapshot_records() {
             return Some(Time::ZERO);
         }
-        self.snapshots.due().filter(|_| self.is_whole())
+        self.snapshots.due().filter(|_| self.can_snapshot())
     }
 
     /// Whether the image can be snapshotted: it is at the high watermark and outside any
     /// transaction. Kafka cannot load a snapshot without a `metadata.version`.
-    fn is_whole(&self) -> bool {
+    fn can_snapshot(&self) -> bool {
         plant!(self.view.switch, "only-leader-snapshots" => if !self.leads() { return false });
         self.quorum.takes_snapshots()
-            && self.fold.image().feature(METADATA_VERSION) > 0
-            && !self.fold.in_transaction()
-            && self.fold.image().offset.plus(1) == self.quorum.high_watermark()
+            && self.builder.image().feature(METADATA_VERSION) > 0
+            && !self.builder.in_transaction()
+            && self.builder.image().offset.plus(1) == self.quorum.high_watermark()
     }
 
     /// Starts a snapshot that is due, or writes the next slice.
@@ -184,7 +185,7 @@ impl MetadataNode {
                 self.snapshots.bytes = self.snapshots.most_bytes;
             }
         }
-        if self.snapshots.due().is_some_and(|due| due <= now.mono) && self.is_whole() {
+        if self.snapshots.due().is_some_and(|due| due <= now.mono) && self.can_snapshot() {
             self.begin_snapshot(now, fx);
         }
         if !self.quorum.wants_snapshot_records() {
@@ -206,7 +207,7 @@ impl MetadataNode {
 
     /// Starts a snapshot of the committed image.
     fn begin_snapshot(&mut self, now: Now, fx: &mut impl Emit) {
-        let image = self.fold.image();
+        let image = self.builder.image();
         let id = SnapshotId {
             end: image.offset.plus(1),
             epoch: image.epoch,
@@ -217,20 +218,20 @@ impl MetadataNode {
         let records = image.records(fx.switch());
         if !self.quorum.begin_snapshot(now, id, fx) {
             // An aborted snapshot is still being removed.
-            self.snapshots.again_at = Some(now.mono.after(RETRY));
+            self.snapshots.retry_at = Some(now.mono.after(RETRY));
             return;
         }
         self.snapshots.since = Some(now.mono);
         self.snapshots.bytes = 0;
         self.snapshots.size = 0;
-        self.snapshots.again_at = None;
-        self.snapshots.taking = true;
+        self.snapshots.retry_at = None;
+        self.snapshots.in_progress = true;
         self.snapshots.records = Some(records);
     }
 
-    pub(super) fn on_snapshot_given_up(&mut self, now: Now, why: &str) {
-        if let Some(text) = self.snapshots.on_given_up(now, why) {
-            self.tells
+    pub(super) fn on_snapshot_aborted(&mut self, now: Now, why: &str) {
+        if let Some(text) = self.snapshots.on_aborted(now, why) {
+            self.outbox
                 .push_back(super::MetadataNodeEvent::Warning(text));
         }
     }
@@ -255,17 +256,17 @@ mod tests {
         }
     }
 
-    fn snapshots(settings: &[(&str, &str)]) -> Snapshots {
+    fn snapshots(settings: &[(&str, &str)]) -> SnapshotSchedule {
         let mut statics = StaticConfig::new();
         for (name, value) in settings {
             statics.set(name, value).expect("a valid setting");
         }
-        let mut snapshots = Snapshots::new(&statics, Switch::default());
+        let mut snapshots = SnapshotSchedule::new(&statics, Switch::default());
         snapshots.since = Some(at(5).mono);
         snapshots
     }
 
-    fn pass(snapshots: &mut Snapshots, bytes: usize) {
+    fn pass(snapshots: &mut SnapshotSchedule, bytes: usize) {
         snapshots.passed(&CommittedBatch {
             base_offset: Offset(0),
             next_offset: Offset(1),
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_due_after_so_many_bytes_or_so_long_when_there_is_anything_new() {
+    fn snapshot_is_due_by_size_or_age_if_there_are_new_records() {
         let mut snapshots = snapshots(&[]);
         assert_eq!(snapshots.due(), None);
         pass(&mut snapshots, 1);
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_due_soon_when_the_log_has_twice_what_the_last_one_has() {
+    fn snapshot_is_due_when_the_log_is_twice_the_last_snapshot() {
         let mut snapshots = snapshots(&[]);
         snapshots.holds(&[Bytes::from(vec![0; 200 << 10])]);
         pass(&mut snapshots, 399 << 10);
@@ -308,21 +309,21 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_is_said_once_and_tried_again_later() {
+    fn aborted_snapshot_is_logged_once_and_retried() {
         let mut snapshots = snapshots(&[]);
         pass(&mut snapshots, 1);
         for time in [100, 200] {
             snapshots.bytes = 0;
-            let said = snapshots.on_given_up(at(time), "the disk is full");
+            let said = snapshots.on_aborted(at(time), "the disk is full");
             assert_eq!(said.is_some(), time == 100);
             assert_eq!(snapshots.due(), Some(at(time + 10).mono));
         }
         snapshots.on_taken();
-        assert!(snapshots.on_given_up(at(300), "no room").is_some());
+        assert!(snapshots.on_aborted(at(300), "no room").is_some());
     }
 
     #[test]
-    fn segments_are_as_large_as_the_settings_say() {
+    fn segment_size_follows_the_settings() {
         let mut statics = StaticConfig::new();
         assert_eq!(MetadataNode::log_settings(&statics), LogSettings::default());
         for (name, value, bytes) in [

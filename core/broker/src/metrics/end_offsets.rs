@@ -3,8 +3,10 @@
 //! A coordinator may have no replica of such a partition, or one that lags, so each scrape queries
 //! the leaders. Nothing is sent between scrapes.
 //!
-//! E1: at most one request per leader is in flight, however often the node is scraped.
-//! E2: the last known offset outlives a failed request, so lag does not vanish with a leader.
+//! - Bounded requests: at most one request per leader is in flight, however often the node is
+//!   scraped.
+//! - Stale over missing: the last known offset outlives a failed request, so lag does not vanish
+//!   with a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 

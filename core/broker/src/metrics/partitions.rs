@@ -1,9 +1,11 @@
 //! The state of each partition by name: its leader, its replicas and whether it is healthy.
 //!
-//! P1: exactly one node reports a partition, so a sum over nodes counts it once. That node is the
-//! leader. A partition without a leader may have no live replica at all, so the unfenced broker with
-//! the lowest id reports it, or the active controller if every broker is fenced.
-//! P2: when there are more partitions than a scrape shows, the least healthy ones come first.
+//! - Single reporter: exactly one node reports a partition, so a sum over nodes counts it once.
+//!   That node is the leader. A partition without a leader may have no live replica at all, so the
+//!   unfenced broker with the lowest id reports it, or the active controller if every broker is
+//!   fenced.
+//! - Worst first: when there are more partitions than a scrape shows, the least healthy ones come
+//!   first.
 
 use std::cell::LazyCell;
 
@@ -21,7 +23,7 @@ pub(crate) struct Reporter<'a> {
     pub statics: &'a StaticConfig,
 }
 
-/// Ordered from worst to best (P2).
+/// Ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Health {
     Offline,
@@ -30,7 +32,7 @@ enum Health {
     Healthy,
 }
 
-struct State<'a> {
+struct PartitionState<'a> {
     health: Health,
     topic: &'a str,
     index: usize,
@@ -61,7 +63,7 @@ pub(crate) fn inspect(image: &Image, reporter: Reporter<'_>, out: &mut dyn Inspe
         });
         let partitions = topic.partitions.iter().enumerate();
         for (index, partition) in partitions.filter(|(_, it)| reports(it)) {
-            states.push(State {
+            states.push(PartitionState {
                 health: health(partition, || *min_isr),
                 topic: &topic.name,
                 index,
@@ -96,7 +98,7 @@ fn health(partition: &Partition, min_isr: impl FnOnce() -> usize) -> Health {
     }
 }
 
-impl State<'_> {
+impl PartitionState<'_> {
     fn inspect(&self, out: &mut dyn Inspect) {
         let Partition {
             replicas,

@@ -29,7 +29,7 @@ impl Broker {
         }
         for probe in self.detector.due_probes(now.mono) {
             let to = probe.address.clone();
-            self.peers_mut().ask(now, &to, PeerCall::Probe(probe));
+            self.peers_mut().send(now, &to, PeerCall::Probe(probe));
         }
     }
 

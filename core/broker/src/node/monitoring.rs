@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_machine::{Inspect, Now, plant};
 
-use super::Life;
+use super::NodeState;
 use crate::Broker;
-use crate::cluster::between_brokers;
+use crate::cluster::inter_broker_endpoint;
 use crate::metrics::partitions::Reporter;
 use crate::metrics::{cluster, lag, partitions};
 use crate::peers::PeerCall;
@@ -14,13 +14,17 @@ use crate::peers::PeerCall;
 impl Broker {
     /// Why clients should use other nodes for now, or `None` if this node is ready.
     pub fn unready_reason(&self) -> Option<&'static str> {
-        let is_starting = matches!(self.life, Life::New | Life::Booting(_) | Life::Opening);
+        let is_starting = matches!(
+            self.state,
+            NodeState::New | NodeState::Booting(_) | NodeState::Opening
+        );
         if is_starting && !self.quorum_contact.is_connected() {
             return Some(
-                "the node is starting and has not reached the controller quorum yet; if this persists, check that a majority of the controllers is running and reachable",
+                "the node is starting and has not reached the controller quorum yet; if this \
+                 persists, check that a majority of the controllers is running and reachable",
             );
         }
-        let (Life::Serving, Some(front)) = (&self.life, &self.front) else {
+        let (NodeState::Serving, Some(front)) = (&self.state, &self.front) else {
             return Some("the node is starting or stopping");
         };
         let config = &front.context.config;
@@ -29,7 +33,8 @@ impl Broker {
         plant!(front.context.switch, "ready-without-quorum" => let is_connected = true);
         if !is_connected {
             Some(
-                "the node has lost contact with the controller quorum; check that a majority of the controllers is running and reachable",
+                "the node has lost contact with the controller quorum; check that a majority of \
+                 the controllers is running and reachable",
             )
         } else if is_broker && self.image.broker(config.node_id).is_none_or(|it| it.fenced) {
             Some("the broker is fenced; check that its heartbeats reach the active controller")
@@ -40,8 +45,8 @@ impl Broker {
         }
     }
 
-    /// How many [`RefreshEndOffsets`](crate::BrokerCommand::RefreshEndOffsets) commands the node has
-    /// received.
+    /// How many [`RefreshEndOffsets`](crate::BrokerCommand::RefreshEndOffsets) commands the node
+    /// has received.
     pub fn end_offset_refreshes(&self) -> u64 {
         self.end_offsets.refreshes()
     }
@@ -61,10 +66,10 @@ impl Broker {
             .end_offsets
             .refresh(now.mono, config.node_id, &self.image, &wanted)
         {
-            match between_brokers(&config, &self.image, request.leader) {
+            match inter_broker_endpoint(&config, &self.image, request.leader) {
                 Some(at) => self
                     .peers_mut()
-                    .ask(now, &at, PeerCall::EndOffsets(request)),
+                    .send(now, &at, PeerCall::EndOffsets(request)),
                 None => self
                     .end_offsets
                     .on_response(now.mono, request.leader, Vec::new()),
@@ -86,7 +91,7 @@ impl Broker {
         let offline = front.context.log_dirs.len().saturating_sub(self.dirs.len());
         out.gauge("ottla_log_dirs_offline", &[], offline as i64);
         // A starting node replays old metadata, in which it may still be a leader.
-        if !matches!(self.life, Life::Serving | Life::HandingOver(_)) {
+        if !matches!(self.state, NodeState::Serving | NodeState::HandingOver(_)) {
             return;
         }
         let config = &front.context.config;

@@ -1,20 +1,20 @@
 //! Runs a whole node on a simulated disk, without clients: startup and shutdown with power loss at
 //! every moment, failing operations and foreign directories. `shutdown` adds clients.
 
-mod absences;
-mod answers;
+mod controlled_shutdown;
 mod directories;
-mod handing_over;
+mod shutdown;
 mod snapshots;
+mod status_log;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use answers::Client;
 use ottla_machine::{Conn, Dir, DiskOp, Job, LeaderEpoch, Mode, NodeId, Op, Output, Rng, WallMs};
 use ottla_media::Media;
 use ottla_metadata::config::StaticConfig;
 use ottla_quorum::{QuorumState, Snapshot, VoterSet};
 use ottla_testdisk::{Disk, EXPECTED, Files, ROOT, Underway, fates, recorded};
+use shutdown::Client;
 
 use super::*;
 use crate::boot::{MetaProperties, clean_shutdown};
@@ -145,10 +145,13 @@ impl World {
             DiskOp::Read { .. } | DiskOp::Close(_) | DiskOp::List { .. } => true,
             _ => false,
         };
-        let stopped = matches!(self.broker.life, Life::Marking(..) | Life::Ended);
+        let stopped = matches!(self.broker.state, NodeState::Marking(..) | NodeState::Ended);
         if op.owner.part != BOOT && !(reads && stopped) {
             let left = durable(&self.disk.media);
-            assert!(left.bytes(MARKER).is_none(), "B2: {what:?}");
+            assert!(
+                left.bytes(MARKER).is_none(),
+                "a log changes under a marker: {what:?}"
+            );
         }
     }
 
@@ -286,7 +289,7 @@ fn all(disk: &Disk) -> Vec<(String, Option<Vec<u8>>)> {
 }
 
 #[test]
-fn after_a_clean_stop_a_power_cut_takes_nothing() {
+fn power_loss_after_clean_shutdown_loses_nothing() {
     for seed in 0..20 {
         let mut world = World::over(empty(), seed).up();
         assert_eq!(world.stop(), stopped(true), "seed {seed}");
@@ -311,7 +314,7 @@ fn the_marker_is_written_last() {
             if left.bytes(MARKER).is_some() {
                 let mut left = all(&left);
                 left.retain(|(path, _)| !path.ends_with(".snapshot"));
-                assert!(left == end, "N2, seed {seed}");
+                assert!(left == end, "a file changed after the marker, seed {seed}");
                 marked += 1;
             }
         }
@@ -320,7 +323,7 @@ fn the_marker_is_written_last() {
 }
 
 #[test]
-fn a_start_cut_short_at_any_moment_is_followed_by_a_start() {
+fn node_starts_after_a_crash_during_startup() {
     let mut cuts = 0;
     for first in [true, false] {
         for seed in 0..3 {
@@ -351,7 +354,7 @@ fn a_start_cut_short_at_any_moment_is_followed_by_a_start() {
 }
 
 #[test]
-fn a_stop_cut_short_at_any_moment_is_followed_by_a_start() {
+fn node_starts_after_a_crash_during_shutdown() {
     for seed in 0..4 {
         let mut rng = rng(seed);
         let mut world = World::over(empty(), seed).up();
@@ -365,7 +368,7 @@ fn a_stop_cut_short_at_any_moment_is_followed_by_a_start() {
 }
 
 #[test]
-fn a_stop_is_possible_at_any_moment_of_a_start() {
+fn node_can_stop_at_any_moment_of_startup() {
     for seed in 0..2 {
         for turns in 0..120 {
             let mut world = World::over(lived(), seed);
@@ -380,14 +383,17 @@ fn a_stop_is_possible_at_any_moment_of_a_start() {
             let left = durable(&world.disk.media);
             let untouched = all(&left) == all(&Disk::over(lived()));
             let marked = left.bytes(MARKER).is_some();
-            assert!(untouched || clean == marked, "N2, {turns}");
+            assert!(
+                untouched || clean == marked,
+                "marker and reply disagree after {turns} turns"
+            );
             World::over(left.media, seed + 9).up();
         }
     }
 }
 
 #[test]
-fn whatever_fails_the_node_ends_with_a_sentence_and_the_next_start_goes_on() {
+fn disk_failure_stops_the_node_with_a_message_and_it_restarts() {
     let mut ended = BTreeSet::new();
     for start in [empty(), lived()] {
         for fault in [Fault::Broken, Fault::Full, Fault::Busy] {
@@ -402,7 +408,7 @@ fn whatever_fails_the_node_ends_with_a_sentence_and_the_next_start_goes_on() {
                     BrokerReply::Ready => {}
                     BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why)) => {
                         assert!(!why.contains('\n') && !why.ends_with('.'), "{why}");
-                        assert!(fault != Fault::Full || why.contains("room"), "{why}");
+                        assert!(fault != Fault::Full || why.contains("disk space"), "{why}");
                         ended.insert(why);
                     }
                     other => panic!("{fault:?} of operation {at}: {other:?}"),
@@ -416,7 +422,7 @@ fn whatever_fails_the_node_ends_with_a_sentence_and_the_next_start_goes_on() {
 }
 
 #[test]
-fn whatever_fails_while_it_stops_a_marker_is_only_left_with_what_it_says() {
+fn disk_failure_during_shutdown_leaves_no_false_marker() {
     let mut unclean = 0;
     for fault in [Fault::Broken, Fault::Full, Fault::Busy] {
         for at in 0..200 {
@@ -432,7 +438,10 @@ fn whatever_fails_while_it_stops_a_marker_is_only_left_with_what_it_says() {
                 for files in &mut files {
                     files.retain(|(path, _)| !path.ends_with(".snapshot"));
                 }
-                assert!(files[0] == files[1], "N2, {fault:?} of operation {at}");
+                assert!(
+                    files[0] == files[1],
+                    "false marker after {fault:?} of operation {at}"
+                );
             } else {
                 assert_ne!(end, stopped(true), "{fault:?} of operation {at}");
                 unclean += 1;
@@ -444,7 +453,7 @@ fn whatever_fails_while_it_stops_a_marker_is_only_left_with_what_it_says() {
 }
 
 #[test]
-fn another_nodes_directory_and_a_torn_identity_are_refused() {
+fn foreign_directory_and_torn_meta_properties_are_rejected() {
     World::with(lived(), 1, starting(&[("node.id", "2")], 1)).refused(&[
         "meta.properties",
         "node.id=1",
@@ -466,7 +475,7 @@ fn another_nodes_directory_and_a_torn_identity_are_refused() {
 }
 
 #[test]
-fn the_node_is_registered_with_every_listener_of_clients_and_no_other() {
+fn registration_lists_exactly_the_client_listeners() {
     let mut start = starting(&[], 1);
     start.listeners.push(ListenerAddress {
         name: "INSIDE".to_owned(),
@@ -490,14 +499,14 @@ fn disk_of(files: &Files) -> Disk {
 }
 
 #[test]
-fn kafkas_directories_start_when_their_acls_are_given_up() {
+fn kafkas_directories_start_when_acl_enforcement_is_waived() {
     for which in EXPECTED {
         let disk = disk_of(&recorded(which));
         World::over(disk.media.clone(), 1).refused(&["ACL", "authorizer.class.name"]);
         let mut media = disk.media;
-        for life in 0..2 {
+        for state in 0..2 {
             let given_up = [("authorizer.class.name", ""), ("log.retention.ms", "-1")];
-            let mut world = World::with(media, life, starting(&given_up, life)).up();
+            let mut world = World::with(media, state, starting(&given_up, state)).up();
             let broker = world
                 .broker
                 .image()
@@ -507,7 +516,7 @@ fn kafkas_directories_start_when_their_acls_are_given_up() {
             assert_eq!(world.broker.image().topics().count(), 8, "{which}");
             // After a kill, a shutdown is clean only once every log has been recovered.
             world.rest();
-            assert_eq!(world.stop(), stopped(true), "{which} life {life}");
+            assert_eq!(world.stop(), stopped(true), "{which} life {state}");
             world.disk.media.kill();
             media = world.disk.media;
         }
@@ -515,7 +524,7 @@ fn kafkas_directories_start_when_their_acls_are_given_up() {
 }
 
 #[test]
-fn a_cluster_of_a_later_release_is_refused_in_a_sentence() {
+fn cluster_of_a_newer_release_is_rejected() {
     let (known, fresh) = (
         recorded("clean"),
         "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint",
@@ -531,27 +540,32 @@ fn a_cluster_of_a_later_release_is_refused_in_a_sentence() {
         later.print(LeaderEpoch(0), 0, 0).to_vec(),
     );
     World::over(disk_of(&files).media, 1).refused(&[
-        "the cluster has finalized metadata.version at level 99, but this release supports levels 7 to 33; upgrade Ottla",
+        "the cluster has finalized metadata.version at level 99, but this release supports levels \
+         7 to 33; upgrade Ottla",
     ]);
 }
 
 #[test]
-fn a_stop_before_every_log_was_looked_at_leaves_no_marker() {
-    let start = |life| {
+fn shutdown_before_recovery_completes_leaves_no_marker() {
+    let start = |state| {
         starting(
             &[("authorizer.class.name", ""), ("log.retention.ms", "-1")],
-            life,
+            state,
         )
     };
     let crashed = disk_of(&recorded("crashed")).media;
     let mut unclean = 0;
-    for life in 0..5 {
-        let mut world = World::with(crashed.clone(), life, start(life)).up();
+    for state in 0..5 {
+        let mut world = World::with(crashed.clone(), state, start(state)).up();
         let end = world.stop();
         let left = durable(&world.disk.media);
-        assert_eq!(left.bytes(MARKER).is_some(), end == stopped(true), "N2");
+        assert_eq!(
+            left.bytes(MARKER).is_some(),
+            end == stopped(true),
+            "marker and reply disagree"
+        );
         unclean += usize::from(end == stopped(false));
-        World::with(left.media, life + 9, start(life + 9)).up();
+        World::with(left.media, state + 9, start(state + 9)).up();
     }
     assert!(unclean > 0);
 }

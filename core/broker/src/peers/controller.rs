@@ -261,11 +261,11 @@ pub(super) fn read_response(request: &Request, version: i16, body: &[u8]) -> Opt
         Request::RegisterController(_) => {
             let it = ControllerRegistrationResponse::decode(&mut r, version).ok()?;
             let why = it.error_message.as_deref();
-            Response::RegisterController(judged(it.error_code, why).map(drop))
+            Response::RegisterController(to_result(it.error_code, why).map(drop))
         }
         Request::RegisterBroker(_) => {
             let it = BrokerRegistrationResponse::decode(&mut r, version).ok()?;
-            Response::RegisterBroker(judged(it.error_code, None).map(|()| it.broker_epoch))
+            Response::RegisterBroker(to_result(it.error_code, None).map(|()| it.broker_epoch))
         }
         Request::BrokerHeartbeat(_) => {
             let it = BrokerHeartbeatResponse::decode(&mut r, version).ok()?;
@@ -274,15 +274,15 @@ pub(super) fn read_response(request: &Request, version: i16, body: &[u8]) -> Opt
                 fenced: it.is_fenced,
                 should_shut_down: it.should_shut_down,
             };
-            Response::BrokerHeartbeat(judged(it.error_code, None).map(|()| answer))
+            Response::BrokerHeartbeat(to_result(it.error_code, None).map(|()| answer))
         }
         Request::FailDirectories { .. } => {
             let it = BrokerHeartbeatResponse::decode(&mut r, version).ok()?;
-            Response::FailDirectories(judged(it.error_code, None))
+            Response::FailDirectories(to_result(it.error_code, None))
         }
         Request::AssignReplicasToDirs { .. } => {
             let it = AssignReplicasToDirsResponse::decode(&mut r, version).ok()?;
-            Response::AssignReplicasToDirs(judged(it.error_code, None))
+            Response::AssignReplicasToDirs(to_result(it.error_code, None))
         }
         Request::AlterPartition { .. } => read_altered(&mut r, version)?,
         Request::CreateTopics { .. } => read_created(&mut r, version)?,
@@ -292,7 +292,7 @@ pub(super) fn read_response(request: &Request, version: i16, body: &[u8]) -> Opt
                 .producer_id_start
                 .checked_add(it.producer_id_len.into())?;
             let ids = it.producer_id_start..end;
-            Response::AllocateProducerIds(judged(it.error_code, None).map(|()| ids))
+            Response::AllocateProducerIds(to_result(it.error_code, None).map(|()| ids))
         }
         _ => return None,
     })
@@ -307,7 +307,7 @@ fn read_created(r: &mut Reader<'_>, version: i16) -> Option<Response> {
             replication_factor: topic.replication_factor,
         };
         let why = topic.error_message.as_deref();
-        let result = judged(topic.error_code, why).map(|()| created);
+        let result = to_result(topic.error_code, why).map(|()| created);
         (topic.name.clone().into_owned(), result)
     });
     Some(Response::CreateTopics(topics.collect()))
@@ -321,7 +321,9 @@ fn read_altered(r: &mut Reader<'_>, version: i16) -> Option<Response> {
         partitions.map(|state| IsrState {
             topic_id: topic.topic_id,
             index: state.partition_index,
-            error: judged(state.error_code, None).err().map(|(code, _)| code),
+            error: to_result(state.error_code, None)
+                .err()
+                .map(|(code, _)| code),
             leader: NodeId(state.leader_id),
             leader_epoch: LeaderEpoch(state.leader_epoch),
             isr: state.isr.iter().copied().map(NodeId).collect(),
@@ -329,11 +331,11 @@ fn read_altered(r: &mut Reader<'_>, version: i16) -> Option<Response> {
         })
     });
     let states = states.collect();
-    let altered = judged(it.error_code, None).map(|()| states);
+    let altered = to_result(it.error_code, None).map(|()| states);
     Some(Response::AlterPartition(altered))
 }
 
-fn judged(error_code: i16, message: Option<&str>) -> Result<(), ApiError> {
+fn to_result(error_code: i16, message: Option<&str>) -> Result<(), ApiError> {
     match ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         code => {
@@ -404,9 +406,9 @@ pub(crate) fn read_requests(
     })
 }
 
-type Asked = (Option<String>, Vec<Request>);
+type DecodedRequests = (Option<String>, Vec<Request>);
 
-fn registration(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
+fn registration(r: &mut Reader<'_>, version: i16) -> Result<DecodedRequests, DecodeError> {
     let it = BrokerRegistrationRequest::decode(r, version)?;
     let (listeners, features) = (it.listeners.iter(), it.features.iter());
     let node = Registration {

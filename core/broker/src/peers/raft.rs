@@ -309,7 +309,7 @@ fn write_fetch(
 }
 
 /// A decoded quorum request.
-pub(crate) struct Asked {
+pub(crate) struct DecodedRaftRequest {
     /// The sender's cluster id, if the request has one.
     pub cluster_id: Option<String>,
     /// The request, or `None` if it is not for the metadata partition.
@@ -317,7 +317,11 @@ pub(crate) struct Asked {
 }
 
 /// Decodes a request.
-pub(crate) fn read_request(key: ApiKey, version: i16, body: &[u8]) -> Result<Asked, DecodeError> {
+pub(crate) fn read_request(
+    key: ApiKey,
+    version: i16,
+    body: &[u8],
+) -> Result<DecodedRaftRequest, DecodeError> {
     let mut r = Reader::of_request(body);
     match key {
         ApiKey::Vote => read_vote(&mut r, version),
@@ -331,13 +335,13 @@ pub(crate) fn read_request(key: ApiKey, version: i16, body: &[u8]) -> Result<Ask
     }
 }
 
-fn read_vote(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
+fn read_vote(r: &mut Reader<'_>, version: i16) -> Result<DecodedRaftRequest, DecodeError> {
     let request = VoteRequest::decode(r, version)?;
     let voter = NodeId(request.voter_id);
     let partition = only(&request.topics, |topic| {
         (&topic.topic_name, &topic.partitions)
     });
-    let asked = partition.map(|it| PeerRequest::Vote {
+    let converted = partition.map(|it| PeerRequest::Vote {
         voter: ReplicaKey {
             id: voter,
             directory_id: it.voter_directory_id,
@@ -351,10 +355,10 @@ fn read_vote(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
         end_offset: Offset(it.last_offset),
         pre_vote: it.pre_vote,
     });
-    Ok(asked_of(request.cluster_id, asked))
+    Ok(decoded(request.cluster_id, converted))
 }
 
-fn read_begin(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
+fn read_begin(r: &mut Reader<'_>, version: i16) -> Result<DecodedRaftRequest, DecodeError> {
     let request = BeginQuorumEpochRequest::decode(r, version)?;
     let voter = NodeId(request.voter_id);
     let partition = only(&request.topics, |topic| {
@@ -362,7 +366,7 @@ fn read_begin(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
     });
     let endpoints = request.leader_endpoints.iter();
     let endpoints = endpoints.map(|at| endpoint(&at.name, &at.host, at.port));
-    let asked = partition.map(|it| PeerRequest::BeginQuorumEpoch {
+    let converted = partition.map(|it| PeerRequest::BeginQuorumEpoch {
         voter: ReplicaKey {
             id: voter,
             directory_id: it.voter_directory_id,
@@ -371,29 +375,32 @@ fn read_begin(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
         epoch: LeaderEpoch(it.leader_epoch),
         endpoints: endpoints.collect(),
     });
-    Ok(asked_of(request.cluster_id, asked))
+    Ok(decoded(request.cluster_id, converted))
 }
 
-fn read_end(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
+fn read_end(r: &mut Reader<'_>, version: i16) -> Result<DecodedRaftRequest, DecodeError> {
     let request = EndQuorumEpochRequest::decode(r, version)?;
     let partition = only(&request.topics, |topic| {
         (&topic.topic_name, &topic.partitions)
     });
     let endpoints = request.leader_endpoints.iter();
     let endpoints = endpoints.map(|at| endpoint(&at.name, &at.host, at.port));
-    let asked = partition.map(|it| PeerRequest::EndQuorumEpoch {
+    let converted = partition.map(|it| PeerRequest::EndQuorumEpoch {
         leader: NodeId(it.leader_id),
         epoch: LeaderEpoch(it.leader_epoch),
         preferred_candidates: candidates(it),
         endpoints: endpoints.collect(),
     });
-    Ok(asked_of(request.cluster_id, asked))
+    Ok(decoded(request.cluster_id, converted))
 }
 
-fn read_fetch_snapshot(r: &mut Reader<'_>, version: i16) -> Result<Asked, DecodeError> {
+fn read_fetch_snapshot(
+    r: &mut Reader<'_>,
+    version: i16,
+) -> Result<DecodedRaftRequest, DecodeError> {
     let request = FetchSnapshotRequest::decode(r, version)?;
     let partition = only(&request.topics, |topic| (&topic.name, &topic.partitions));
-    let asked = partition.map(|it| PeerRequest::FetchSnapshot {
+    let converted = partition.map(|it| PeerRequest::FetchSnapshot {
         replica: ReplicaKey {
             id: NodeId(request.replica_id),
             directory_id: it.replica_directory_id,
@@ -406,10 +413,10 @@ fn read_fetch_snapshot(r: &mut Reader<'_>, version: i16) -> Result<Asked, Decode
         position: u64::try_from(it.position).unwrap_or(u64::MAX),
         max_bytes: request.max_bytes,
     });
-    Ok(asked_of(request.cluster_id, asked))
+    Ok(decoded(request.cluster_id, converted))
 }
 
-fn read_fetch(version: i16, r: &mut Reader<'_>) -> Result<Asked, DecodeError> {
+fn read_fetch(version: i16, r: &mut Reader<'_>) -> Result<DecodedRaftRequest, DecodeError> {
     let request = FetchRequest::decode(r, version)?;
     let id = if version >= 15 {
         request.replica_state.replica_id
@@ -417,11 +424,11 @@ fn read_fetch(version: i16, r: &mut Reader<'_>) -> Result<Asked, DecodeError> {
         request.replica_id
     };
     let [topic] = &request.topics[..] else {
-        return Ok(asked_of(request.cluster_id, None));
+        return Ok(decoded(request.cluster_id, None));
     };
     let is_metadata = topic.topic_id == TOPIC_ID || topic.topic == TOPIC;
     let partition = topic.partitions.iter().next();
-    let asked = partition
+    let converted = partition
         .filter(|it| is_metadata && it.partition == 0)
         .map(|it| PeerRequest::Fetch {
             replica: ReplicaKey {
@@ -435,11 +442,14 @@ fn read_fetch(version: i16, r: &mut Reader<'_>) -> Result<Asked, DecodeError> {
             max_wait_ms: request.max_wait_ms,
             max_bytes: it.partition_max_bytes.min(request.max_bytes),
         });
-    Ok(asked_of(request.cluster_id, asked))
+    Ok(decoded(request.cluster_id, converted))
 }
 
-pub(super) fn asked_of(cluster_id: Option<Cow<'_, str>>, request: Option<PeerRequest>) -> Asked {
-    Asked {
+pub(super) fn decoded(
+    cluster_id: Option<Cow<'_, str>>,
+    request: Option<PeerRequest>,
+) -> DecodedRaftRequest {
+    DecodedRaftRequest {
         cluster_id: cluster_id.map(Cow::into_owned),
         request,
     }
@@ -694,40 +704,48 @@ pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<P
             let response = VoteResponse::decode(&mut r, version).ok()?;
             let ends = response.node_endpoints.iter();
             let ends = ends.map(|at| (at.node_id, &*at.host, at.port));
-            let whole = whole(response.error_code);
+            let top_level_error = top_level_error(response.error_code);
             let partition = only(&response.topics, |it| (&it.topic_name, &it.partitions));
-            let Some(it) = partition else { return whole };
+            let Some(it) = partition else {
+                return top_level_error;
+            };
             let leader = (it.leader_id, it.leader_epoch);
             let granted = it.vote_granted;
-            said(it.error_code, leader, ends, ResponseBody::Vote { granted })
+            to_response(it.error_code, leader, ends, ResponseBody::Vote { granted })
         }
         ApiKey::BeginQuorumEpoch => {
             let response = BeginQuorumEpochResponse::decode(&mut r, version).ok()?;
             let ends = response.node_endpoints.iter();
             let ends = ends.map(|at| (at.node_id, &*at.host, at.port));
-            let whole = whole(response.error_code);
+            let top_level_error = top_level_error(response.error_code);
             let partition = only(&response.topics, |it| (&it.topic_name, &it.partitions));
-            let Some(it) = partition else { return whole };
+            let Some(it) = partition else {
+                return top_level_error;
+            };
             let leader = (it.leader_id, it.leader_epoch);
-            said(it.error_code, leader, ends, ResponseBody::Empty)
+            to_response(it.error_code, leader, ends, ResponseBody::Empty)
         }
         ApiKey::EndQuorumEpoch => {
             let response = EndQuorumEpochResponse::decode(&mut r, version).ok()?;
             let ends = response.node_endpoints.iter();
             let ends = ends.map(|at| (at.node_id, &*at.host, at.port));
-            let whole = whole(response.error_code);
+            let top_level_error = top_level_error(response.error_code);
             let partition = only(&response.topics, |it| (&it.topic_name, &it.partitions));
-            let Some(it) = partition else { return whole };
+            let Some(it) = partition else {
+                return top_level_error;
+            };
             let leader = (it.leader_id, it.leader_epoch);
-            said(it.error_code, leader, ends, ResponseBody::Empty)
+            to_response(it.error_code, leader, ends, ResponseBody::Empty)
         }
         ApiKey::FetchSnapshot => {
             let response = FetchSnapshotResponse::decode(&mut r, version).ok()?;
             let ends = response.node_endpoints.iter();
             let ends = ends.map(|at| (at.node_id, &*at.host, at.port));
-            let whole = whole(response.error_code);
+            let top_level_error = top_level_error(response.error_code);
             let partition = only(&response.topics, |it| (&it.name, &it.partitions));
-            let Some(it) = partition else { return whole };
+            let Some(it) = partition else {
+                return top_level_error;
+            };
             let leader = (it.current_leader.leader_id, it.current_leader.leader_epoch);
             let answer = ResponseBody::FetchSnapshot {
                 snapshot: SnapshotId {
@@ -738,7 +756,7 @@ pub(super) fn read_response(key: ApiKey, version: i16, body: &Bytes) -> Option<P
                 position: u64::try_from(it.position).ok()?,
                 bytes: records(body, it.unaligned_records),
             };
-            said(it.error_code, leader, ends, answer)
+            to_response(it.error_code, leader, ends, answer)
         }
         ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter | ApiKey::UpdateRaftVoter => {
             voters::read_response(key, version, &mut r).ok()?
@@ -760,7 +778,7 @@ fn read_fetched(version: i16, body: &Bytes) -> Option<PeerResponse> {
         .first()
         .and_then(|it| it.partitions.first());
     let Some(it) = partition else {
-        return whole(response.error_code);
+        return top_level_error(response.error_code);
     };
     let leader = (it.current_leader.leader_id, it.current_leader.leader_epoch);
     let (diverging, snapshot) = (&it.diverging_epoch, &it.snapshot_id);
@@ -778,16 +796,16 @@ fn read_fetched(version: i16, body: &Bytes) -> Option<PeerResponse> {
         log_start: Offset(it.log_start_offset),
         records: records(body, it.records),
     };
-    Some(said(it.error_code, leader, ends, answer))
+    Some(to_response(it.error_code, leader, ends, answer))
 }
 
 /// A response with a top-level error instead of partitions.
-fn whole(error_code: i16) -> Option<PeerResponse> {
+fn top_level_error(error_code: i16) -> Option<PeerResponse> {
     let error = ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError);
     (error != ErrorCode::None).then(|| PeerResponse::refusal(error))
 }
 
-fn said<'e>(
+fn to_response<'e>(
     error_code: i16,
     (leader_id, leader_epoch): (i32, i32),
     mut endpoints: impl Iterator<Item = (i32, &'e str, u16)>,

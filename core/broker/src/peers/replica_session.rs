@@ -90,7 +90,7 @@ impl ReplicaSession {
     }
 
     /// Handles the leader's response, which carries the session id.
-    pub fn on_answered(&mut self, fetch: &ReplicaFetch, session_id: i32, fetched: &[Fetched]) {
+    pub fn on_response(&mut self, fetch: &ReplicaFetch, session_id: i32, fetched: &[Fetched]) {
         self.id = session_id;
         if session_id != 0 {
             self.epoch = fetch.session_epoch.checked_add(1).unwrap_or(1);
@@ -141,12 +141,12 @@ mod tests {
         let mut session = ReplicaSession::default();
         let first = session.next(round(&[(0, 0), (1, 0), (2, 0)], &[]));
         assert!(first.is_full());
-        session.on_answered(&first, 7, &[]);
+        session.on_response(&first, 7, &[]);
         session
     }
 
     #[test]
-    fn only_changes_are_sent_and_all_again_after_a_fetch_without_an_answer() {
+    fn fetch_is_incremental_until_a_response_is_lost() {
         let mut session = opened();
         let lost = session.next(round(&[(0, 0), (1, 5)], &[2, 9]));
         assert_eq!((lost.session_id, lost.session_epoch), (7, 1));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_may_have_missed_the_high_watermark_asks_in_full() {
+    fn replica_that_may_have_missed_the_high_watermark_sends_a_full_fetch() {
         let reopened = opened().next(round(&[(1, 0)], &[1]));
         assert!(reopened.is_full() && reopened.forgotten.is_empty());
         let mut elected = round(&[(1, 0)], &[]);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_session_every_partition_comes_first_in_its_turn() {
+    fn sessionless_fetches_rotate_the_first_partition() {
         let mut session = ReplicaSession::default();
         let mut firsts = Vec::new();
         for _ in 0..4 {
@@ -184,7 +184,7 @@ mod tests {
                 records: Bytes::from_static(b"all that fits"),
             };
             firsts.push(first.partition.index);
-            session.on_answered(&fetch, 0, &[first]);
+            session.on_response(&fetch, 0, &[first]);
         }
         assert_eq!(firsts, [0, 1, 2, 0]);
     }

@@ -122,6 +122,6 @@ pub(super) fn read_response(
             });
         }
     }
-    session.on_answered(fetch, response.session_id, &fetched);
+    session.on_response(fetch, response.session_id, &fetched);
     Some(fetched)
 }

@@ -8,7 +8,7 @@ use ottla_protocol::{Reader, RequestHeader, Uuid};
 use ottla_quorum::{ReplicaKey, ResponseBody};
 
 use super::*;
-use crate::pending_request::{self, Home};
+use crate::pending_request::{self, ReplyTarget};
 
 /// The highest version of each API in Kafka 3.9, 4.0 and 4.1, from their message definitions.
 const RELEASES: [(ApiKey, [i16; 3]); 19] = [
@@ -90,7 +90,7 @@ impl Pair {
     }
 
     fn ask(&mut self, call: PeerCall) {
-        self.peers.ask(self.now, &address(), call);
+        self.peers.send(self.now, &address(), call);
         loop {
             let mut fx = Effects::new();
             self.peers.settle(self.now, &mut fx);
@@ -142,9 +142,9 @@ impl Pair {
     }
 
     /// Returns the next ended call, and collects what it logs.
-    fn answered(&mut self) -> Option<PeerAnswered> {
+    fn answered(&mut self) -> Option<PeerResult> {
         let mut fx = Effects::new();
-        let answered = self.peers.answered(&mut fx);
+        let answered = self.peers.next_result(&mut fx);
         fx.drain().for_each(|effect| self.perform(effect));
         answered
     }
@@ -221,8 +221,8 @@ fn markers() -> PeerCall {
 }
 
 fn reassignment(version: i16) -> PeerCall {
-    PeerCall::Forwarded(Forwarded::whole(pending_request::Call {
-        home: Home::Nobody,
+    PeerCall::Forwarded(Forwarded::whole(pending_request::ApiCall {
+        reply_to: ReplyTarget::Internal,
         key: ApiKey::AlterPartitionReassignments,
         version,
         since: Time::ZERO,
@@ -263,7 +263,7 @@ fn requests_use_the_highest_version_of_each_supported_release() {
 fn replication_and_probes_have_a_version_in_each_supported_release() {
     for (key, ours) in [
         (ApiKey::Fetch, replicas::VERSIONS),
-        (ApiKey::ListOffsets, bounds::VERSIONS),
+        (ApiKey::ListOffsets, log_bounds::VERSIONS),
         (ApiKey::DescribeConfigs, probes::VERSIONS),
     ] {
         let (_, highest) = RELEASES.iter().find(|it| it.0 == key).expect("a row");
@@ -275,7 +275,7 @@ fn replication_and_probes_have_a_version_in_each_supported_release() {
 fn voter_without_pre_vote_lets_the_election_begin() {
     let mut pair = Pair::new(0);
     pair.ask(vote(true));
-    let Some(PeerAnswered::Raft(7, Ok(response))) = pair.answered() else {
+    let Some(PeerResult::Raft(7, Ok(response))) = pair.answered() else {
         panic!("the pre-vote must not count as unanswered");
     };
     assert_eq!(response.body, ResponseBody::Vote { granted: true });
@@ -284,10 +284,7 @@ fn voter_without_pre_vote_lets_the_election_begin() {
     let mut pair = Pair::new(0);
     pair.highest.retain(|(key, _)| *key != ApiKey::Vote);
     pair.ask(vote(true));
-    assert!(matches!(
-        pair.answered(),
-        Some(PeerAnswered::Raft(7, Err(_)))
-    ));
+    assert!(matches!(pair.answered(), Some(PeerResult::Raft(7, Err(_)))));
 }
 
 #[test]
@@ -296,10 +293,7 @@ fn unsupported_version_is_logged_once_with_the_remedy() {
     pair.highest = vec![(ApiKey::Fetch, 16)];
     for _ in 0..3 {
         pair.ask(metadata_fetch());
-        assert!(matches!(
-            pair.answered(),
-            Some(PeerAnswered::Raft(7, Err(_)))
-        ));
+        assert!(matches!(pair.answered(), Some(PeerResult::Raft(7, Err(_)))));
     }
     let [note] = &pair.notes[..] else {
         panic!("{:?}", pair.notes);
@@ -315,7 +309,7 @@ fn forwarded_request_in_a_version_that_the_controller_lacks_fails_immediately() 
     pair.ask(reassignment(1));
     assert!(matches!(
         pair.answered(),
-        Some(PeerAnswered::Forwarded(_, Err(Failure::Unsupported { .. })))
+        Some(PeerResult::Forwarded(_, Err(Failure::Unsupported { .. })))
     ));
 }
 

@@ -14,7 +14,7 @@ use ottla_quorum::{
     KRAFT_VERSION, PeerRequest, PeerResponse, ReplicaKey, ResponseBody, VoterEndpoint,
 };
 
-use super::raft::{Asked, asked_of, endpoint};
+use super::raft::{DecodedRaftRequest, decoded, endpoint};
 
 /// The timeout in this node's voter change requests. The leader usually responds sooner.
 pub(super) const TIMEOUT_MS: i32 = 5_000;
@@ -90,7 +90,7 @@ pub(super) fn read_request(
     key: ApiKey,
     version: i16,
     r: &mut Reader<'_>,
-) -> Result<Asked, DecodeError> {
+) -> Result<DecodedRaftRequest, DecodeError> {
     let voter = |id, directory_id| ReplicaKey {
         id: NodeId(id),
         directory_id,
@@ -102,29 +102,29 @@ pub(super) fn read_request(
             let endpoints: Vec<VoterEndpoint> = endpoints
                 .map(|at| endpoint(&at.name, &at.host, at.port))
                 .collect();
-            let asked = PeerRequest::AddVoter {
+            let converted = PeerRequest::AddVoter {
                 voter: voter(request.voter_id, request.voter_directory_id),
                 endpoints,
                 when_committed: request.ack_when_committed,
             };
-            asked_of(request.cluster_id, Some(asked))
+            decoded(request.cluster_id, Some(converted))
         }
         ApiKey::RemoveRaftVoter => {
             let request = RemoveRaftVoterRequest::decode(r, version)?;
             let voter = voter(request.voter_id, request.voter_directory_id);
-            asked_of(request.cluster_id, Some(PeerRequest::RemoveVoter { voter }))
+            decoded(request.cluster_id, Some(PeerRequest::RemoveVoter { voter }))
         }
         _ => {
             let request = UpdateRaftVoterRequest::decode(r, version)?;
             let endpoints = request.listeners.iter();
-            let asked = PeerRequest::UpdateVoter {
+            let converted = PeerRequest::UpdateVoter {
                 voter: voter(request.voter_id, request.voter_directory_id),
                 epoch: LeaderEpoch(request.current_leader_epoch),
                 endpoints: endpoints
                     .map(|at| endpoint(&at.name, &at.host, at.port))
                     .collect(),
             };
-            asked_of(request.cluster_id, Some(asked))
+            decoded(request.cluster_id, Some(converted))
         }
     })
 }
@@ -140,7 +140,9 @@ pub(super) fn write_response(
     let why = match &response.body {
         ResponseBody::Rejected(why) => Some(Cow::Borrowed(why.as_str())),
         _ if response.error == ErrorCode::BrokerNotAvailable => Some(
-            "this node's quorum is closed to other nodes: configure a controller listener with listeners and controller.listener.names".into(),
+            "this node's quorum is closed to other nodes: configure a controller listener with \
+             listeners and controller.listener.names"
+                .into(),
         ),
         _ => None,
     };

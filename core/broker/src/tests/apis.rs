@@ -8,7 +8,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 use super::harness::{Harness, opened, request};
 
 #[test]
-fn api_versions_says_what_is_served() {
+fn api_versions_lists_the_served_apis() {
     let mut harness = Harness::new();
     harness.front.context.quorum.kraft_version = 1;
     let conn = harness.connect();
@@ -82,7 +82,7 @@ fn api_versions_says_what_is_served() {
 }
 
 #[test]
-fn api_versions_of_another_time_is_answered_in_version_0() {
+fn unsupported_api_versions_request_gets_a_version_0_response() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for version in [6i16, 9, i16::MAX] {
@@ -100,7 +100,7 @@ fn api_versions_of_another_time_is_answered_in_version_0() {
 }
 
 #[test]
-fn api_versions_judges_names() {
+fn api_versions_validates_the_software_name() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for (name, good) in [
@@ -135,7 +135,7 @@ fn api_versions_judges_names() {
 
 /// The expected values are Apache Kafka 4.4.0's responses to the same requests.
 #[test]
-fn api_versions_tells_who_was_misrouted() {
+fn api_versions_reports_a_misrouted_client() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     let here = harness.front.context.cluster_id.to_string();
@@ -171,7 +171,7 @@ fn api_versions_tells_who_was_misrouted() {
 }
 
 #[test]
-fn find_coordinator_refuses_each_kind_in_its_way() {
+fn find_coordinator_returns_the_error_for_each_key_type() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for version in 0..=6 {
@@ -225,7 +225,7 @@ fn find_coordinator_refuses_each_kind_in_its_way() {
 
 /// aiokafka and kafkajs look for the group's coordinator afterwards.
 #[test]
-fn the_first_offsets_of_a_transaction_create_where_they_go() {
+fn add_offsets_to_txn_creates_the_offsets_topic() {
     let mut harness = Harness::new();
     harness.topic("__transaction_state", 1);
     let conn = harness.connect();
@@ -321,7 +321,7 @@ fn producer_ids_come_from_leased_blocks() {
 }
 
 #[test]
-fn without_a_block_producers_come_back() {
+fn init_producer_id_is_retriable_without_a_block() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     init(&mut harness, conn, None);
@@ -354,7 +354,7 @@ fn without_a_block_producers_come_back() {
 }
 
 #[test]
-fn a_transactional_producer_is_its_coordinators_business() {
+fn transactional_init_producer_id_goes_to_the_coordinator() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for (id, code) in [("", 42), ("tx", 16)] {
@@ -374,7 +374,7 @@ fn a_transactional_producer_is_its_coordinators_business() {
 }
 
 #[test]
-fn an_id_without_an_epoch_is_no_producer() {
+fn producer_id_without_an_epoch_is_rejected() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for (producer_id, producer_epoch) in [(5, -1), (-1, 5)] {
@@ -396,7 +396,7 @@ fn an_id_without_an_epoch_is_no_producer() {
 }
 
 #[test]
-fn members_of_the_newer_protocol_are_refused_at_once() {
+fn consumer_protocol_members_are_rejected_immediately() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for version in 0..=1 {
@@ -423,7 +423,7 @@ fn members_of_the_newer_protocol_are_refused_at_once() {
 }
 
 #[test]
-fn a_partition_that_is_listed_twice_is_refused_once() {
+fn duplicate_partition_gets_one_error() {
     let mut harness = Harness::new();
     harness.topic("t", 3);
     let conn = harness.connect();
@@ -460,7 +460,7 @@ fn a_partition_that_is_listed_twice_is_refused_once() {
 }
 
 #[test]
-fn list_offsets_knows_the_special_values_of_its_version() {
+fn list_offsets_accepts_the_special_timestamps_of_its_version() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -508,7 +508,7 @@ fn list_offsets_knows_the_special_values_of_its_version() {
 }
 
 #[test]
-fn who_knows_no_offset_not_available_is_told_that_there_is_no_leader() {
+fn old_list_offsets_version_gets_leader_not_available() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     harness.refuses = Some(ErrorCode::OffsetNotAvailable);
@@ -540,7 +540,7 @@ fn who_knows_no_offset_not_available_is_told_that_there_is_no_leader() {
 }
 
 #[test]
-fn a_question_about_a_thousand_partitions_is_put_in_slices() {
+fn request_for_many_partitions_reaches_the_shard_in_slices() {
     let mut harness = Harness::new();
     harness.topic("t", 1_000);
     let conn = harness.connect();
@@ -580,7 +580,7 @@ fn a_question_about_a_thousand_partitions_is_put_in_slices() {
 }
 
 #[test]
-fn offset_for_leader_epoch_is_passed_on() {
+fn offset_for_leader_epoch_queries_the_shard() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -623,7 +623,7 @@ fn offset_for_leader_epoch_is_passed_on() {
 }
 
 #[test]
-fn nobody_is_asked_who_he_is() {
+fn sasl_requests_get_illegal_sasl_state() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     let code = ErrorCode::IllegalSaslState.code();
@@ -662,7 +662,7 @@ fn nobody_is_asked_who_he_is() {
 }
 
 #[test]
-fn describe_cluster_knows_brokers_only() {
+fn describe_cluster_on_a_client_listener_lists_only_brokers() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for version in 0..=2 {
@@ -701,7 +701,7 @@ fn describe_cluster_knows_brokers_only() {
 }
 
 #[test]
-fn describe_configs_shows_values_sources_and_chains() {
+fn describe_configs_returns_values_sources_and_synonyms() {
     let mut harness = Harness::with(&[
         ("log.retention.ms", "7000"),
         ("socket.request.max.bytes", "20000000"),
@@ -823,7 +823,7 @@ fn describe_configs_shows_values_sources_and_chains() {
 }
 
 #[test]
-fn describe_quorum_shows_the_one_log() {
+fn describe_quorum_describes_only_the_metadata_partition() {
     let mut harness = Harness::new();
     harness.front.context.quorum = crate::QuorumView {
         leader_id: 1,

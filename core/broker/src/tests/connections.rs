@@ -57,7 +57,7 @@ fn many_frames_may_come_at_once() {
 }
 
 #[test]
-fn a_frame_larger_than_the_read_ahead_is_asked_for_whole() {
+fn frame_larger_than_the_read_ahead_is_read_in_full() {
     let mut harness = Harness::with(&[("socket.request.max.bytes", "1000000")]);
     let conn = harness.connect();
     let mut frame = versions(1);
@@ -77,7 +77,7 @@ fn a_frame_larger_than_the_read_ahead_is_asked_for_whole() {
 }
 
 #[test]
-fn hostile_lengths_end_the_connection_and_nothing_is_asked_for_them() {
+fn invalid_lengths_close_the_connection_without_allocating() {
     for length in [-1, 0, 1001, i32::MAX, i32::MIN] {
         let mut harness = Harness::with(&[("socket.request.max.bytes", "1000")]);
         let conn = harness.connect();
@@ -89,7 +89,7 @@ fn hostile_lengths_end_the_connection_and_nothing_is_asked_for_them() {
 }
 
 #[test]
-fn a_hostile_length_behind_a_good_request_ends_the_connection_behind_its_answer() {
+fn invalid_length_closes_the_connection_after_earlier_responses() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -108,7 +108,7 @@ fn a_hostile_length_behind_a_good_request_ends_the_connection_behind_its_answer(
 }
 
 #[test]
-fn what_is_not_served_is_closed_without_an_answer() {
+fn unsupported_request_closes_the_connection() {
     let unserved: [(i16, i16); 12] = [
         (999, 0),
         (-1, 0),
@@ -137,7 +137,7 @@ fn what_is_not_served_is_closed_without_an_answer() {
 }
 
 #[test]
-fn a_count_that_cannot_fit_is_closed() {
+fn impossible_array_length_closes_the_connection() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     let mut bytes = vec![0, 0, 0, 16, 0, 3, 0, 8, 0, 0, 0, 1, 0, 2, b'm', b'e'];
@@ -147,7 +147,7 @@ fn a_count_that_cannot_fit_is_closed() {
 }
 
 #[test]
-fn what_is_kept() {
+fn unusual_but_valid_requests_keep_the_connection_open() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     let mut junk = metadata(1);
@@ -177,7 +177,7 @@ fn what_is_kept() {
 }
 
 #[test]
-fn answers_leave_in_the_order_of_the_requests() {
+fn responses_are_sent_in_request_order() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -197,7 +197,7 @@ fn answers_leave_in_the_order_of_the_requests() {
 }
 
 #[test]
-fn consecutive_produces_overlap_and_are_answered_in_order() {
+fn consecutive_produces_overlap_and_complete_in_order() {
     let mut harness = Harness::new();
     harness.topic("t", 3);
     let conn = harness.connect();
@@ -217,7 +217,7 @@ fn consecutive_produces_overlap_and_are_answered_in_order() {
 }
 
 #[test]
-fn produces_in_work_are_bounded() {
+fn concurrent_produces_are_bounded() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -234,7 +234,7 @@ fn produces_in_work_are_bounded() {
 }
 
 #[test]
-fn a_reader_that_does_not_read_is_not_served_on() {
+fn client_that_does_not_read_gets_no_further_responses() {
     let mut harness = Harness::new();
     let id = harness.topic("t", 1);
     let log = harness.logs.values_mut().next().expect("a log");
@@ -257,7 +257,7 @@ fn a_reader_that_does_not_read_is_not_served_on() {
 }
 
 #[test]
-fn silent_connections_are_closed_and_waiting_ones_are_not() {
+fn idle_connections_are_closed_but_busy_ones_are_not() {
     let mut harness = Harness::with(&[("connections.max.idle.ms", "1000")]);
     harness.topic("t", 1);
     let (silent, waiting) = (harness.connect(), harness.connect());
@@ -276,7 +276,7 @@ fn silent_connections_are_closed_and_waiting_ones_are_not() {
 }
 
 #[test]
-fn what_is_answered_late_has_as_long_to_be_taken() {
+fn late_response_restarts_the_idle_timeout() {
     let mut harness = Harness::with(&[("connections.max.idle.ms", "1000")]);
     harness.topic("t", 1);
     let waiting = harness.connect();
@@ -291,7 +291,7 @@ fn what_is_answered_late_has_as_long_to_be_taken() {
 }
 
 #[test]
-fn past_the_budget_nobody_is_read_until_there_is_room() {
+fn reading_stops_while_the_memory_budget_is_exceeded() {
     let mut harness = Harness::with(&[("queued.max.request.bytes", "1000")]);
     harness.topic("t", 1);
     let (first, second) = (harness.connect(), harness.connect());
@@ -317,7 +317,7 @@ fn past_the_budget_nobody_is_read_until_there_is_room() {
 }
 
 #[test]
-fn frames_that_were_begun_cannot_wait_for_each_other() {
+fn partial_frames_do_not_deadlock() {
     let mut harness = Harness::with(&[
         ("queued.max.request.bytes", "2000"),
         ("socket.request.max.bytes", "100000"),
@@ -339,7 +339,7 @@ fn frames_that_were_begun_cannot_wait_for_each_other() {
 }
 
 #[test]
-fn who_has_begun_a_frame_does_not_wait_behind_who_has_begun_none() {
+fn partial_frame_is_read_before_connections_without_one() {
     let mut harness = Harness::with(&[
         ("queued.max.request.bytes", "1000"),
         ("socket.request.max.bytes", "100000"),
@@ -368,7 +368,7 @@ fn who_has_begun_a_frame_does_not_wait_behind_who_has_begun_none() {
 }
 
 #[test]
-fn who_announces_a_frame_and_does_not_deliver_it_gives_way_to_who_waits() {
+fn stalled_frame_is_closed_when_others_wait_for_memory() {
     let mut harness = Harness::with(&[
         ("queued.max.request.bytes", "2000"),
         ("socket.request.max.bytes", "100000"),
@@ -392,7 +392,7 @@ fn who_announces_a_frame_and_does_not_deliver_it_gives_way_to_who_waits() {
 }
 
 #[test]
-fn a_connection_that_ends_leaves_nothing_behind() {
+fn closed_connection_releases_its_resources() {
     let mut harness = Harness::with(&[("queued.max.request.bytes", "1000")]);
     harness.topic("t", 1);
     harness.held = Some(Default::default());
@@ -417,14 +417,14 @@ fn a_connection_that_ends_leaves_nothing_behind() {
 }
 
 #[test]
-fn there_are_not_more_connections_than_allowed() {
+fn max_connections_is_enforced() {
     let mut harness = Harness::with(&[("max.connections", "2")]);
     let conns: Vec<_> = (0..3).map(|_| harness.connect()).collect();
     assert!(!harness.closed(conns[0]) && !harness.closed(conns[1]) && harness.closed(conns[2]));
 }
 
 #[test]
-fn how_many_connections_are_allowed_changes_while_they_are_open() {
+fn max_connections_can_change_at_runtime() {
     let mut harness = Harness::new();
     let first = harness.connect();
     for (most, refused) in [("1", true), ("2", false)] {
@@ -441,7 +441,7 @@ fn how_many_connections_are_allowed_changes_while_they_are_open() {
 }
 
 #[test]
-fn who_pipelines_thousands_does_not_hold_up_who_asks_once() {
+fn heavy_pipelining_does_not_starve_other_connections() {
     let mut harness = Harness::new();
     let (many, one) = (harness.connect(), harness.connect());
     let bytes: Vec<u8> = (0..5_000).flat_map(versions).collect();

@@ -84,21 +84,21 @@ fn told(harness: &mut Harness, conn: Conn) -> Option<(i32, Vec<i32>)> {
 }
 
 #[test]
-fn whose_leader_has_just_gone_is_told_of_the_next_one() {
+fn metadata_request_waits_for_the_next_leader() {
     for topic in [Some("t"), None] {
         let (mut harness, conn, led) = lost();
         ask(&mut harness, conn, topic);
         assert_eq!(told(&mut harness, conn), None);
         elect(&mut harness, led);
         assert_eq!(told(&mut harness, conn), Some((1, vec![1, 2])));
-        harness.pass_ms(limits::NAMED_MS);
+        harness.pass_ms(limits::FENCED_BROKER_LISTED_MS);
         ask(&mut harness, conn, topic);
         assert_eq!(told(&mut harness, conn), Some((1, vec![1])));
     }
 }
 
 #[test]
-fn whose_coordinator_has_just_gone_is_told_of_the_next_one() {
+fn find_coordinator_waits_for_the_next_coordinator() {
     for version in [3, 4] {
         let (mut harness, conn, led) = lost();
         let asked = FindCoordinatorRequest {
@@ -123,7 +123,7 @@ fn whose_coordinator_has_just_gone_is_told_of_the_next_one() {
 }
 
 #[test]
-fn nobody_waits_in_vain() {
+fn request_waits_only_while_an_election_can_help() {
     let (mut harness, conn, _) = lost();
     ask(&mut harness, conn, Some("own"));
     assert_eq!(told(&mut harness, conn), Some((1, vec![1, 2])));
@@ -137,7 +137,7 @@ fn nobody_waits_in_vain() {
 }
 
 #[test]
-fn who_is_heard_of_again_is_still_the_leader() {
+fn leader_that_responds_again_ends_the_wait() {
     let (mut harness, conn, _) = lost();
     ask(&mut harness, conn, Some("t"));
     let now = harness.now.mono;
@@ -148,7 +148,7 @@ fn who_is_heard_of_again_is_still_the_leader() {
 }
 
 #[test]
-fn a_stop_answers_who_waits() {
+fn shutdown_completes_requests_that_wait_for_an_election() {
     let (mut harness, conn, _) = lost();
     ask(&mut harness, conn, Some("t"));
     harness.front.stop();

@@ -164,7 +164,7 @@ fn partitions_are_described_a_page_at_a_time() {
 }
 
 #[test]
-fn what_can_be_configured_is_listed() {
+fn config_resources_are_listed() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     for (kind, name) in [(16, "m"), (32, "g")] {

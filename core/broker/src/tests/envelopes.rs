@@ -44,7 +44,7 @@ fn unregister(harness: &mut Harness, conn: Conn) {
 }
 
 #[test]
-fn what_is_in_an_envelope_is_answered_in_one() {
+fn enveloped_request_gets_an_enveloped_response() {
     let mut harness = Harness::new();
     let conn = harness.connect_to(CONTROLLER);
     unregister(&mut harness, conn);
@@ -62,7 +62,7 @@ fn what_is_in_an_envelope_is_answered_in_one() {
 }
 
 #[test]
-fn an_envelope_says_that_this_is_not_the_controller() {
+fn envelope_reports_not_controller() {
     let mut harness = Harness::new();
     let conn = harness.connect_to(CONTROLLER);
     unregister(&mut harness, conn);
@@ -72,7 +72,7 @@ fn an_envelope_says_that_this_is_not_the_controller() {
 }
 
 #[test]
-fn what_brokers_do_not_pass_on_is_refused() {
+fn envelope_with_an_unforwardable_request_is_rejected() {
     let mut harness = Harness::new();
     let conn = harness.connect_to(CONTROLLER);
     let nested = EnvelopeRequest::default();

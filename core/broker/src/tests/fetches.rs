@@ -179,7 +179,7 @@ fn size_of(value: usize) -> usize {
 }
 
 #[test]
-fn every_version_reads_what_was_written() {
+fn every_version_returns_the_produced_records() {
     for version in 4..=18 {
         let mut harness = Harness::new();
         let id = harness.topic("t", 1);
@@ -201,7 +201,7 @@ fn every_version_reads_what_was_written() {
 }
 
 #[test]
-fn ranges_of_files_lie_between_bytes() {
+fn response_interleaves_file_ranges_with_bytes() {
     use ottla_machine::{Offset, Part, Parts};
     use ottla_shard::{Answer, ReadAnswer, ShardReply};
     let mut harness = Harness::new();
@@ -242,7 +242,7 @@ fn ranges_of_files_lie_between_bytes() {
 }
 
 #[test]
-fn errors_are_answered_at_once_and_in_the_partition() {
+fn partition_errors_complete_the_fetch_immediately() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -276,7 +276,7 @@ fn errors_are_answered_at_once_and_in_the_partition() {
 }
 
 #[test]
-fn the_first_batch_is_given_whole_and_others_within_the_limits() {
+fn only_the_first_batch_may_exceed_the_limits() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     for _ in 0..3 {
@@ -437,7 +437,7 @@ fn a_long_poll_waits_for_min_bytes_over_all_partitions() {
 }
 
 #[test]
-fn a_long_poll_ends_with_what_there_is() {
+fn long_poll_times_out_with_the_available_data() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -462,7 +462,7 @@ fn a_long_poll_ends_with_what_there_is() {
 
 /// One log is still opening when the wait expires. The other was found empty long before.
 #[test]
-fn what_came_while_a_read_outlasted_its_fetch_is_answered() {
+fn data_that_arrives_during_a_slow_read_is_returned() {
     let mut harness = Harness::new();
     harness.topic("t", 2);
     let conn = harness.connect();
@@ -486,7 +486,7 @@ fn what_came_while_a_read_outlasted_its_fetch_is_answered() {
 
 /// The shard must not close a released file that a read since that time may refer to.
 #[test]
-fn an_answer_in_work_is_read_since_its_round_began() {
+fn pending_response_pins_files_from_the_start_of_its_round() {
     let mut harness = Harness::new();
     harness.topic("t", 2);
     let conn = harness.connect();
@@ -512,7 +512,7 @@ fn an_answer_in_work_is_read_since_its_round_began() {
 }
 
 #[test]
-fn a_session_lives_across_fetches_and_reads_only_what_is_ready() {
+fn incremental_fetch_reads_only_ready_partitions() {
     let mut harness = Harness::new();
     for name in ["a", "b", "c"] {
         harness.topic(name, 1);
@@ -572,7 +572,7 @@ fn by_replica(id: i32, epoch: i32, of: &[(&'static str, i32, i64)]) -> Ask {
 }
 
 #[test]
-fn idle_partitions_of_a_replica_are_read_only_to_see_that_it_follows() {
+fn idle_partitions_of_a_follower_are_read_only_for_liveness() {
     let mut harness = Harness::with(&[("replica.lag.time.max.ms", "10000")]);
     harness.topic("t", 50);
     let conn = harness.connect();
@@ -639,7 +639,7 @@ fn after_an_election_replicas_wait_only_briefly() {
 }
 
 #[test]
-fn consumers_give_their_places_to_replicas_and_not_the_other_way() {
+fn follower_sessions_evict_consumer_sessions_but_not_vice_versa() {
     let mut harness = Harness::with(&[("max.incremental.fetch.session.cache.slots", "1")]);
     harness.topic("t", 2);
     let conn = harness.connect();
@@ -652,7 +652,7 @@ fn consumers_give_their_places_to_replicas_and_not_the_other_way() {
 }
 
 #[test]
-fn a_session_out_of_step_is_refused() {
+fn wrong_session_epoch_is_rejected() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -738,7 +738,7 @@ fn a_session_is_renewed_and_closed() {
 }
 
 #[test]
-fn sessions_have_places_and_give_them_up_to_larger_ones() {
+fn larger_session_evicts_a_smaller_one() {
     let mut harness = Harness::with(&[("max.incremental.fetch.session.cache.slots", "2")]);
     harness.topic("t", 3);
     let conn = harness.connect();
@@ -784,7 +784,7 @@ fn sessions_have_places_and_give_them_up_to_larger_ones() {
 }
 
 #[test]
-fn an_error_is_told_until_it_is_gone() {
+fn partition_error_is_repeated_until_it_clears() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -817,7 +817,7 @@ fn an_error_is_told_until_it_is_gone() {
 }
 
 #[test]
-fn a_connection_that_ends_in_the_middle_of_a_fetch_leaves_no_watch() {
+fn connection_closed_during_a_fetch_leaves_no_watch() {
     let mut harness = Harness::new();
     harness.topic("t", 2);
     let conn = harness.connect();
@@ -866,7 +866,7 @@ fn thousands_of_partitions_are_read_in_slices() {
 }
 
 #[test]
-fn fetches_that_were_read_backwards_say_the_same() {
+fn order_of_read_results_does_not_change_the_response() {
     let mut harness = Harness::new();
     harness.topic("t", 4);
     (0..4).for_each(|partition| produce(&mut harness, "t", partition, 100));
@@ -888,7 +888,7 @@ fn fetches_that_were_read_backwards_say_the_same() {
 }
 
 #[test]
-fn a_request_without_partitions_is_answered_at_once() {
+fn fetch_without_partitions_completes_immediately() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     let got = ask(

@@ -19,7 +19,7 @@ use ottla_shard::{Answer, ShardReply};
 use super::harness::{Harness, opened, request};
 
 #[test]
-fn a_topic_that_goes_between_question_and_answer_leaves_the_others_their_offsets() {
+fn topic_deleted_during_a_request_does_not_affect_other_offsets() {
     let mut harness = Harness::new();
     harness.topic("__consumer_offsets", 1);
     let topics = ["gone", "there"].map(|name| (name, harness.topic(name, 1)));
@@ -83,7 +83,7 @@ fn a_topic_that_goes_between_question_and_answer_leaves_the_others_their_offsets
 }
 
 #[test]
-fn a_marker_that_comes_while_groups_are_loaded_comes_again() {
+fn marker_for_a_loading_group_partition_gets_a_retriable_error() {
     let mut harness = Harness::new();
     harness.topic("__consumer_offsets", 1);
     let conn = harness.connect();

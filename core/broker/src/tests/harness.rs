@@ -324,7 +324,7 @@ impl Harness {
                 self.front.on_forwarded(self.now, call, None);
             }
             let mut any = false;
-            while let Some(ask) = self.front.next_ask(&mut self.fx) {
+            while let Some(ask) = self.front.next_shard_command(&mut self.fx) {
                 any = true;
                 let tells = self.shard(ask);
                 match &mut self.held {

@@ -126,7 +126,7 @@ fn fetch(harness: &mut Harness, conn: Conn, version: i16, id: Uuid) -> Pointed {
 }
 
 #[test]
-fn a_producer_is_sent_to_the_leader_at_its_own_listener() {
+fn produce_error_names_the_leader_on_the_clients_listener() {
     let (mut harness, id) = harness(ErrorCode::NotLeaderOrFollower);
     for (listener, host, port) in [(0, "one.example", 9092), (1, "two.example", 19093)] {
         let conn = harness.connect_to(listener);
@@ -143,7 +143,7 @@ fn a_producer_is_sent_to_the_leader_at_its_own_listener() {
 }
 
 #[test]
-fn a_reader_is_sent_to_the_leader_at_its_own_listener() {
+fn fetch_error_names_the_leader_on_the_clients_listener() {
     for code in [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch] {
         let (mut harness, id) = harness(code);
         for (listener, host, port) in [(0, "one.example", 9092), (1, "two.example", 19093)] {
@@ -162,7 +162,7 @@ fn a_reader_is_sent_to_the_leader_at_its_own_listener() {
 }
 
 #[test]
-fn other_refusals_point_to_nobody() {
+fn other_errors_name_no_leader() {
     let (mut harness, id) = harness(ErrorCode::KafkaStorageError);
     let conn = harness.connect();
     assert_eq!(produce(&mut harness, conn, 13, id), nowhere());

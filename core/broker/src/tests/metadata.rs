@@ -103,7 +103,7 @@ fn metadata_of_all_none_and_one() {
 
 /// Any other broker may already be down.
 #[test]
-fn clients_take_whom_they_have_asked_for_the_controller() {
+fn responding_broker_is_reported_as_the_controller() {
     let mut harness = Harness::new();
     harness.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
         broker_id: 0,
@@ -142,7 +142,7 @@ fn clients_take_whom_they_have_asked_for_the_controller() {
 }
 
 #[test]
-fn hosts_are_those_of_the_listener_that_was_asked() {
+fn hosts_are_those_of_the_requests_listener() {
     let mut harness = Harness::new();
     let conn = harness.connect_to(1);
     ask!(
@@ -179,7 +179,7 @@ fn hosts_are_those_of_the_listener_that_was_asked() {
 }
 
 #[test]
-fn metadata_refuses_bad_names() {
+fn metadata_rejects_invalid_topic_names() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     for bad in [
@@ -296,7 +296,7 @@ fn ask_for_new(harness: &mut Harness, conn: Conn, version: i16) {
 }
 
 #[test]
-fn the_answer_waits_for_topics_that_it_creates() {
+fn response_waits_for_auto_created_topics() {
     for version in 0..=13 {
         let mut harness = Harness::new();
         let conns = [harness.connect(), harness.connect()];
@@ -325,7 +325,7 @@ fn the_answer_waits_for_topics_that_it_creates() {
 }
 
 #[test]
-fn a_topic_that_is_not_created_in_a_moment_is_unknown() {
+fn topic_that_is_not_created_in_time_is_unknown() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     ask_for_new(&mut harness, conn, 9);
@@ -345,7 +345,7 @@ fn a_topic_that_is_not_created_in_a_moment_is_unknown() {
 }
 
 #[test]
-fn nothing_is_created_where_that_is_not_wanted() {
+fn no_topic_is_created_when_auto_creation_is_off() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     let asked = MetadataRequest {
@@ -397,7 +397,7 @@ fn nothing_is_created_where_that_is_not_wanted() {
 }
 
 #[test]
-fn authorized_operations_are_told_when_asked_for() {
+fn authorized_operations_are_returned_on_request() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();

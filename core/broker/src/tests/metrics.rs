@@ -1,4 +1,5 @@
-//! Which node reports a partition, which end offset a lag uses, and what counts as consumer traffic.
+//! Which node reports a partition, which end offset a lag uses, and what counts as consumer
+//! traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -30,8 +30,8 @@ macro_rules! answered {
     }};
 }
 
+mod admin_changes;
 mod apis;
-mod changes;
 mod configs;
 mod connections;
 mod departures;
@@ -44,9 +44,9 @@ mod harness;
 mod leaders;
 mod metadata;
 mod metrics;
-mod moves;
 mod produces;
+mod random_walks;
+mod reassignments;
 mod recorded;
 mod topics;
 mod transactions;
-mod walks;

@@ -115,7 +115,7 @@ fn every_version_appends() {
 }
 
 #[test]
-fn what_lies_in_the_log_is_what_was_sent() {
+fn log_stores_the_batch_as_sent() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -135,7 +135,7 @@ fn what_lies_in_the_log_is_what_was_sent() {
 }
 
 #[test]
-fn refusals_before_the_log() {
+fn invalid_requests_are_rejected_before_the_log() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     harness.topic("__consumer_offsets", 1);
@@ -170,7 +170,7 @@ fn refusals_before_the_log() {
 }
 
 #[test]
-fn acks_0_is_never_answered_and_its_errors_close() {
+fn acks_0_gets_no_response_and_its_errors_close_the_connection() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     let conn = harness.connect();
@@ -184,7 +184,7 @@ fn acks_0_is_never_answered_and_its_errors_close() {
 }
 
 #[test]
-fn several_partitions_are_answered_in_the_order_of_the_request() {
+fn partition_responses_keep_the_request_order() {
     let mut harness = Harness::new();
     harness.topic("t", 5);
     let conn = harness.connect();
@@ -273,7 +273,7 @@ fn a_batch_pins_all_of_its_request() {
 
 /// A client that gets REQUEST_TIMED_OUT for a stored batch writes it twice.
 #[test]
-fn what_this_node_alone_stores_has_no_time_limit() {
+fn unreplicated_produce_never_times_out() {
     let mut harness = Harness::new();
     harness.topic("t", 1);
     harness.topic_on(&[1, 2], "shared", 1);
@@ -289,7 +289,7 @@ fn what_this_node_alone_stores_has_no_time_limit() {
 }
 
 #[test]
-fn a_produce_that_other_replicas_hold_up_is_answered_in_time_and_forgotten() {
+fn produce_that_waits_for_followers_times_out_and_is_cancelled() {
     let mut harness = Harness::new();
     harness.topic_on(&[1, 2], "t", 1);
     let conn = harness.connect();

@@ -119,7 +119,7 @@ fn decode(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<(), DecodeErr
 }
 
 #[test]
-fn every_recorded_request_is_answered() {
+fn every_recorded_request_gets_a_response() {
     let mut seen: BTreeMap<ApiKey, usize> = BTreeMap::new();
     for exchange in exchanges() {
         let Exchange {
@@ -164,7 +164,7 @@ fn every_recorded_request_is_answered() {
 }
 
 #[test]
-fn what_is_advertised_is_what_kafka_advertises() {
+fn advertised_versions_match_kafkas() {
     let recorded = exchanges()
         .into_iter()
         .filter(|exchange| exchange.key == ApiKey::ApiVersions);

@@ -134,7 +134,7 @@ fn the_settings_of_a_new_topic_have_sources() {
 }
 
 #[test]
-fn a_name_that_is_asked_for_twice_is_refused_once() {
+fn duplicate_topic_name_gets_one_error() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     create(
@@ -164,7 +164,7 @@ fn a_name_that_is_asked_for_twice_is_refused_once() {
 }
 
 #[test]
-fn a_controller_that_refuses_or_takes_its_time() {
+fn controller_errors_and_delays_reach_the_client() {
     let mut harness = Harness::new();
     let conn = harness.connect();
     create(&mut harness, conn, 7, vec![named("t")]);
@@ -292,7 +292,7 @@ fn topics_are_deleted_by_name_and_by_id() {
 }
 
 #[test]
-fn topics_are_not_deleted_where_that_is_off() {
+fn topics_are_not_deleted_when_deletion_is_disabled() {
     for (version, code) in [(1, 42), (2, 42), (3, 73), (6, 73)] {
         let mut harness = Harness::with(&[("delete.topic.enable", "false")]);
         let conn = harness.connect();

@@ -91,7 +91,7 @@ impl Harness {
 
     /// The calls that have completed since the last check.
     fn ended_calls(&mut self) -> Vec<(u64, Result<(), ErrorCode>)> {
-        let asks = self.front.context.asks.drain(..);
+        let asks = self.front.context.shard_commands.drain(..);
         let ended = asks.map(|ask| match ask {
             ShardCommand::Called(id, result) => (id.0, result),
             other => panic!("{other:?}"),
@@ -138,7 +138,7 @@ fn markers_wait_for_the_request_in_flight_and_share_the_next() {
     assert_eq!(second.producers, [2, 3]);
     harness.respond(&second, &[ErrorCode::None, ErrorCode::NotEnoughReplicas]);
     assert_eq!(harness.ended_calls(), [(2, Ok(())), (9, Ok(()))]);
-    harness.pass_ms(limits::CALL_AGAIN_MS);
+    harness.pass_ms(limits::CALL_BACKOFF_MS);
     assert_eq!(harness.sent_markers().expect("a retry").producers, [3]);
     assert!(harness.notes.is_empty(), "{:?}", harness.notes);
 }
@@ -151,7 +151,7 @@ fn queued_markers_follow_a_new_leader_but_sent_ones_wait_for_their_response() {
     harness.write_markers(2);
     let stuck = harness.sent_markers().expect("sent immediately");
     harness.elect(topic, 3);
-    harness.pass_ms(limits::CALL_AGAIN_MS);
+    harness.pass_ms(limits::CALL_BACKOFF_MS);
     let moved = harness.sent_markers().expect("rerouted");
     assert_eq!((moved.to, &moved.producers[..]), (NodeId(3), &[2][..]));
     harness.respond(&moved, &[ErrorCode::None]);
@@ -159,7 +159,7 @@ fn queued_markers_follow_a_new_leader_but_sent_ones_wait_for_their_response() {
     assert!(harness.sent_markers().is_none());
 
     harness.front.on_called(harness.now, stuck.id, None);
-    harness.pass_ms(limits::CALL_AGAIN_MS);
+    harness.pass_ms(limits::CALL_BACKOFF_MS);
     let resent = harness.sent_markers().expect("a retry");
     assert_eq!((resent.to, resent.producers), (NodeId(3), vec![1]));
 }
@@ -180,13 +180,13 @@ fn rejected_marker_is_logged_and_retried_until_the_coordinator_moves() {
     let sent = harness.sent_markers().expect("a retry");
     harness.elect(log, 2);
     harness.respond(&sent, &[ErrorCode::TransactionCoordinatorFenced]);
-    harness.now.mono = harness.now.mono.after_ms(limits::CALL_AGAIN_MS);
+    harness.now.mono = harness.now.mono.after_ms(limits::CALL_BACKOFF_MS);
     harness.front.on_time(harness.now);
     assert_eq!(harness.ended_calls(), [(1, Err(ErrorCode::NotCoordinator))]);
 }
 
 #[test]
-fn marker_with_an_old_producer_epoch_is_logged_and_given_up() {
+fn marker_with_an_old_producer_epoch_is_logged_and_abandoned() {
     let mut harness = Harness::new();
     harness.topic_on(&[2], "t", 1);
     harness.write_markers(1);

@@ -14,8 +14,8 @@ use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::committed::Anchor;
-use crate::raft::others::Purpose;
-use crate::raft::role::Role;
+use crate::raft::role::RaftRole;
+use crate::raft::state::RequestPurpose;
 use crate::{PeerResponse, Quorum, QuorumEvent, ResponseBody, limits};
 
 /// The end of every error about a history that does not continue this node's.
@@ -36,23 +36,23 @@ impl Quorum {
     /// Whether this node may join the leader's cluster: it leads itself, has no history to lose, or
     /// has confirmed that the leader's history continues its own.
     pub fn shares_history(&self) -> bool {
-        match &self.others.role {
-            Role::Follower(following) if following.continuity == Continuity::Confirmed => true,
-            Role::Leader(_) => true,
-            _ => !self.others.any || self.high_watermark == Offset(0),
+        match &self.raft.role {
+            RaftRole::Follower(follower) if follower.continuity == Continuity::Confirmed => true,
+            RaftRole::Leader(_) => true,
+            _ => !self.raft.multi_node || self.high_watermark == Offset(0),
         }
     }
 
     /// The epoch of the last committed record.
     pub(crate) fn committed_epoch(&self) -> LeaderEpoch {
-        self.others
+        self.raft
             .anchor
-            .map_or(self.others.base.epoch, |anchor| anchor.epoch)
+            .map_or(self.raft.base.epoch, |anchor| anchor.epoch)
     }
 
     /// Commits the part of the recovered log that is known to have been committed before the start.
     pub(crate) fn restore_committed(&mut self, out: &mut Vec<QuorumEvent>) {
-        plant!(self.others.switch, "foreign-log-accepted" => return);
+        plant!(self.raft.switch, "foreign-log-accepted" => return);
         if self.votes_alone() {
             return;
         }
@@ -60,7 +60,7 @@ impl Quorum {
         // the first batch of its epoch is committed, so each of its records proves that much.
         let decided = self.pending.iter().rfind(|batch| !batch.control);
         let epoch = decided.map(|batch| batch.epoch);
-        let epoch = epoch.filter(|epoch| *epoch > self.others.base.epoch);
+        let epoch = epoch.filter(|epoch| *epoch > self.raft.base.epoch);
         let first = self.pending.iter().find(|batch| Some(batch.epoch) == epoch);
         let proven = first.map_or(Offset(0), |batch| batch.next_offset);
         let committed = self.state.committed.max(proven).min(self.log().flushed());
@@ -72,7 +72,7 @@ impl Quorum {
     /// When the high watermark is due to be stored. The only voter never truncates its log.
     pub(crate) fn store_committed_deadline(&self) -> Time {
         if self.high_watermark > self.state.committed && !self.votes_alone() {
-            self.others.store_committed_at
+            self.raft.store_committed_at
         } else {
             Time::NEVER
         }
@@ -81,38 +81,37 @@ impl Quorum {
     pub(crate) fn store_committed(&mut self, now: Now) {
         if self.store_committed_deadline() <= now.mono {
             self.state.committed = self.high_watermark;
-            self.others.store_committed_at =
-                now.mono.after_ms(limits::COMMITTED_OFFSET_INTERVAL_MS);
+            self.raft.store_committed_at = now.mono.after_ms(limits::COMMITTED_OFFSET_INTERVAL_MS);
         }
     }
 
-    /// Called when a fetch is due. Requests the anchor instead, and returns `true`, if the histories
-    /// have to be compared first.
+    /// Called when a fetch is due. Requests the anchor instead, and returns `true`, if the
+    /// histories have to be compared first.
     pub(crate) fn compare_first(
         &mut self,
         now: Now,
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) -> bool {
-        let Role::Follower(following) = &mut self.others.role else {
+        let RaftRole::Follower(follower) = &mut self.raft.role else {
             return false;
         };
-        let previous = std::mem::replace(&mut following.fetched_at, now.mono);
-        if previous.after_ms(self.others.settings.fetch_timeout_ms) <= now.mono {
+        let previous = std::mem::replace(&mut follower.fetched_at, now.mono);
+        if previous.after_ms(self.raft.settings.fetch_timeout_ms) <= now.mono {
             // This process was suspended, and may have missed a restart of the leader.
-            following.continuity = Continuity::Unknown;
+            follower.continuity = Continuity::Unknown;
         }
-        plant!(fx, "foreign-log-accepted" => following.continuity = Continuity::Confirmed);
-        if following.continuity != Continuity::Unknown {
+        plant!(fx, "foreign-log-accepted" => follower.continuity = Continuity::Confirmed);
+        if follower.continuity != Continuity::Unknown {
             return false;
         }
-        let Some(anchor) = self.others.anchor else {
-            following.continuity = Continuity::Trimmed;
+        let Some(anchor) = self.raft.anchor else {
+            follower.continuity = Continuity::Trimmed;
             return false;
         };
-        let leader = following.leader.clone();
+        let leader = follower.leader.clone();
         let request = self.anonymous_fetch(anchor.epoch, anchor.last_offset);
-        self.ask(leader, Purpose::Compare(anchor), request, fx, out);
+        self.send_request(leader, RequestPurpose::Compare(anchor), request, fx, out);
         true
     }
 
@@ -152,8 +151,8 @@ impl Quorum {
             }
         };
         let until = self.fetch_timeout(now);
-        if let Role::Follower(following) = &mut self.others.role {
-            (following.continuity, following.until) = (continuity, until);
+        if let RaftRole::Follower(follower) = &mut self.raft.role {
+            (follower.continuity, follower.until) = (continuity, until);
         }
     }
 
@@ -161,7 +160,8 @@ impl Quorum {
     pub(crate) fn reject_history(&mut self, found: &str, out: &mut Vec<QuorumEvent>) {
         let leader = self.state.leader.map_or(-1, |id| id.0);
         let why = format!(
-            "the metadata of controller {leader} (epoch {}) does not continue this node's, which is committed up to offset {}: {found}. {OTHER_HISTORY}",
+            "the metadata of controller {leader} (epoch {}) does not continue this node's, which \
+             is committed up to offset {}: {found}. {OTHER_HISTORY}",
             self.state.epoch, self.high_watermark
         );
         self.offline(why, out);

@@ -3,20 +3,20 @@
 //! A node first runs a pre-vote (KIP-996), so that a partitioned node cannot end the epoch of a
 //! leader that the others still reach.
 //!
-//! - R2: a node votes once per epoch, and only for a log at least as up to date as its own.
+//! - One vote: a node votes once per epoch, and only for a log at least as up to date as its own.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
-use crate::raft::others::{Purpose, is};
-use crate::raft::role::{Ballot, Role};
+use crate::raft::role::{Ballot, RaftRole};
+use crate::raft::state::{RequestPurpose, is_replica};
 use crate::{Peer, PeerRequest, Quorum, QuorumEvent, ReplicaKey, ResponseBody, Voter};
 
 /// A request for a vote.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidacy {
+pub(crate) struct VoteParams {
     pub(crate) voter: ReplicaKey,
     pub(crate) candidate: ReplicaKey,
     pub(crate) epoch: LeaderEpoch,
@@ -28,7 +28,7 @@ pub(crate) struct Candidacy {
 impl Quorum {
     /// The epoch of the last record and the offset after it.
     pub(crate) fn tail(&self) -> (LeaderEpoch, Offset) {
-        let known = self.others.base.epoch;
+        let known = self.raft.base.epoch;
         let log = self.log.as_ref();
         log.map_or((known, Offset(0)), |log| {
             (log.latest_epoch().max(known), log.assigned())
@@ -52,7 +52,7 @@ impl Quorum {
         fx: &mut impl Emit,
     ) {
         let ballot = self.ballot(now, leader);
-        self.others.role = Role::Prospective(ballot);
+        self.raft.role = RaftRole::Prospective(ballot);
         plant!(fx, "no-pre-vote" => self.become_candidate(now, fx));
     }
 
@@ -68,22 +68,22 @@ impl Quorum {
         self.state.leader = None;
         self.state.voted = Some((self.identity.node, self.identity.directory_id));
         let ballot = self.ballot(now, None);
-        self.others.role = Role::Candidate(ballot);
+        self.raft.role = RaftRole::Candidate(ballot);
     }
 
     /// Counts the votes, and requests the missing ones.
-    pub(crate) fn go_on_voting(
+    pub(crate) fn poll_election(
         &mut self,
         now: Now,
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
         let majority = self.majority();
-        let voters = self.electorate().len();
+        let voters = self.current_voters().len();
         let own = usize::from(self.is_voter());
-        let (ballot, pre_vote) = match &mut self.others.role {
-            Role::Prospective(ballot) => (ballot, true),
-            Role::Candidate(ballot) => (ballot, false),
+        let (ballot, pre_vote) = match &mut self.raft.role {
+            RaftRole::Prospective(ballot) => (ballot, true),
+            RaftRole::Candidate(ballot) => (ballot, false),
             _ => return,
         };
         ballot.retry_at.retain(|_, at| *at > now.mono);
@@ -93,50 +93,51 @@ impl Quorum {
         if granted >= majority {
             if pre_vote {
                 self.become_candidate(now, fx);
-                return self.act(now, fx, out);
+                return self.poll_role(now, fx, out);
             }
             // Other voters see the request only after this node's vote is durable. The only voter
             // has to wait for that itself.
-            if self.is_kept() {
-                return self.lead(now, fx, out);
+            if self.is_state_durable() {
+                return self.become_leader(now, fx, out);
             }
         } else if pre_vote && (over || rejected > voters - majority) {
             sometimes!(fx, "a pre-vote failed");
             let leader = ballot.leader.take();
             match leader {
                 Some(leader) => {
-                    self.follow(now, leader, out);
+                    self.become_follower(now, leader, out);
                     // Fetch immediately, instead of after another fetch timeout.
-                    self.act(now, fx, out);
+                    self.poll_role(now, fx, out);
                 }
                 None => {
                     let until = self.election_timeout(now);
-                    self.others.role = Role::Unattached { until };
+                    self.raft.role = RaftRole::Unattached { until };
                     // The voter set may have changed.
-                    self.ask_somebody(fx, out);
+                    self.query_random_controller(fx, out);
                 }
             }
             return;
         } else if over {
             self.become_prospective(now, None, fx);
         }
-        self.ask_for_votes(fx, out);
+        self.request_votes(fx, out);
     }
 
-    fn ask_for_votes(&mut self, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        let (purpose, pre_vote) = match &self.others.role {
-            Role::Prospective(_) => (Purpose::PreVote, true),
-            Role::Candidate(_) => (Purpose::Vote, false),
+    fn request_votes(&mut self, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+        let (purpose, pre_vote) = match &self.raft.role {
+            RaftRole::Prospective(_) => (RequestPurpose::PreVote, true),
+            RaftRole::Candidate(_) => (RequestPurpose::Vote, false),
             _ => return,
         };
         let (last_epoch, end_offset) = self.tail();
         for (voter, peer) in self.other_voters() {
-            let (Role::Prospective(ballot) | Role::Candidate(ballot)) = &self.others.role else {
+            let (RaftRole::Prospective(ballot) | RaftRole::Candidate(ballot)) = &self.raft.role
+            else {
                 return;
             };
             let answered =
                 ballot.votes.contains_key(&voter.id) || ballot.retry_at.contains_key(&voter.id);
-            if answered || self.is_asked(voter.id, purpose) {
+            if answered || self.is_in_flight(voter.id, purpose) {
                 continue;
             }
             let request = PeerRequest::Vote {
@@ -147,7 +148,7 @@ impl Quorum {
                 end_offset,
                 pre_vote,
             };
-            self.ask(peer, purpose, request, fx, out);
+            self.send_request(peer, purpose, request, fx, out);
         }
     }
 
@@ -155,8 +156,8 @@ impl Quorum {
     pub(crate) fn on_vote(&mut self, now: Now, from: NodeId, granted: Option<bool>) {
         let again = now
             .mono
-            .after_ms(self.others.settings.retry_backoff_ms.max(1));
-        if let Role::Prospective(ballot) | Role::Candidate(ballot) = &mut self.others.role {
+            .after_ms(self.raft.settings.retry_backoff_ms.max(1));
+        if let RaftRole::Prospective(ballot) | RaftRole::Candidate(ballot) = &mut self.raft.role {
             match granted {
                 Some(granted) => ballot.votes.insert(from, granted),
                 None => {
@@ -168,69 +169,71 @@ impl Quorum {
     }
 
     /// Handles a Vote request.
-    pub(crate) fn on_candidacy(
+    pub(crate) fn on_vote_request(
         &mut self,
         now: Now,
         ticket: Ticket,
-        asked: Candidacy,
+        vote: VoteParams,
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
         let mut body = ResponseBody::Vote { granted: false };
-        if asked.epoch < self.state.epoch {
-            return self.answer(ticket, ErrorCode::FencedLeaderEpoch, body, fx, out);
+        if vote.epoch < self.state.epoch {
+            return self.respond(ticket, ErrorCode::FencedLeaderEpoch, body, fx, out);
         }
-        self.hear(now, asked.epoch, None, fx, out);
-        if !self.is_meant(asked.voter) {
-            return self.answer(ticket, ErrorCode::InvalidVoterKey, body, fx, out);
+        self.observe_epoch(now, vote.epoch, None, fx, out);
+        if !self.is_addressed_to_self(vote.voter) {
+            return self.respond(ticket, ErrorCode::InvalidVoterKey, body, fx, out);
         }
         if self.state.catching_up {
-            let (error, body) = self.abstain(&asked);
-            return self.answer(ticket, error, body, fx, out);
+            let (error, body) = self.abstain(&vote);
+            return self.respond(ticket, error, body, fx, out);
         }
-        let granted = self.grants(&asked, fx);
-        if granted && !asked.pre_vote {
-            let candidate = (asked.candidate.id, asked.candidate.directory_id);
+        let granted = self.grants(&vote, fx);
+        if granted && !vote.pre_vote {
+            let candidate = (vote.candidate.id, vote.candidate.directory_id);
             if self.state.voted != Some(candidate) {
                 self.state.voted = Some(candidate);
                 let until = self.election_timeout(now);
-                self.others.role = Role::Unattached { until };
+                self.raft.role = RaftRole::Unattached { until };
             }
         }
         if let ResponseBody::Vote { granted: says } = &mut body {
             *says = granted;
         }
-        self.answer(ticket, ErrorCode::None, body, fx, out);
+        self.respond(ticket, ErrorCode::None, body, fx, out);
     }
 
     /// Whether a request is addressed to this node, or names no recipient.
-    pub(crate) fn is_meant(&self, receiver: ReplicaKey) -> bool {
+    pub(crate) fn is_addressed_to_self(&self, receiver: ReplicaKey) -> bool {
         let unsaid = receiver.id.0 < 0;
         let named = Voter {
             id: receiver.id,
             directory_id: receiver.directory_id,
             endpoints: Vec::new(),
         };
-        unsaid || is(&named, self.me())
+        unsaid || is_replica(&named, self.me())
     }
 
     /// Decides a vote: one per epoch, and only for a log that is at least as up to date.
-    fn grants(&self, asked: &Candidacy, fx: &impl Emit) -> bool {
-        let whole = (asked.last_epoch, asked.end_offset) >= self.tail();
-        plant!(fx, "vote-for-a-shorter-log" => let whole = true);
-        let candidate = (asked.candidate.id, asked.candidate.directory_id);
+    fn grants(&self, vote: &VoteParams, fx: &impl Emit) -> bool {
+        let is_up_to_date = (vote.last_epoch, vote.end_offset) >= self.tail();
+        plant!(fx, "vote-for-a-shorter-log" => let is_up_to_date = true);
+        let candidate = (vote.candidate.id, vote.candidate.directory_id);
         let free = match self.state.voted {
             Some(voted) => voted == candidate,
-            None => self.state.leader.is_none() && whole,
+            None => self.state.leader.is_none() && is_up_to_date,
         };
         plant!(fx, "two-votes-in-an-epoch" => let free = free || self.state.voted.is_some());
-        match (&self.others.role, asked.pre_vote) {
-            (Role::Leader(_), _) => false,
+        match (&self.raft.role, vote.pre_vote) {
+            (RaftRole::Leader(_), _) => false,
             // A follower that reaches its leader rejects pre-votes.
-            (Role::Follower(following), true) => whole && !following.has_fetched,
-            (_, true) => whole,
-            (Role::Follower(_) | Role::Candidate(_) | Role::Resigned { .. }, false) => false,
-            (Role::Unattached { .. } | Role::Prospective(_), false) => free,
+            (RaftRole::Follower(follower), true) => is_up_to_date && !follower.has_fetched,
+            (_, true) => is_up_to_date,
+            (RaftRole::Follower(_) | RaftRole::Candidate(_) | RaftRole::Resigned { .. }, false) => {
+                false
+            }
+            (RaftRole::Unattached { .. } | RaftRole::Prospective(_), false) => free,
         }
     }
 }

@@ -2,9 +2,10 @@
 //! the metadata partition, and voter changes. The broker converts them to and from Kafka's
 //! messages, adds the cluster id, and rejects other clusters.
 //!
-//! Each [`QuorumEvent::SendRequest`](crate::QuorumEvent::SendRequest) gets exactly one `Quorum::on_response` with
-//! its number, in any order. Each `Quorum::on_request` gets exactly one
-//! [`QuorumEvent::SendResponse`](crate::QuorumEvent::SendResponse) with its ticket, in the same call or later.
+//! Each [`QuorumEvent::SendRequest`](crate::QuorumEvent::SendRequest) gets exactly one
+//! `Quorum::on_response` with its number, in any order. Each `Quorum::on_request` gets exactly one
+//! [`QuorumEvent::SendResponse`](crate::QuorumEvent::SendResponse) with its ticket, in the same
+//! call or later.
 
 use bytes::Bytes;
 use ottla_machine::{Endpoint, LeaderEpoch, NodeId, Offset};

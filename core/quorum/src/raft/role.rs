@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Ticket, Time};
 
-use crate::raft::changing::Change;
 use crate::raft::continuity::Continuity;
+use crate::raft::voter_changes::VoterChange;
 use crate::{Peer, ReplicaKey, Voter};
 
 /// A node's role in the quorum.
 #[derive(Clone, Debug)]
-pub(crate) enum Role {
+pub(crate) enum RaftRole {
     Unattached { until: Time },
     Prospective(Ballot),
     Candidate(Ballot),
-    Follower(Following),
-    Leader(Leadership),
+    Follower(FollowerState),
+    Leader(LeaderState),
     Resigned { until: Time },
 }
 
-impl Default for Role {
-    fn default() -> Role {
-        Role::Unattached { until: Time::NEVER }
+impl Default for RaftRole {
+    fn default() -> RaftRole {
+        RaftRole::Unattached { until: Time::NEVER }
     }
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Ballot {
 
 /// The state of a follower.
 #[derive(Clone, Debug)]
-pub(crate) struct Following {
+pub(crate) struct FollowerState {
     pub(crate) leader: Peer,
     /// When the fetch timeout expires.
     pub(crate) until: Time,
@@ -51,7 +51,7 @@ pub(crate) struct Following {
     pub(crate) join_at: Option<Time>,
     /// Whether the leader knows this voter's directory id and endpoint. In a static quorum no
     /// record has them.
-    pub(crate) is_told: bool,
+    pub(crate) is_introduced: bool,
     /// When this node started to follow the leader.
     pub(crate) since: Time,
     /// When the latest fetch was sent.
@@ -60,7 +60,7 @@ pub(crate) struct Following {
     pub(crate) continuity: Continuity,
 }
 
-impl Following {
+impl FollowerState {
     pub(crate) fn deadline(&self) -> Time {
         self.retry_at.map_or(self.until, |at| at.min(self.until))
     }
@@ -68,7 +68,7 @@ impl Following {
 
 /// The leader's view of one replica.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Progress {
+pub(crate) struct ReplicaProgress {
     /// All lower offsets are durable on the replica.
     pub(crate) end: Offset,
     pub(crate) fetched_at: Time,
@@ -80,7 +80,7 @@ pub(crate) struct Progress {
 
 /// The parameters of a replica's fetch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchParams {
     pub(crate) replica: ReplicaKey,
     pub(crate) offset: Offset,
     pub(crate) last_epoch: LeaderEpoch,
@@ -93,22 +93,22 @@ pub(crate) struct Wanted {
 pub(crate) struct WaitingFetch {
     pub(crate) ticket: Ticket,
     pub(crate) until: Time,
-    pub(crate) wanted: Wanted,
+    pub(crate) params: FetchParams,
 }
 
 /// The state of a leader.
 #[derive(Clone, Debug)]
-pub(crate) struct Leadership {
+pub(crate) struct LeaderState {
     pub(crate) since: Time,
     /// The voters that elected it.
     pub(crate) granted: Vec<NodeId>,
-    pub(crate) progress: BTreeMap<ReplicaKey, Progress>,
+    pub(crate) progress: BTreeMap<ReplicaKey, ReplicaProgress>,
     pub(crate) waiting: Vec<WaitingFetch>,
     /// The voter changes in progress. There is at most one.
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<VoterChange>,
     /// The identities that static voters have reported in this epoch. The upgrade to
     /// `kraft.version` 1 needs all of them.
-    pub(crate) met: BTreeMap<NodeId, Voter>,
+    pub(crate) static_voters: BTreeMap<NodeId, Voter>,
     /// When to send BeginQuorumEpoch again to the voters that do not fetch.
     pub(crate) begin_at: Time,
 }

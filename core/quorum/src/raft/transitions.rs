@@ -1,4 +1,4 @@
-//! Role transitions. `act` does the current role's work after every event and deadline.
+//! Role transitions. `poll_role` does the current role's work after every event and deadline.
 //!
 //! | role | event | next |
 //! |---|---|---|
@@ -13,19 +13,19 @@
 //! | Resigned (notifies the others) | election timeout | Unattached |
 //! | any | a higher epoch | Follower, or Unattached |
 //!
-//! - R1: the epoch only increases, and each epoch has one leader.
-//! - R2: a node votes once per epoch.
+//! - One leader: the epoch only increases, and each epoch has one leader.
+//! - One vote: a node votes once per epoch.
 
 use ottla_machine::{Emit, LeaderEpoch, Now, Time};
 
-use crate::open::Stage;
-use crate::raft::role::Role;
+use crate::raft::role::RaftRole;
+use crate::startup::QuorumStage;
 use crate::{Peer, Quorum, QuorumEvent, limits};
 
 impl Quorum {
     /// Whether this node takes part in a multi-node quorum, with its log open.
     pub(crate) fn is_member(&self) -> bool {
-        self.others.any && matches!(self.stage, Stage::Member | Stage::Leading)
+        self.raft.multi_node && matches!(self.stage, QuorumStage::Member | QuorumStage::Leading)
     }
 
     /// The next deadline of the current role.
@@ -33,78 +33,78 @@ impl Quorum {
         if !self.is_member() {
             return None;
         }
-        if self.others.keep_at.is_some() {
-            return self.others.keep_at;
+        if self.raft.persist_retry_at.is_some() {
+            return self.raft.persist_retry_at;
         }
-        if let Some(survey) = &self.others.survey {
+        if let Some(survey) = &self.raft.survey {
             return Some(survey.deadline());
         }
-        let role = match &self.others.role {
-            Role::Unattached { until } | Role::Resigned { until } => *until,
-            Role::Prospective(ballot) | Role::Candidate(ballot) => {
+        let role = match &self.raft.role {
+            RaftRole::Unattached { until } | RaftRole::Resigned { until } => *until,
+            RaftRole::Prospective(ballot) | RaftRole::Candidate(ballot) => {
                 let retries = ballot.retry_at.values().copied();
                 retries
                     .min()
                     .map_or(ballot.until, |at| at.min(ballot.until))
             }
-            Role::Follower(following) => following.deadline(),
-            Role::Leader(leadership) => self.leadership_deadline(leadership),
+            RaftRole::Follower(follower) => follower.deadline(),
+            RaftRole::Leader(leadership) => self.leadership_deadline(leadership),
         };
         Some(role.min(self.store_committed_deadline()))
     }
 
     /// Does the work that is due in the current role.
-    pub(crate) fn act(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+    pub(crate) fn poll_role(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         if !self.is_member() {
             return;
         }
         let due = |until: Time| until <= now.mono;
-        if let Some(at) = self.others.keep_at {
+        if let Some(at) = self.raft.persist_retry_at {
             if due(at) {
-                self.others.keep_at = None;
-                self.keep_state(fx);
+                self.raft.persist_retry_at = None;
+                self.persist_state(fx);
             }
             return;
         }
-        self.go_on_catching_up(now, fx, out);
+        self.poll_catch_up(now, fx, out);
         self.store_committed(now);
-        match &self.others.role {
-            _ if self.others.survey.is_some() => {}
-            Role::Unattached { until } if due(*until) => {
-                if self.may_stand() {
+        match &self.raft.role {
+            _ if self.raft.survey.is_some() => {}
+            RaftRole::Unattached { until } if due(*until) => {
+                if self.may_run_for_election() {
                     self.become_prospective(now, None, fx);
-                    self.act(now, fx, out);
+                    self.poll_role(now, fx, out);
                 } else {
-                    self.look_for_leader(now, fx, out);
+                    self.discover_leader(now, fx, out);
                 }
             }
-            Role::Unattached { .. } => {}
-            Role::Prospective(_) | Role::Candidate(_) => self.go_on_voting(now, fx, out),
-            Role::Follower(_) => self.go_on_following(now, fx, out),
-            Role::Leader(_) => self.go_on_leading(now, fx, out),
-            Role::Resigned { until } if due(*until) => {
-                self.others.role = Role::Unattached { until: now.mono };
-                self.act(now, fx, out);
+            RaftRole::Unattached { .. } => {}
+            RaftRole::Prospective(_) | RaftRole::Candidate(_) => self.poll_election(now, fx, out),
+            RaftRole::Follower(_) => self.poll_follower(now, fx, out),
+            RaftRole::Leader(_) => self.poll_leader(now, fx, out),
+            RaftRole::Resigned { until } if due(*until) => {
+                self.raft.role = RaftRole::Unattached { until: now.mono };
+                self.poll_role(now, fx, out);
             }
-            Role::Resigned { .. } => {}
+            RaftRole::Resigned { .. } => {}
         }
-        self.keep_state(fx);
+        self.persist_state(fx);
     }
 
     /// A new election deadline, one to two election timeouts from now. The jitter avoids split
     /// votes.
     pub(crate) fn election_timeout(&mut self, now: Now) -> Time {
-        let least = self.others.settings.election_timeout_ms.max(1);
-        let drawn = self.others.rng.below(least as u64);
-        now.mono.after_ms(least + drawn as i64)
+        let least = self.raft.settings.election_timeout_ms.max(1);
+        let random = self.raft.rng.below(least as u64);
+        now.mono.after_ms(least + random as i64)
     }
 
     /// Starts taking part in the quorum once the log is open.
     pub(crate) fn join(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        self.stage = Stage::Member;
+        self.stage = QuorumStage::Member;
         let (epoch, _) = self.tail();
-        self.know_epoch(epoch);
-        if !std::mem::replace(&mut self.others.has_joined, true) {
+        self.raise_epoch(epoch);
+        if !std::mem::replace(&mut self.raft.has_joined, true) {
             self.start_catching_up(now, fx);
             self.restore_committed(out);
         }
@@ -115,26 +115,26 @@ impl Quorum {
             self.state.voted.get_or_insert(me);
         }
         match self.state.leader.and_then(|leader| self.peer(leader)) {
-            Some(leader) => self.follow(now, leader, out),
+            Some(leader) => self.become_follower(now, leader, out),
             None => self.start_unattached(now),
         }
-        self.act(now, fx, out);
+        self.poll_role(now, fx, out);
     }
 
     /// Takes part without a known leader. A voter starts a pre-vote soon. That is harmless, because
     /// voters that reach a leader reject it and name the leader.
     pub(crate) fn start_unattached(&mut self, now: Now) {
-        let until = if self.votes_alone() || !self.may_stand() {
+        let until = if self.votes_alone() || !self.may_run_for_election() {
             now.mono
         } else {
-            let drawn = self.others.rng.below(limits::FIRST_ELECTION_JITTER_MS) as i64;
-            now.mono.after_ms(drawn)
+            let random = self.raft.rng.below(limits::FIRST_ELECTION_JITTER_MS) as i64;
+            now.mono.after_ms(random)
         };
-        self.others.role = Role::Unattached { until };
+        self.raft.role = RaftRole::Unattached { until };
     }
 
     /// Raises the epoch to that of a record in the log or a snapshot, which voids an earlier vote.
-    pub(crate) fn know_epoch(&mut self, epoch: LeaderEpoch) {
+    pub(crate) fn raise_epoch(&mut self, epoch: LeaderEpoch) {
         if epoch > self.state.epoch {
             self.state.epoch = epoch;
             self.state.leader = None;
@@ -144,7 +144,7 @@ impl Quorum {
 
     /// Applies the epoch and leader from another node's message. Returns `false` if that leader
     /// contradicts what this node knows.
-    pub(crate) fn hear(
+    pub(crate) fn observe_epoch(
         &mut self,
         now: Now,
         epoch: LeaderEpoch,
@@ -160,15 +160,18 @@ impl Quorum {
             let Some(leader) = leader else { return true };
             if id == Some(self.identity.node) {
                 // The message repeats what this node announced before it resigned.
-                return matches!(self.others.role, Role::Leader(_) | Role::Resigned { .. });
+                return matches!(
+                    self.raft.role,
+                    RaftRole::Leader(_) | RaftRole::Resigned { .. }
+                );
             }
             if self.state.leader.is_some() && self.state.leader != id {
                 return false; // an epoch has only one leader
             }
             // After a restart, this node may have known the leader's id but not its address.
-            let seeks = matches!(self.others.role, Role::Unattached { .. });
+            let seeks = matches!(self.raft.role, RaftRole::Unattached { .. });
             if self.state.leader.is_none() || seeks {
-                self.follow(now, leader, out);
+                self.become_follower(now, leader, out);
             }
             return true;
         }
@@ -177,41 +180,41 @@ impl Quorum {
         self.state.leader = None;
         self.state.voted = None;
         match leader.filter(|_| id != Some(self.identity.node)) {
-            Some(leader) => self.follow(now, leader, out),
-            None => self.detach(now, out),
+            Some(leader) => self.become_follower(now, leader, out),
+            None => self.become_unattached(now, out),
         }
         true
     }
 
     /// Becomes unattached, without a known leader.
-    pub(crate) fn detach(&mut self, now: Now, out: &mut Vec<QuorumEvent>) {
-        let until = if self.may_stand() {
+    pub(crate) fn become_unattached(&mut self, now: Now, out: &mut Vec<QuorumEvent>) {
+        let until = if self.may_run_for_election() {
             self.election_timeout(now)
         } else {
             now.mono
         };
-        self.others.role = Role::Unattached { until };
+        self.raft.role = RaftRole::Unattached { until };
         self.state.leader = None;
         out.push(QuorumEvent::Leader(None, self.state.epoch));
     }
 
     /// Gives up leadership, if this node has it.
     pub(crate) fn step_down(&mut self, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        if !matches!(self.others.role, Role::Leader(_)) {
+        if !matches!(self.raft.role, RaftRole::Leader(_)) {
             return;
         }
         let until = Time::NEVER;
-        let role = std::mem::replace(&mut self.others.role, Role::Resigned { until });
+        let role = std::mem::replace(&mut self.raft.role, RaftRole::Resigned { until });
         let epoch = self.state.epoch;
         self.state.leader = None;
-        if matches!(self.stage, Stage::Leading) {
-            self.stage = Stage::Member;
+        if matches!(self.stage, QuorumStage::Leading) {
+            self.stage = QuorumStage::Member;
         }
         if self.epoch_start.take().is_none() {
             out.push(QuorumEvent::Resigned(epoch));
         }
-        if let Role::Leader(leadership) = role {
-            self.turn_away(leadership, fx, out);
+        if let RaftRole::Leader(leadership) = role {
+            self.fail_waiting_requests(leadership, fx, out);
         }
     }
 }

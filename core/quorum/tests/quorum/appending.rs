@@ -8,7 +8,7 @@ use ottla_record::Header;
 use crate::world::{World, formatted, identity, value};
 
 #[test]
-fn appends_of_a_turn_share_a_sync_and_are_told_in_order() {
+fn appends_of_a_turn_share_a_sync_and_commit_in_order() {
     for seed in 0..50 {
         let mut world = World::drawn(formatted(), identity(), seed).up();
         let mut sent = Vec::new();
@@ -32,7 +32,7 @@ fn appends_of_a_turn_share_a_sync_and_are_told_in_order() {
 }
 
 #[test]
-fn nothing_is_told_before_its_sync_has_ended() {
+fn nothing_commits_before_its_sync_completes() {
     let mut world = World::over(formatted(), identity()).up();
     let before = world.committed.len();
     world.append(&[value("a")], false);
@@ -59,7 +59,7 @@ fn only_a_leader_appends() {
 }
 
 #[test]
-fn what_is_too_large_for_a_batch_is_refused_whole_or_split() {
+fn oversized_append_is_rejected_or_split() {
     let mut world = World::over(formatted(), identity()).up();
     let third = Bytes::from(vec![b'x'; limits::BATCH_BYTES / 3]);
     let three = [third.clone(), third.clone(), third];

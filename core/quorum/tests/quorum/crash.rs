@@ -47,7 +47,7 @@ fn judge(life: &World, moment: &Moment, media: Media, what: &str) -> World {
 }
 
 #[test]
-fn a_power_cut_at_any_moment_takes_nothing_that_was_told() {
+fn power_loss_at_any_moment_loses_no_committed_record() {
     let mut cuts = 0;
     for seed in 0..6 {
         let mut rng = rng(seed);
@@ -70,7 +70,7 @@ fn a_power_cut_at_any_moment_takes_nothing_that_was_told() {
 }
 
 #[test]
-fn a_kill_and_then_a_power_cut_while_the_next_life_recovers() {
+fn power_loss_during_recovery_from_a_kill_loses_nothing() {
     for seed in 10..14 {
         let mut rng = rng(seed);
         let first = life(formatted(), seed);
@@ -100,7 +100,7 @@ fn a_kill_and_then_a_power_cut_while_the_next_life_recovers() {
 }
 
 #[test]
-fn lives_that_end_in_any_way_follow_each_other() {
+fn committed_records_survive_any_sequence_of_restarts() {
     for seed in 20..40 {
         let mut rng = rng(seed);
         let mut media = formatted();

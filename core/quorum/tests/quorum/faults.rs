@@ -19,7 +19,7 @@ fn serve(world: &mut World) {
 }
 
 #[test]
-fn whatever_fails_it_goes_offline_or_on_and_loses_nothing_that_was_told() {
+fn disk_failure_loses_no_committed_record() {
     let mut offline = 0;
     for fault in [Fault::Broken, Fault::Busy] {
         for seed in 0..8 {
@@ -45,7 +45,7 @@ fn whatever_fails_it_goes_offline_or_on_and_loses_nothing_that_was_told() {
 }
 
 #[test]
-fn after_a_failed_sync_nothing_is_told_although_the_next_would_succeed() {
+fn nothing_commits_after_a_failed_sync() {
     for seed in 0..40 {
         let mut world = World::drawn(formatted(), identity(), seed).up();
         let before = world.committed.len();
@@ -80,7 +80,7 @@ fn after_a_failed_sync_nothing_is_told_although_the_next_would_succeed() {
 }
 
 #[test]
-fn a_full_disk_ends_it_and_room_heals_it() {
+fn full_disk_stops_the_quorum_until_space_is_freed() {
     for seed in 0..20 {
         let mut world = World::drawn(formatted(), identity(), seed).up();
         world.append(&[value("there was room")], false);
@@ -96,7 +96,7 @@ fn a_full_disk_ends_it_and_room_heals_it() {
         world.run();
         let why = world.offline.clone().expect("offline");
         assert!(
-            why.contains("room") && why.contains("free space"),
+            why.contains("disk is full") && why.contains("free disk space"),
             "seed {seed}: {why}"
         );
         assert!(world.committed.starts_with(&told));
@@ -111,7 +111,7 @@ fn a_full_disk_ends_it_and_room_heals_it() {
 }
 
 #[test]
-fn a_disk_without_room_for_the_first_vote_is_no_directory_to_start_on() {
+fn disk_too_full_for_the_first_vote_fails_the_start() {
     let mut media = formatted();
     let (free, total) = media.space();
     media.resize(total - free);
@@ -122,7 +122,7 @@ fn a_disk_without_room_for_the_first_vote_is_no_directory_to_start_on() {
 }
 
 #[test]
-fn an_operation_that_ends_after_the_end_changes_nothing() {
+fn completion_after_shutdown_changes_nothing() {
     let mut world = World::over(Media::new(1 << 20), identity());
     world.disk.fails = Some((0, Fault::Broken));
     world.run();

@@ -47,7 +47,7 @@ fn log_of(files: &Files) -> &[u8] {
 }
 
 #[test]
-fn kafkas_logs_are_told_whole_and_led() {
+fn kafkas_logs_replay_completely_and_this_node_leads() {
     for which in EXPECTED {
         let files = recorded(which);
         let written: Vec<Batch<'_>> = Batches::new(log_of(&files)).map_while(Result::ok).collect();
@@ -154,7 +154,7 @@ fn the_snapshots_of_a_fresh_directory_are_framed_as_kafkas() {
 }
 
 #[test]
-fn kafkas_quorum_state_stays_as_it_writes_it() {
+fn quorum_state_keeps_kafkas_format() {
     let files = recorded("clean");
     let kafkas = &files[&format!("{DIR}/quorum-state")];
     let state = QuorumState::parse(kafkas).expect("Kafka's own state");
@@ -166,7 +166,7 @@ fn kafkas_quorum_state_stays_as_it_writes_it() {
 }
 
 #[test]
-fn a_bit_that_flipped_below_a_later_epoch_is_refused_and_nothing_is_cut_off() {
+fn corruption_below_a_later_epoch_is_rejected_without_truncation() {
     let path = format!("{DIR}/00000000000000000000.log");
     for at in [700, 5_000, 12_345, 20_000] {
         let mut files = recorded("crashed");
@@ -185,7 +185,7 @@ fn a_bit_that_flipped_below_a_later_epoch_is_refused_and_nothing_is_cut_off() {
 }
 
 #[test]
-fn what_no_later_life_has_seen_is_cut_off_as_after_a_crash() {
+fn corruption_in_the_last_epoch_is_truncated_as_after_a_crash() {
     let path = format!("{DIR}/00000000000000000000.log");
     let mut files = recorded("crashed");
     let log = files.get_mut(&path).expect("a log");

@@ -48,7 +48,7 @@ fn first_offset(disk: &Disk) -> i64 {
 }
 
 #[test]
-fn a_snapshot_is_read_back_as_it_was_told_and_the_log_goes_behind_it() {
+fn snapshot_round_trips_and_the_log_below_it_is_deleted() {
     for seed in 0..30 {
         let mut world = world(formatted(), seed);
         append(&mut world, 20);
@@ -83,7 +83,7 @@ fn a_snapshot_is_read_back_as_it_was_told_and_the_log_goes_behind_it() {
 }
 
 #[test]
-fn nothing_new_or_not_committed_is_no_snapshot() {
+fn snapshot_needs_new_committed_records() {
     let mut world = world(formatted(), 0);
     append(&mut world, 2);
     let taken = world.take_snapshot(&values(&world));
@@ -152,7 +152,7 @@ fn life(media: Media, seed: u64) -> World {
 }
 
 #[test]
-fn a_crash_at_any_moment_leaves_a_snapshot_that_the_log_joins_on_to() {
+fn crash_at_any_moment_leaves_a_snapshot_that_the_log_continues() {
     let (mut cuts, mut from_snapshot, mut cut_short) = (0, 0, 0);
     for seed in 0..4 {
         let mut rng = rng(seed);
@@ -198,7 +198,7 @@ fn a_crash_at_any_moment_leaves_a_snapshot_that_the_log_joins_on_to() {
 }
 
 #[test]
-fn whatever_fails_while_it_is_taken_it_goes_on_or_offline_and_loses_nothing() {
+fn disk_failure_during_a_snapshot_loses_nothing() {
     let (mut offline, mut given_up) = (0, 0);
     for fault in [Fault::Broken, Fault::Busy, Fault::Full] {
         for at in 0..30 {
@@ -255,7 +255,7 @@ fn twice() -> (World, SnapshotId, SnapshotId) {
 }
 
 #[test]
-fn a_damaged_snapshot_is_passed_over_while_the_log_reaches_back_to_an_older_one() {
+fn corrupt_snapshot_is_skipped_if_the_log_reaches_an_older_one() {
     let (world, before, newest) = twice();
     let all = values(&world);
     let media = world.killed();
@@ -296,7 +296,7 @@ fn world_again(disk: &Disk) -> World {
 }
 
 #[test]
-fn without_a_whole_snapshot_that_the_log_reaches_it_is_refused_in_a_sentence() {
+fn start_fails_without_an_intact_snapshot_that_the_log_reaches() {
     let (world, before, newest) = twice();
     let disk = Disk::over(world.killed());
     let spoil = |disk: &mut Disk, id: SnapshotId| {

@@ -303,23 +303,27 @@ impl World {
             if next.leader.is_some() {
                 let vote = kept.and_then(|kept| kept.voted).map(|(id, _)| id);
                 let same = kept.is_some_and(|kept| kept.epoch == next.epoch);
-                assert!(same && vote == next.leader, "Q1: {next:?} over {kept:?}");
+                assert!(
+                    same && vote == next.leader,
+                    "vote is not durable: {next:?} replaces {kept:?}"
+                );
             }
         } else if name.ends_with(".log") {
-            let kept = durable_state(&self.disk.media).expect("Q2: a vote before the first batch");
+            let kept = durable_state(&self.disk.media)
+                .expect("the vote is durable before the first batch");
             for batch in Batches::new(bytes) {
                 let batch = batch.expect("whole batches are written");
                 let epoch = batch.header().partition_leader_epoch;
                 let mine = kept.leader.or(kept.voted.map(|(id, _)| id)) == Some(NODE);
                 assert!(
                     mine && kept.epoch.0 == epoch,
-                    "Q2: epoch {epoch} over {kept:?}"
+                    "epoch {epoch} is not durable: {kept:?}"
                 );
                 if self.opened.insert(epoch) {
                     assert_eq!(
                         kinds(batch.bytes())[0],
                         LEADER_CHANGE,
-                        "Q2: the epoch's first record"
+                        "the epoch starts with LEADER_CHANGE"
                     );
                 }
             }
@@ -332,7 +336,7 @@ impl World {
             .any(|event| matches!(event, QuorumEvent::Committed(_)));
         let kept = commits.then(|| logs(&durable(&self.disk.media)));
         for event in events {
-            assert_eq!(self.offline, None, "Q6: {event:?}");
+            assert_eq!(self.offline, None, "event after Offline: {event:?}");
             match event {
                 QuorumEvent::SnapshotRecords(values) => {
                     assert!(self.committed.is_empty() && self.snapshot.is_none());
@@ -345,8 +349,8 @@ impl World {
                 }
                 QuorumEvent::SnapshotTaken(id) => {
                     let kept = durable(&self.disk.media).bytes(&path(id));
-                    let kept = Snapshot::parse(&kept.expect("Q7: its name is durable"));
-                    kept.expect("Q7: it is whole");
+                    let kept = Snapshot::parse(&kept.expect("the snapshot's name is durable"));
+                    kept.expect("the snapshot is complete");
                     self.taken.push(id);
                 }
                 QuorumEvent::SnapshotAborted(why) => self.given_up.push(why),
@@ -355,18 +359,24 @@ impl World {
                     let next = self.committed.last().map_or(end, |batch| batch.next_offset);
                     assert_eq!(
                         batch.base_offset, next,
-                        "Q4: in order, without a hole, once"
+                        "batches commit once, in order and without gaps"
                     );
-                    assert!(batch.next_offset <= self.quorum.high_watermark(), "Q4");
+                    assert!(
+                        batch.next_offset <= self.quorum.high_watermark(),
+                        "the batch is below the high watermark"
+                    );
                     let mut kept = kept.iter().flatten();
                     assert!(
                         kept.any(|(_, log)| holds(log, &batch.bytes)),
-                        "Q3: {batch:?} is not durable"
+                        "{batch:?} is not durable"
                     );
                     self.committed.push(batch);
                 }
                 QuorumEvent::Leading(epoch) => {
-                    let last = self.committed.last().expect("Q3: its own first batch");
+                    let last = self
+                        .committed
+                        .last()
+                        .expect("the leader's first batch is committed");
                     assert_eq!(last.epoch, epoch, "everything before was told");
                     assert_eq!(self.leading.replace(epoch), None, "leads once");
                 }
@@ -410,7 +420,7 @@ pub fn durable(media: &Media) -> Disk {
 
 pub fn durable_state(media: &Media) -> Option<QuorumState> {
     let bytes = durable(media).bytes(STATE)?;
-    Some(QuorumState::parse(&bytes).expect("Q1: it is whole or not there"))
+    Some(QuorumState::parse(&bytes).expect("quorum-state is intact if it exists"))
 }
 
 /// A disk's logs, by name.

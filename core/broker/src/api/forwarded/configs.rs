@@ -17,11 +17,11 @@ use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
 
 use crate::api::{alter_configs, config_changes, incremental_alter_configs};
 use crate::forwarding::{Forwarded, Rejected};
-use crate::pending_request::Call;
+use crate::pending_request::ApiCall;
 
 /// The resources that this broker rejects, and the number of the others. `None` if the request is
 /// of another API.
-pub(super) fn validate(call: &Call, node: NodeId) -> Option<(Vec<Rejected>, usize)> {
+pub(super) fn validate(call: &ApiCall, node: NodeId) -> Option<(Vec<Rejected>, usize)> {
     let (wanted, _) = match call.key {
         ApiKey::AlterConfigs => alter_configs::read(call).ok()?,
         ApiKey::IncrementalAlterConfigs => incremental_alter_configs::read(call).ok()?,
@@ -29,7 +29,7 @@ pub(super) fn validate(call: &Call, node: NodeId) -> Option<(Vec<Rejected>, usiz
     };
     let resources: Vec<_> = wanted.iter().map(|it| it.resource.clone()).collect();
     let total = resources.len();
-    let results = config_changes::judge(wanted, Some(node));
+    let results = config_changes::validate_request(wanted, Some(node));
     let results = resources.into_iter().zip(results).enumerate();
     let rejected = results.filter_map(|(index, (resource, result))| {
         let refusal = result.and_then(|it| validate_values(&it)).err()?;
@@ -68,7 +68,7 @@ fn validate_values(alteration: &ConfigAlteration) -> Result<(), ApiError> {
 }
 
 /// The request without its rejected resources.
-pub(super) fn without(call: &Call, rejected: &[Rejected]) -> Option<Bytes> {
+pub(super) fn without(call: &ApiCall, rejected: &[Rejected]) -> Option<Bytes> {
     macro_rules! filtered {
         ($request:ident) => {{
             let mut reader = Reader::of_request(&call.body);

@@ -1,7 +1,7 @@
 //! A node with multiple log directories. New partitions go to the directory with the fewest, a
 //! failed directory affects only its own partitions, and a restart finds every partition in place.
 
-use super::answers::produce_to;
+use super::shutdown::produce_to;
 use super::*;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -94,7 +94,7 @@ fn a_cordoned_directory_gets_nothing_new() {
 }
 
 #[test]
-fn a_directory_that_fails_takes_only_its_own_partitions_along() {
+fn failed_directory_affects_only_its_own_partitions() {
     let mut world = World::with(empty(), 1, several(1, &NAMES)).up();
     world.create_topic(6);
     assert_eq!(world.produce_to_all(), [(0, 0); 6]);
@@ -129,7 +129,7 @@ fn a_directory_that_fails_takes_only_its_own_partitions_along() {
 }
 
 #[test]
-fn a_power_cut_at_any_moment_leaves_directories_to_start_from() {
+fn directories_are_usable_after_power_loss_at_any_moment() {
     let (mut before, mut after) = (0, 0);
     for seed in 0..3 {
         let mut rng = rng(seed);
@@ -156,7 +156,7 @@ fn a_power_cut_at_any_moment_leaves_directories_to_start_from() {
 }
 
 #[test]
-fn somebody_elses_directory_is_refused_by_name() {
+fn foreign_directory_is_rejected_by_name() {
     let mut world = World::with(lived_in("b"), 1, several(1, &NAMES));
     let BrokerReply::Stopped(StopReason::Refused(why)) = world.told() else {
         panic!("{:?}", world.told)

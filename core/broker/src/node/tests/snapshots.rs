@@ -32,8 +32,8 @@ fn the_metadata_log_stays_short_however_often_a_node_starts() {
     let mut media = empty();
     let mut image: Option<ottla_metadata::Image> = None;
     let mut began = None;
-    for life in 0..8 {
-        let mut world = often(media, life).up();
+    for state in 0..8 {
+        let mut world = often(media, state).up();
         world.rest();
         let committed = world.broker.committed_image().expect("an image").clone();
         committed.check();
@@ -42,18 +42,18 @@ fn the_metadata_log_stays_short_however_often_a_node_starts() {
             assert_eq!(committed.configs().count(), before.configs().count());
         }
         image = Some(committed);
-        if life % 2 == 0 {
+        if state % 2 == 0 {
             assert_eq!(world.stop(), stopped(true));
         }
         world.disk.media.kill();
         media = world.disk.media;
         let disk = Disk::over(media.clone());
         let ids = snapshots(&disk);
-        assert!(ids.len() <= 2, "life {life}: {ids:?}");
+        assert!(ids.len() <= 2, "life {state}: {ids:?}");
         let begins = first_segment(&disk);
         assert!(
-            life == 0 || begins > began,
-            "life {life}: {:?}",
+            state == 0 || begins > began,
+            "life {state}: {:?}",
             disk.names(DIR)
         );
         began = begins;
@@ -61,14 +61,14 @@ fn the_metadata_log_stays_short_however_often_a_node_starts() {
 }
 
 #[test]
-fn what_kafkas_directory_holds_and_is_not_served_outlives_its_log() {
+fn unsupported_records_from_kafka_survive_in_snapshots() {
     let files = recorded("clean");
     let mut settings = OFTEN.to_vec();
     settings.push(("authorizer.class.name", ""));
     let mut media = disk_of(&files).media;
     let mut before: Option<ottla_metadata::Image> = None;
-    for life in 0..4 {
-        let mut world = World::with(media, life, starting(&settings, life)).up();
+    for state in 0..4 {
+        let mut world = World::with(media, state, starting(&settings, state)).up();
         world.rest();
         let image = world.broker.committed_image().expect("an image").clone();
         let kept = |image: &ottla_metadata::Image| -> Vec<(u16, bytes::Bytes)> {
@@ -93,12 +93,12 @@ fn what_kafkas_directory_holds_and_is_not_served_outlives_its_log() {
         world.disk.media.kill();
         media = world.disk.media;
         let disk = Disk::over(media.clone());
-        assert!(life == 0 || first_segment(&disk) > Some(0), "life {life}");
+        assert!(state == 0 || first_segment(&disk) > Some(0), "life {state}");
     }
 }
 
 #[test]
-fn a_power_cut_at_any_moment_leaves_metadata_to_start_from() {
+fn metadata_is_usable_after_power_loss_at_any_moment() {
     let (mut cuts, mut short) = (0, 0);
     for seed in 0..3 {
         let mut rng = rng(seed);

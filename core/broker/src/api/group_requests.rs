@@ -1,0 +1,86 @@
+//! Code shared by the group APIs: the round trip to a group's coordinator.
+
+use std::borrow::Cow;
+
+use ottla_coordinator::{MemberIdentity, Request, Response, partition_of};
+use ottla_machine::{Now, Ticket, Time};
+use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_shard::{PartitionId, ShardCommand};
+
+use crate::request_context::{PartResult, RequestContext};
+
+/// The topic that stores the groups.
+pub(super) const TOPIC: &str = "__consumer_offsets";
+
+/// Sends a request to a group's coordinator.
+pub(super) fn submit(context: &mut RequestContext, pending: Ticket, group: &str, request: Request) {
+    let topic = context.image.topic_named(TOPIC);
+    let partition = topic.map(|topic| PartitionId {
+        topic_id: topic.id,
+        index: partition_of(group, topic.partitions.len() as i32),
+    });
+    match partition {
+        Some(partition) => submit_to_partition(context, pending, partition, request),
+        None => context
+            .pending
+            .settle(pending, refused(ErrorCode::NotCoordinator)),
+    }
+}
+
+/// Sends a request to the coordinator of a partition.
+pub(super) fn submit_to_partition(
+    context: &mut RequestContext,
+    pending: Ticket,
+    partition: PartitionId,
+    request: Request,
+) {
+    let ticket = context.pending.expect(pending);
+    let requested = ShardCommand::Coordinate(ticket, partition, request);
+    context.shard_commands.push_back(requested);
+}
+
+/// An error that arises before any coordinator is involved.
+pub(super) fn refused(error: ErrorCode) -> PartResult {
+    PartResult::Shard(ottla_shard::Answer::Group(Response::Refused(error)))
+}
+
+/// The coordinator's response, or Kafka's error for a timeout. `too_large` is the error for records
+/// that exceed the batch limit.
+pub(super) fn coordinator_response(outcome: Option<PartResult>, too_large: ErrorCode) -> Response {
+    match outcome {
+        Some(PartResult::Shard(ottla_shard::Answer::Group(response))) => match response {
+            Response::Refused(ErrorCode::MessageTooLarge) => Response::Refused(too_large),
+            response => response,
+        },
+        _ => Response::Refused(ErrorCode::CoordinatorNotAvailable),
+    }
+}
+
+/// The deadline of a coordinator write: `offsets.commit.timeout.ms`.
+pub(super) fn write_deadline(context: &RequestContext, now: Now) -> Time {
+    now.mono
+        .after_ms(context.config.statics.integer("offsets.commit.timeout.ms"))
+}
+
+/// Counts an error, and returns its code.
+pub(super) fn code(context: &mut RequestContext, key: ApiKey, error: ErrorCode) -> i16 {
+    if error != ErrorCode::None {
+        context.counters.error(key, error);
+    }
+    error.code()
+}
+
+/// The member identity in a request.
+pub(super) fn identity(
+    group: &str,
+    generation: i32,
+    member: &str,
+    instance: Option<&Cow<'_, str>>,
+) -> MemberIdentity {
+    MemberIdentity {
+        group: group.into(),
+        generation,
+        member: member.into(),
+        instance: instance.map(|it| (**it).into()),
+    }
+}

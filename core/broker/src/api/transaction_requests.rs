@@ -1,0 +1,114 @@
+//! Code shared by the transaction APIs: the round trip to a transactional id's coordinator.
+
+use std::sync::Arc;
+
+use ottla_coordinator::partition_of;
+use ottla_coordinator::transaction::{Partitions, Request, Response};
+use ottla_machine::{LeaderEpoch, NodeId, Now, Ticket, Time};
+use ottla_metadata::Image;
+use ottla_metadata::levels::TRANSACTION_VERSION;
+use ottla_protocol::ErrorCode;
+use ottla_shard::{PartitionId, ShardCommand};
+
+use crate::limits;
+use crate::request_context::{PartResult, RequestContext};
+
+/// The topic that stores the transactions.
+pub(super) const TOPIC: &str = "__transaction_state";
+
+/// The partition that stores a transactional id.
+fn partition_for(image: &Image, id: &str) -> Option<PartitionId> {
+    let topic = image.topic_named(TOPIC)?;
+    Some(PartitionId {
+        topic_id: topic.id,
+        index: partition_of(id, topic.partitions.len() as i32),
+    })
+}
+
+/// The node that coordinates a transactional id, if one does now.
+pub(super) fn coordinator(image: &Image, id: &str) -> Option<NodeId> {
+    let partition_for = partition_for(image, id)?;
+    let leader = image
+        .partition(partition_for.topic_id, partition_for.index)?
+        .leader;
+    (leader.0 >= 0).then_some(leader)
+}
+
+/// The leader epoch of the partition that stores a transactional id.
+pub(super) fn coordinator_epoch(image: &Image, id: &str) -> Option<LeaderEpoch> {
+    let partition_for = partition_for(image, id)?;
+    Some(
+        image
+            .partition(partition_for.topic_id, partition_for.index)?
+            .leader_epoch,
+    )
+}
+
+/// Sends a request to a transactional id's coordinator.
+pub(super) fn submit(context: &mut RequestContext, pending: Ticket, id: &str, request: Request) {
+    match partition_for(&context.image, id) {
+        Some(partition) => submit_to_partition(context, pending, partition, request),
+        None => context
+            .pending
+            .settle(pending, refused(ErrorCode::NotCoordinator)),
+    }
+}
+
+/// Sends a request to the coordinator of a partition.
+pub(super) fn submit_to_partition(
+    context: &mut RequestContext,
+    pending: Ticket,
+    partition: PartitionId,
+    request: Request,
+) {
+    let ticket = context.pending.expect(pending);
+    let requested = ShardCommand::Transact(ticket, partition, request);
+    context.shard_commands.push_back(requested);
+}
+
+/// An error that arises before any coordinator is involved.
+pub(super) fn refused(error: ErrorCode) -> PartResult {
+    PartResult::Shard(ottla_shard::Answer::Transaction(Response::Refused(error)))
+}
+
+/// The coordinator's response, or Kafka's error for a timeout.
+pub(super) fn coordinator_response(outcome: Option<PartResult>) -> Response {
+    match outcome {
+        Some(PartResult::Shard(ottla_shard::Answer::Transaction(response))) => match response {
+            // The coordinator's own record was too large, not anything that the client sent.
+            Response::Refused(ErrorCode::MessageTooLarge) => {
+                Response::Refused(ErrorCode::UnknownServerError)
+            }
+            response => response,
+        },
+        _ => Response::Refused(ErrorCode::CoordinatorNotAvailable),
+    }
+}
+
+/// The deadline of a coordinator write.
+pub(super) fn write_deadline(now: Now) -> Time {
+    now.mono.after_ms(limits::INTERNAL_TIMEOUT_MS)
+}
+
+/// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for clients that do not know it.
+pub(super) fn fenced(error: ErrorCode, knows: bool) -> ErrorCode {
+    match error {
+        ErrorCode::ProducerFenced if !knows => ErrorCode::InvalidProducerEpoch,
+        error => error,
+    }
+}
+
+/// The `transaction.version` for a request. Request versions below `first` support at most level 1.
+pub(super) fn transaction_version(context: &RequestContext, version: i16, first: i16) -> i16 {
+    let cluster = context.image.feature(TRANSACTION_VERSION);
+    if version >= first {
+        cluster
+    } else {
+        cluster.min(1)
+    }
+}
+
+/// A set with a single partition.
+pub(super) fn only(topic: &str, partition: i32) -> Partitions {
+    [(Arc::from(topic), [partition].into())].into()
+}

@@ -1,0 +1,80 @@
+//! Topics being auto-created for Metadata requests. Each is requested from the controller once, and
+//! the clients wait for the batch that contains it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_machine::Ticket;
+
+use crate::limits;
+
+/// The topics whose creation the controller has not confirmed yet.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AutoCreations {
+    batches: BTreeMap<i32, CreationBatch>,
+    number: i32,
+}
+
+/// The topics of one controller request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CreationBatch {
+    names: BTreeSet<String>,
+    /// The client that requested them first, for log messages.
+    pub client: String,
+    /// The Metadata requests that wait for the result.
+    pub waiting: Vec<Ticket>,
+}
+
+impl AutoCreations {
+    /// Starts a batch with the names that are not being created yet, up to the limit. Returns its
+    /// number and those names.
+    pub fn begin(
+        &mut self,
+        names: impl Iterator<Item = String>,
+        client: String,
+    ) -> (i32, BTreeSet<String>) {
+        let in_flight: usize = self.batches.values().map(|batch| batch.names.len()).sum();
+        let room = limits::CREATING_TOPICS.saturating_sub(in_flight);
+        let new = names.filter(|name| self.of(name).is_none());
+        let names: BTreeSet<String> = new.take(room).collect();
+        if !names.is_empty() {
+            self.number = self.number.wrapping_add(1);
+            let batch = CreationBatch {
+                names: names.clone(),
+                client,
+                waiting: Vec::new(),
+            };
+            self.batches.insert(self.number, batch);
+        }
+        (self.number, names)
+    }
+
+    fn of(&self, name: &str) -> Option<i32> {
+        let mut batches = self.batches.iter();
+        let found = batches.find(|(_, batch)| batch.names.contains(name));
+        found.map(|(number, _)| *number)
+    }
+
+    /// The batches that contain any of these names and accept another waiter.
+    pub fn batches_of(&self, names: &[String]) -> BTreeSet<i32> {
+        let batches = names.iter().filter_map(|name| self.of(name));
+        let has_room = |number: &i32| {
+            let batch = self.batches.get(number);
+            batch.is_some_and(|it| it.waiting.len() < limits::WAITING_FOR_TOPICS)
+        };
+        batches.filter(has_room).collect()
+    }
+
+    /// Adds a waiter to a batch.
+    pub fn wait(&mut self, number: i32, ticket: Ticket) {
+        let batch = self.batches.get_mut(&number);
+        batch
+            .expect("a batch that was just found")
+            .waiting
+            .push(ticket);
+    }
+
+    /// Removes a batch that has completed or timed out.
+    pub fn done(&mut self, number: i32) -> CreationBatch {
+        self.batches.remove(&number).unwrap_or_default()
+    }
+}

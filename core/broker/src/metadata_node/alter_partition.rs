@@ -1,0 +1,116 @@
+//! Sends the shard's ISR proposals to the controller, one request at a time, and returns the
+//! outcome of each.
+//!
+//! - One outcome: every proposal gets one outcome, unless it is still queued when a proposal for
+//!   the same partition in a later leader epoch replaces it.
+//! - Definite rejections: a proposal is reported as rejected only if no controller can have
+//!   accepted it. A retry of an accepted proposal fails with a partition epoch mismatch.
+
+use ottla_controller::{IsrChange, IsrState, Request, Response};
+use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};
+use ottla_protocol::ErrorCode;
+use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
+
+use super::controller_channel::ALTER_PARTITION;
+use super::{MetadataNode, MetadataNodeEvent};
+
+/// The outcome of an ISR proposal.
+pub(crate) type Altered = (PartitionId, LeaderEpoch, IsrOutcome);
+
+/// The maximum number of partitions per AlterPartition request.
+const MAX_PARTITIONS: usize = 1000;
+
+/// The queued and in-flight ISR proposals.
+#[derive(Clone, Debug, Default)]
+pub(super) struct IsrProposals {
+    waiting: Vec<IsrProposal>,
+    in_flight: Vec<(PartitionId, LeaderEpoch)>,
+}
+
+impl IsrProposals {
+    /// Queues a proposal, and replaces an earlier one for the same partition.
+    pub fn propose(&mut self, proposal: IsrProposal) {
+        self.waiting.retain(|it| it.partition != proposal.partition);
+        self.waiting.push(proposal);
+    }
+
+    /// Takes the next request, unless one is in flight.
+    pub fn next(&mut self, broker: NodeId, epoch: i64) -> Option<Request> {
+        if !self.in_flight.is_empty() || self.waiting.is_empty() {
+            return None;
+        }
+        let some = self.waiting.len().min(MAX_PARTITIONS);
+        let proposals: Vec<IsrProposal> = self.waiting.drain(..some).collect();
+        let in_flight = proposals
+            .iter()
+            .map(|proposal| (proposal.partition, proposal.leader_epoch));
+        self.in_flight = in_flight.collect();
+        let changes = proposals.into_iter().map(|proposal| IsrChange {
+            topic_id: proposal.partition.topic_id,
+            index: proposal.partition.index,
+            leader_epoch: proposal.leader_epoch,
+            partition_epoch: proposal.partition_epoch,
+            isr: proposal.isr.iter().map(|it| (it.node, it.epoch)).collect(),
+        });
+        Some(Request::AlterPartition {
+            broker,
+            epoch,
+            partitions: changes.collect(),
+        })
+    }
+
+    /// Handles the controller's response, or `None` if the request failed.
+    pub fn on_response(&mut self, response: Option<Response>) -> Vec<Altered> {
+        let states = match response {
+            Some(Response::AlterPartition(Ok(states))) => states,
+            _ => Vec::new(),
+        };
+        let in_flight = std::mem::take(&mut self.in_flight).into_iter();
+        in_flight
+            .map(|(partition, epoch)| {
+                let state = states.iter().find(|state| {
+                    state.topic_id == partition.topic_id && state.index == partition.index
+                });
+                (
+                    partition,
+                    epoch,
+                    state.map_or(IsrOutcome::Unknown, classify),
+                )
+            })
+            .collect()
+    }
+}
+
+impl MetadataNode {
+    /// Proposes a new ISR for a partition that this node leads.
+    pub(crate) fn alter(&mut self, now: Now, proposal: IsrProposal, fx: &mut impl Emit) {
+        self.due = Some(Time::ZERO);
+        self.isr_proposals.propose(proposal);
+        self.send_alter_partition(now, fx);
+    }
+
+    fn send_alter_partition(&mut self, now: Now, fx: &mut impl Emit) {
+        let (broker, epoch) = (self.settings.booted.meta.node_id, self.broker_epoch());
+        if let Some(request) = self.isr_proposals.next(broker, epoch) {
+            self.call_controller_for(now, ALTER_PARTITION, request, fx);
+        }
+    }
+
+    pub(super) fn on_altered(&mut self, now: Now, response: Option<Response>, fx: &mut impl Emit) {
+        let altered = self.isr_proposals.on_response(response).into_iter();
+        self.outbox.extend(altered.map(MetadataNodeEvent::Altered));
+        self.send_alter_partition(now, fx);
+    }
+}
+
+/// Classifies a partition's result. Only an error that rules out an earlier acceptance is a
+/// rejection.
+fn classify(state: &IsrState) -> IsrOutcome {
+    match state.error {
+        None => IsrOutcome::Granted(state.isr.clone(), state.partition_epoch),
+        Some(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
+            IsrOutcome::Refused
+        }
+        Some(_) => IsrOutcome::Unknown,
+    }
+}

@@ -1,0 +1,144 @@
+//! Routes requests from the quorum, the partitions and clients to other nodes, and routes the
+//! responses back.
+
+use std::sync::Arc;
+
+use ottla_channel::Failure;
+use ottla_machine::{Effects, Event, Now, plant};
+use ottla_protocol::ErrorCode;
+use ottla_quorum::{PeerResponse, Unreachable};
+use ottla_shard::ShardCommand;
+
+use crate::Broker;
+use crate::api::forwarded;
+use crate::cluster;
+use crate::connection::Reply;
+use crate::peers::{PeerCall, PeerResult};
+
+impl Broker {
+    /// Handles an event of an outgoing connection.
+    pub(super) fn on_peer(&mut self, now: Now, event: Event<Broker>, fx: &mut Effects<Broker>) {
+        let Some(peers) = &mut self.peers else { return };
+        match event {
+            Event::Opened(conn, _) => peers.on_opened(now, conn),
+            Event::Received(conn, bytes) => peers.on_received(now, conn, bytes, fx),
+            Event::Closed(conn, why) => peers.on_closed(now, conn, why),
+            Event::Sent(..) | Event::Command(_) | Event::Done(..) => {}
+        }
+    }
+
+    /// Delivers queued requests to the quorum and to other nodes, and routes their responses.
+    /// Returns whether anything was delivered.
+    pub(super) fn deliver_peer_messages(&mut self, now: Now, fx: &mut Effects<Broker>) -> bool {
+        let mut moved = false;
+        while let Some((ticket, request)) = self.front_mut().context.raft.pop_front() {
+            match &mut self.metadata_node {
+                Some(node) => node.on_raft_request(now, ticket, request, fx),
+                None => {
+                    let refusal = PeerResponse::refusal(ErrorCode::BrokerNotAvailable);
+                    self.front_mut().on_raft(now, ticket, refusal);
+                }
+            }
+            moved = true;
+        }
+        while let Some(call) = self.front_mut().context.forwarded.next(now) {
+            match self.metadata_node_mut().remote_controller().cloned() {
+                Some(at) => match forwarded::prepare(&mut self.front_mut().context, call) {
+                    Some(it) => self.peers_mut().send(now, &at, PeerCall::Forwarded(it)),
+                    None => moved = true,
+                },
+                None if self.metadata_node_mut().leads() => {
+                    self.front_mut().context.controller_is_elsewhere = false;
+                    self.front_mut().perform(now, call, fx);
+                    moved = true;
+                }
+                None => self.front_mut().on_forwarded(now, call, None),
+            }
+        }
+        while let Some((node, id, request)) = self.front_mut().context.calls.others.pop_front() {
+            let image = Arc::clone(&self.image);
+            let at = cluster::inter_broker_endpoint(&self.front_mut().context.config, &image, node);
+            match at {
+                Some(at) => self
+                    .peers_mut()
+                    .send(now, &at, PeerCall::Called(id, request)),
+                None => self.front_mut().on_called(now, id, None),
+            }
+            moved = true;
+        }
+        self.probe_brokers(now);
+        while let Some(answered) = self.peers.as_mut().and_then(|it| it.next_result(fx)) {
+            self.on_peer_result(now, answered, fx);
+            moved = true;
+        }
+        moved
+    }
+
+    fn on_peer_result(&mut self, now: Now, answered: PeerResult, fx: &mut Effects<Broker>) {
+        match answered {
+            PeerResult::Raft(number, response) => {
+                if let Ok(response) = &response {
+                    self.quorum_contact.on_response(now.mono, response);
+                }
+                self.metadata_node_mut()
+                    .on_raft_response(now, number, response, fx);
+                self.learn_controller_versions();
+            }
+            // A wrong refusal costs only a pre-vote, which fails while the others reach the leader.
+            PeerResult::LeaderRefused(number) if self.trusts_refusals() => {
+                self.metadata_node_mut().on_leader_gone(now, number, fx);
+            }
+            PeerResult::LeaderRefused(number) => {
+                self.metadata_node_mut()
+                    .on_raft_response(now, number, Err(Unreachable), fx);
+            }
+            PeerResult::Controller(ticket, response) => {
+                self.learn_controller_versions();
+                self.metadata_node_mut()
+                    .on_controller(now, ticket, response, fx);
+            }
+            // The controller has changed since the client negotiated. Like Kafka, make it
+            // reconnect.
+            PeerResult::Forwarded(it, Err(Failure::Unsupported { .. })) => {
+                plant!(fx, "forwarded-in-unsupported-version" => return self.front_mut().on_forwarded(now, it.call, None));
+                self.learn_controller_versions();
+                self.front_mut()
+                    .context
+                    .reply(it.call.reply_to, Reply::Close);
+            }
+            PeerResult::Forwarded(it, result) => {
+                let body = result.ok().and_then(|body| forwarded::complete(&it, body));
+                self.front_mut().on_forwarded(now, it.call, body);
+            }
+            PeerResult::Called(id, body) => self.front_mut().on_called(now, id, body),
+            PeerResult::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),
+            PeerResult::Probed(probe, result) => self.on_probed(now, &probe, result, fx),
+            PeerResult::Replicated(leader, number, fetched) => {
+                self.on_replicated(now, (leader, number), fetched);
+            }
+            PeerResult::EndOffsets(leader, offsets) => {
+                self.end_offsets.on_response(now.mono, leader, offsets);
+            }
+            PeerResult::Bounds(Ok(next)) => self.query_bounds(now, next),
+            PeerResult::Bounds(Err((leader, number, fetched))) => {
+                self.command_shard(now, ShardCommand::Fetched(leader, number, Some(fetched)));
+            }
+        }
+    }
+
+    /// Records the controller's API versions, which limit the ones that clients are offered.
+    fn learn_controller_versions(&mut self) {
+        let (Some(node), Some(peers), Some(front)) =
+            (&self.metadata_node, &self.peers, &mut self.front)
+        else {
+            return;
+        };
+        let known = &mut front.context.controller_versions;
+        let versions = node
+            .remote_controller()
+            .and_then(|at| peers.controller_versions(at));
+        if versions.is_some() && versions != known.as_ref() {
+            *known = versions.cloned();
+        }
+    }
+}

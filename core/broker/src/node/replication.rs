@@ -1,0 +1,64 @@
+//! Routes the fetches of this node's followers to their leaders, and the responses back.
+
+use std::sync::Arc;
+
+use ottla_machine::{NodeId, Now};
+use ottla_shard::{FetchRound, Fetched, Follower, ShardCommand};
+
+use super::Broker;
+use crate::cluster;
+use crate::peers::PeerCall;
+use crate::peers::log_bounds::LogBounds;
+
+impl Broker {
+    /// Sends a replica fetch to its leader, or fails it if the leader's address is unknown.
+    pub(super) fn replicate(&mut self, now: Now, round: FetchRound) {
+        let image = Arc::clone(&self.image);
+        let context = &self.front_mut().context;
+        let node = context.config.node_id;
+        let epoch = image.broker(node).map_or(-1, |broker| broker.epoch);
+        let at = cluster::inter_broker_endpoint(&context.config, &image, round.leader);
+        let fetch = self.peers_mut().fetch_for(round);
+        match at {
+            Some(at) => {
+                let call = PeerCall::Replicate(fetch, Follower { node, epoch });
+                self.peers_mut().send(now, &at, call);
+            }
+            None => {
+                self.command_shard(now, ShardCommand::Fetched(fetch.leader, fetch.number, None))
+            }
+        }
+    }
+
+    /// Handles the outcome of a replica fetch. If an offset was out of range, this first queries
+    /// the leader's log bounds.
+    pub(super) fn on_replicated(
+        &mut self,
+        now: Now,
+        by: (NodeId, u64),
+        fetched: Option<Vec<Fetched>>,
+    ) {
+        let context = &mut self.front_mut().context;
+        let node = context.config.node_id;
+        let answered = fetched.is_some();
+        context.departures.on_fetched(now.mono, by.0, answered);
+        let fetched = match fetched.map(|all| LogBounds::new(by, node, all, &self.image)) {
+            Some(Ok(bounds)) => return self.query_bounds(now, Box::new(bounds)),
+            Some(Err(all)) => Some(all),
+            None => None,
+        };
+        self.command_shard(now, ShardCommand::Fetched(by.0, by.1, fetched));
+    }
+
+    pub(super) fn query_bounds(&mut self, now: Now, bounds: Box<LogBounds>) {
+        let image = Arc::clone(&self.image);
+        let config = &self.front_mut().context.config;
+        match cluster::inter_broker_endpoint(config, &image, bounds.leader) {
+            Some(at) => self.peers_mut().send(now, &at, PeerCall::Bounds(bounds)),
+            None => self.command_shard(
+                now,
+                ShardCommand::Fetched(bounds.leader, bounds.number, None),
+            ),
+        }
+    }
+}

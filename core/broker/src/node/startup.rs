@@ -1,0 +1,217 @@
+//! Startup: settings and directories first, then the metadata node and the shard. The states are
+//! listed in `node`. `discovery` describes how a new node finds its cluster.
+
+use std::sync::Arc;
+
+use ottla_log::Progress;
+use ottla_machine::{Dir, DiskOutput, Effects, Emit, Fault, Level, Now, Op, Rng, plant, sometimes};
+use ottla_quorum::VoterEndpoint;
+use ottla_shard::ShardCommand;
+
+use super::NodeState;
+use crate::Broker;
+use crate::boot::{Boot, BootProgress, BootSettings, Booted};
+use crate::config::{BrokerConfig, ListenerAddress};
+use crate::failure_detector::FailureDetector;
+use crate::front::Front;
+use crate::messages::{BrokerReply, StartBroker, StopReason};
+use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
+use crate::quorum_contact::QuorumContact;
+
+/// The placeholder for a log directory that could not be opened.
+const UNOPENED: Dir = Dir(u64::MAX);
+
+impl Broker {
+    pub(super) fn on_start(&mut self, start: Box<StartBroker>, fx: &mut Effects<Broker>) {
+        assert!(matches!(self.state, NodeState::New), "a broker starts once");
+        self.shard_fx = fx.inner();
+        self.spare_fx = fx.inner();
+        self.quorum_contact = QuorumContact::new(&start.quorum);
+        self.detector = FailureDetector::new(fx.switch());
+        let Some(root) = start.dirs.first().copied() else {
+            let why = "no log directory is configured: set log.dirs";
+            return self.end(StopReason::Refused(why.to_owned()), fx);
+        };
+        let others = start.dirs.iter().copied().zip(start.dir_names.clone());
+        let others = others.skip(1).collect();
+        let config = Arc::new(BrokerConfig::new(
+            Arc::clone(&start.settings),
+            start.listeners.clone(),
+        ));
+        let rng = Rng::new(start.seed);
+        let is_static = !start.quorum.voters.is_empty();
+        let cluster_id = configured_cluster_id(&start);
+        let needs_discovery = !start.quorum.discovery_endpoints(config.node_id).is_empty();
+        plant!(fx, "empty-voters-refound-cluster" => let cluster_id = cluster_id.or(is_static.then_some("derived")));
+        plant!(fx, "empty-voters-refound-cluster" => let needs_discovery = needs_discovery && !is_static);
+        let settings = BootSettings {
+            node: config.node_id,
+            cluster_id: cluster_id.map(str::to_owned),
+            endpoint: (!is_static).then(|| endpoint(&start.controller)),
+            needs_discovery,
+            is_multi_node: start.quorum.is_multi_node(),
+            features: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
+        };
+        self.front = Some(Front::new(
+            config,
+            "".into(),
+            Arc::clone(&self.image),
+            rng.child(1),
+            fx.switch(),
+        ));
+        // The shard does not know the directories that could not be opened, so it reports them as
+        // offline.
+        let dirs = (0..).map(|at| start.dirs.get(at).copied().unwrap_or(UNOPENED));
+        let names = start.dir_names.iter().map(|name| Arc::from(name.as_str()));
+        self.front_mut().context.log_dirs = dirs.zip(names).collect();
+        self.state = NodeState::Booting(Box::new(Boot::begin(
+            settings,
+            root,
+            others,
+            rng.child(2),
+            fx,
+        )));
+        self.start = Some(start);
+    }
+
+    pub(super) fn on_boot_done(
+        &mut self,
+        now: Now,
+        op: Op,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut Effects<Broker>,
+    ) {
+        match &mut self.state {
+            NodeState::Booting(boot) => {
+                let booting = boot.on_done(now, op.seq, result, fx);
+                self.on_booting(now, booting, fx);
+            }
+            NodeState::Marking(marked, rewrite) => match rewrite.on_done(op.seq, result, fx) {
+                Progress::Pending => {}
+                Progress::Done => {
+                    let marked = *marked + 1;
+                    self.mark(marked, fx);
+                }
+                Progress::Failed(_) => self.end(StopReason::Requested { clean: false }, fx),
+            },
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_booting(&mut self, now: Now, booting: BootProgress, fx: &mut Effects<Broker>) {
+        match booting {
+            BootProgress::Pending => {}
+            BootProgress::Discovering => self.start_discovery(now, fx),
+            BootProgress::Ready(booted) => self.on_booted(now, booted, fx),
+            BootProgress::Refused(why) => self.end(StopReason::Refused(why), fx),
+        }
+    }
+
+    fn on_booted(&mut self, now: Now, booted: Booted, fx: &mut Effects<Broker>) {
+        let start = self.start.clone().expect("a boot follows a start");
+        let settings = &start.settings;
+        self.front_mut().context.cluster_id = booted.meta.cluster_id.as_str().into();
+        warn_of_ignored_cluster_id(&start, &booted.meta.cluster_id, fx);
+        self.dirs = vec![(start.dirs[0], booted.meta.directory_id)];
+        for other in &booted.others {
+            match &other.id {
+                Ok(id) => self.dirs.push((other.dir, *id)),
+                Err(why) => {
+                    let name = self.dir_name(other.dir);
+                    let text = format!(
+                        "log directory {name} is offline: {why}. Its partitions are unavailable \
+                         on this broker until you repair the disk and restart the node"
+                    );
+                    fx.note(Level::Error, text);
+                }
+            }
+        }
+        let shard = ottla_shard::Start {
+            node: booted.meta.node_id,
+            dirs: self.dirs.clone(),
+            dir_names: self
+                .dirs
+                .iter()
+                .map(|(dir, _)| self.dir_name(*dir))
+                .collect(),
+            has_all_dirs: self.dirs.len() == start.dir_names.len(),
+            clean: booted.all_clean(),
+            flush_on_ack: settings.is("log.flush.on.ack"),
+            strict_validation: settings.text("produce.batch.validation") == Some("strict"),
+            checkpoint_interval_ms: settings.integer("log.flush.offset.checkpoint.interval.ms"),
+            producer_id_expiration_ms: settings.integer("producer.id.expiration.ms"),
+            retention_check_interval_ms: settings.integer("log.retention.check.interval.ms"),
+            cleaner_enable: settings.is("log.cleaner.enable"),
+            cleaner_backoff_ms: settings.integer("log.cleaner.backoff.ms"),
+            cleaner_bytes: usize::try_from(settings.integer("log.cleaner.dedupe.buffer.size"))
+                .unwrap_or(0),
+            static_config: Arc::new(settings.all().clone()),
+            rng: Rng::new(start.seed).child(4),
+        };
+        let metadata_node = MetadataNodeSettings {
+            booted,
+            root: start.dirs[0],
+            statics: Arc::clone(&start.settings),
+            listeners: start.listeners.clone(),
+            controller_endpoint: endpoint(&start.controller),
+            quorum: start.quorum.clone(),
+        };
+        self.connect();
+        let cluster_id = Arc::clone(&self.front_mut().context.cluster_id);
+        self.peers_mut().set_cluster_id(cluster_id);
+        self.metadata_node = Some(MetadataNode::begin(
+            metadata_node,
+            Rng::new(start.seed).child(3),
+            fx,
+        ));
+        if start.quorum.is_multi_node() {
+            self.front_mut().serve_nodes(now, fx);
+        }
+        self.state = NodeState::Opening;
+        self.command_shard(now, ShardCommand::Start(Box::new(shard)));
+    }
+
+    /// Starts serving clients once the shard and the metadata node are both ready.
+    pub(super) fn serve_when_ready(&mut self, now: Now, fx: &mut Effects<Broker>) {
+        if !matches!(self.state, NodeState::Opening)
+            || !self.shard_started
+            || !self.metadata_node_serves
+        {
+            return;
+        }
+        self.state = NodeState::Serving;
+        self.on_image(now, Arc::clone(&self.image));
+        sometimes!(fx, "a connection arrived before the broker had started", if !self.early.is_empty());
+        self.front_mut().serve(now, fx);
+        for event in std::mem::take(&mut self.early) {
+            self.on_connection(now, event, fx);
+        }
+        fx.reply(BrokerReply::Ready);
+    }
+}
+
+/// `cluster.id`. Compose files pass an unset variable as an empty one.
+fn configured_cluster_id(start: &StartBroker) -> Option<&str> {
+    let id = start.settings.configured("cluster.id").map(str::trim);
+    id.filter(|id| !id.is_empty())
+}
+
+/// This is not an error: earlier releases ignored `CLUSTER_ID`, and their clusters keep their ids.
+fn warn_of_ignored_cluster_id(start: &StartBroker, actual: &str, fx: &mut impl Emit) {
+    if let Some(id) = configured_cluster_id(start).filter(|id| *id != actual) {
+        let text = format!(
+            "cluster.id (or CLUSTER_ID) is {id}, but this node belongs to the existing cluster \
+             {actual}, which keeps its id: check the data directory and the controllers, or set \
+             cluster.id={actual}"
+        );
+        fx.note(Level::Warn, text);
+    }
+}
+
+fn endpoint(at: &ListenerAddress) -> VoterEndpoint {
+    VoterEndpoint {
+        name: at.name.clone(),
+        host: at.host.clone(),
+        port: at.port,
+    }
+}

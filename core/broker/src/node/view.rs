@@ -1,0 +1,94 @@
+//! A read-only view of a node.
+
+use std::sync::Arc;
+
+use ottla_coordinator::Groups;
+use ottla_coordinator::transaction::Transactions;
+use ottla_machine::Offset;
+use ottla_metadata::Image;
+use ottla_shard::{PartitionId, ReplicaView};
+
+use crate::metadata_node::{MetadataLogView, MetadataNode};
+use crate::{Broker, cluster};
+
+impl Broker {
+    /// The committed metadata that clients are served.
+    pub fn image(&self) -> &Arc<Image> {
+        &self.image
+    }
+
+    /// The committed metadata as the metadata node has it: at least as new as [`Broker::image`].
+    pub fn committed_image(&self) -> Option<&Image> {
+        self.metadata_node.as_ref().map(MetadataNode::committed)
+    }
+
+    /// The controller's metadata, which may include uncommitted records.
+    pub fn controller_image(&self) -> Option<&Image> {
+        self.metadata_node.as_ref().map(MetadataNode::decided)
+    }
+
+    /// The state of the metadata log.
+    pub fn metadata_log(&self) -> Option<MetadataLogView> {
+        self.metadata_node.as_ref().map(MetadataNode::log_view)
+    }
+
+    /// Every replica that this node holds.
+    pub fn logs(&self) -> impl Iterator<Item = ReplicaView<'_>> {
+        self.shard.logs()
+    }
+
+    /// The groups of each loaded partition that this node leads, with the end offset of the replay.
+    pub fn groups(&self) -> impl Iterator<Item = (PartitionId, &Groups, Offset)> {
+        self.shard.groups()
+    }
+
+    /// The transactions of each loaded partition that this node leads, with the end offset of the
+    /// replay.
+    pub fn transactions(&self) -> impl Iterator<Item = (PartitionId, &Transactions, Offset)> {
+        self.shard.transactions()
+    }
+
+    /// The listener and the client id of every open connection.
+    pub fn connections(&self) -> impl Iterator<Item = (u16, &str)> {
+        let all = self
+            .front
+            .iter()
+            .flat_map(|it| it.context.connections.open());
+        all.map(|connection| (connection.listener, &*connection.client_id))
+    }
+
+    /// The client id, topic and partition of every pending fetch.
+    pub fn waiting_fetches(&self) -> impl Iterator<Item = (&str, &str, i32)> {
+        self.front.iter().flat_map(|front| {
+            let context = &front.context;
+            context.sessions.waiting().filter_map(|(call, wanted)| {
+                let connection = context.connections.get(call.reply_to.conn()?)?;
+                let topic = cluster::topic_of(&context.image, &wanted.topic)?;
+                Some((&*connection.client_id, &*topic.name, wanted.partition))
+            })
+        })
+    }
+
+    /// The replicas visited by the last settle or touched since. May contain duplicates.
+    pub fn touched(&self) -> impl Iterator<Item = ReplicaView<'_>> {
+        self.shard.touched()
+    }
+
+    /// Panics if a recently touched replica violates an invariant ([`Broker::touched`]).
+    pub fn check_touched(&self) {
+        self.shard.check_touched();
+    }
+
+    /// Checks all connections, requests and fetch sessions, and panics if an invariant is violated.
+    pub fn check_clients(&self) {
+        if let Some(front) = &self.front {
+            front.check();
+        }
+    }
+
+    /// Panics when an invariant does not hold.
+    pub fn check(&self) {
+        self.check_clients();
+        self.shard.check();
+    }
+}

@@ -1,0 +1,100 @@
+//! An observing controller becomes a voter once it has caught up
+//! (`controller.quorum.auto.join.enable`, KIP-1186). It first replaces the voter for an earlier
+//! disk of the same node. A voter whose address differs from its record requests an update.
+//!
+//! In a static quorum, each voter sends its identity to every new leader, which needs it to write
+//! the voters to the log (`kraft_upgrade`).
+
+use ottla_machine::{Emit, Now, plant, sometimes};
+use ottla_protocol::ErrorCode;
+
+use crate::raft::role::RaftRole;
+use crate::raft::state::RequestPurpose;
+use crate::raft::voter_changes::key_of;
+use crate::{KRAFT_VERSION, PeerRequest, Quorum, QuorumEvent, limits};
+
+impl Quorum {
+    /// Requests a voter change from the leader if this node's entry is missing or outdated.
+    pub(crate) fn poll_auto_join(
+        &mut self,
+        now: Now,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) {
+        let RaftRole::Follower(follower) = &self.raft.role else {
+            return;
+        };
+        let leader = follower.leader.clone();
+        let waits = follower.join_at.is_some_and(|at| at > now.mono);
+        let known = self.raft.leader_high_watermark;
+        let has_all = known == self.high_watermark && self.log().flushed() >= known;
+        if waits || !follower.has_fetched {
+            return;
+        }
+        // A leader without a majority resigns within 1.5 fetch timeouts. One that outlasts this
+        // grace period can commit the removal of the previous disk, even if it does not check.
+        let grace = 2 * self.raft.settings.fetch_timeout_ms;
+        let may_replace = follower.since.after_ms(grace) <= now.mono;
+        plant!(fx, "voter-removed-without-live-majority" => let may_replace = true);
+        let request = match self.voters.kraft_version < KRAFT_VERSION {
+            true => {
+                (self.is_voter() && !follower.is_introduced).then(|| self.update_voter_request())
+            }
+            false => self.needed_change(may_replace).filter(|_| has_all),
+        };
+        let Some(request) = request else {
+            return;
+        };
+        sometimes!(fx, "a controller requested a voter change for itself");
+        let again = now.mono.after_ms(limits::VOTER_CHANGE_RETRY_MS);
+        if let RaftRole::Follower(follower) = &mut self.raft.role {
+            follower.join_at = Some(again);
+        }
+        if !leader
+            .id
+            .is_some_and(|id| self.is_in_flight(id, RequestPurpose::ChangeVoter))
+        {
+            self.send_request(leader, RequestPurpose::ChangeVoter, request, fx, out);
+        }
+    }
+
+    /// The UpdateRaftVoter request with this voter's directory id and endpoint.
+    fn update_voter_request(&self) -> PeerRequest {
+        PeerRequest::UpdateVoter {
+            voter: self.me(),
+            epoch: self.state.epoch,
+            endpoints: vec![self.identity.endpoint.clone()],
+        }
+    }
+
+    /// Handles the leader's response to a voter change.
+    pub(crate) fn on_voter_change_response(&mut self, error: ErrorCode) {
+        // A leader of an older release does not support the request, so a retry is pointless.
+        let seen = matches!(error, ErrorCode::None | ErrorCode::UnsupportedVersion);
+        if let RaftRole::Follower(follower) = &mut self.raft.role {
+            follower.is_introduced |= seen;
+        }
+    }
+
+    fn needed_change(&self, may_replace: bool) -> Option<PeerRequest> {
+        let me = self.me();
+        let own = vec![self.identity.endpoint.clone()];
+        let mut voters = self.voters.voters.iter();
+        let known = voters.find(|voter| voter.id == me.id);
+        let settings = &self.raft.settings;
+        let joins = settings.controller && settings.auto_join && !self.raft.removed;
+        match known {
+            Some(voter) if key_of(voter) == me => {
+                let moved = voter.endpoints != own;
+                moved.then(|| self.update_voter_request())
+            }
+            _ if !joins => None,
+            Some(old) => may_replace.then(|| PeerRequest::RemoveVoter { voter: key_of(old) }),
+            None => Some(PeerRequest::AddVoter {
+                voter: me,
+                endpoints: own,
+                when_committed: false,
+            }),
+        }
+    }
+}
