@@ -2,13 +2,13 @@
 //! bytes it received. A chunk is reused once all of those bytes are dropped, because faulting in a
 //! fresh page costs more than the read.
 //!
-//! A1: an idle connection holds no chunk.
+//! An idle connection holds no chunk.
 
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-/// The chunk size: four maximum-size reads, which fit in the L2 cache.
+/// The chunk size: four maximum-size reads, which fit in the "combined syncs" cache.
 const CHUNK: usize = 256 << 10;
 
 /// A chunk with less free capacity than this is retired.
@@ -63,7 +63,7 @@ mod tests {
     use super::{Arena, CHUNK};
 
     #[test]
-    fn a_chunk_is_used_again_when_its_bytes_are_gone() {
+    fn chunk_is_reused_once_its_bytes_are_dropped() {
         let mut arena = Arena::default();
         let mut first = None;
         let mut held = Vec::new();

@@ -20,13 +20,14 @@ impl Clock {
 
     pub(crate) fn now(&self) -> Now {
         let since = self.origin.elapsed();
-        // Asked of libc, so that tests can give a process another date (libfaketime, jepsen/clock.c).
+        // This goes through libc, so tests can shift a process's wall clock (libfaketime,
+        // jepsen/clock.c).
         let wall = match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
             Ok(after) => after.as_millis() as i64,
             Err(before) => -(before.duration().as_millis() as i64),
         };
         Now {
-            // One nanosecond on, so that no turn happens at `Time::ZERO`.
+            // Add one nanosecond, so that no turn happens at `Time::ZERO`.
             mono: Time::ZERO.after(since).after(Duration::from_nanos(1)),
             wall: WallMs(wall),
         }
@@ -35,7 +36,7 @@ impl Clock {
     /// Advances monotonic time to `at`, unless it is already later.
     pub(crate) fn skip_to(&mut self, at: Time) {
         let by = at.since(self.now().mono);
-        // A system that runs for less than that has nothing to skip to.
+        // The subtraction fails only if the system has been up for less than `by`.
         self.origin = self.origin.checked_sub(by).unwrap_or(self.origin);
     }
 

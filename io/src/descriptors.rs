@@ -4,10 +4,11 @@
 //! with thresholds instead of counting. The highest numbers are reserved for the most important
 //! uses.
 //!
-//! - D1: connections always leave descriptors for files, files leave some for connections, and both
-//!   leave some for short-lived directory operations.
-//! - D2: a machine caches at most [`held_files`] descriptors for idle files. It releases an eighth
-//!   of its descriptors each time a threshold is hit; see `core/driver/src/descriptors.rs`.
+//! - Reserves: connections always leave descriptors for files, files leave some for connections,
+//!   and both leave some for short-lived directory operations.
+//! - Bounded cache: a machine caches at most [`held_files`] descriptors for idle files. It releases
+//!   an eighth of its descriptors each time a threshold is hit; see
+//!   `core/driver/src/descriptors.rs`.
 //!
 //! | Next descriptor number | Connections | Files | Directory syncs and listings |
 //! |---|---|---|---|
@@ -15,7 +16,7 @@
 //! | below [`SCARCE`] sixteenths | only if few are open | yes | yes |
 //! | below 7/8 | only if few are open | yes, and idle files are closed | yes |
 //! | higher | only if few are open | no | yes |
-//! | the last [`PASSING`] | no | no | yes |
+//! | the last [`DIRECTORY_RESERVE`] | no | no | yes |
 
 use std::os::fd::{AsFd, AsRawFd};
 use std::thread;
@@ -26,16 +27,16 @@ use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, getrlimit};
 
 /// The descriptors reserved for directory operations: enough for both lanes of two log directories.
-const PASSING: u64 = 4;
+const DIRECTORY_RESERVE: u64 = 4;
 
 /// The threshold, in sixteenths of the limit, from which opening a file closes idle files.
 const SCARCE: u64 = 13;
 
 /// How long a file or a connection waits for a descriptor.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The minimum interval between log messages about rejected connections.
-const SILENCE: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The polling interval while waiting for a descriptor.
 pub(crate) const PAUSE: Duration = Duration::from_millis(5);
@@ -59,7 +60,7 @@ pub(crate) fn may_have(want: Want, any: impl AsFd) -> bool {
     let Some(limit) = getrlimit(Resource::Nofile).current else {
         return true;
     };
-    next_number(any).is_some_and(|next| next < border(want, limit))
+    next_number(any).is_some_and(|next| next < threshold(want, limit))
 }
 
 /// Whether idle files should release their descriptors.
@@ -69,7 +70,7 @@ pub(crate) fn are_scarce(any: impl AsFd) -> bool {
 }
 
 fn next_number(any: impl AsFd) -> Option<u64> {
-    // It is given back at once; only its number matters.
+    // The duplicate is closed immediately; only its number matters.
     let next = fcntl_dupfd_cloexec(any, 0).ok()?;
     Some(next.as_raw_fd() as u64)
 }
@@ -77,13 +78,13 @@ fn next_number(any: impl AsFd) -> Option<u64> {
 /// Tracks inbound connections for which no descriptor is available. They wait first. After a
 /// timeout they are rejected, so that their clients fail fast.
 #[derive(Debug, Default)]
-pub(crate) struct Crowd {
+pub(crate) struct AcceptBacklog {
     since: Option<Instant>,
-    told: Option<Instant>,
+    logged: Option<Instant>,
     note: Option<Note>,
 }
 
-impl Crowd {
+impl AcceptBacklog {
     /// Records that a connection was accepted, which ends the shortage.
     pub(crate) fn is_over(&mut self) {
         self.since = None;
@@ -92,14 +93,20 @@ impl Crowd {
     /// Records that the next connection has no descriptor. Returns `true` to reject it, or `false`
     /// to keep waiting.
     pub(crate) fn refuses(&mut self) -> bool {
-        self.since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
+        self.since.get_or_insert_with(Instant::now).elapsed() > WAIT_TIMEOUT
     }
 
     /// Records that a connection was rejected.
     pub(crate) fn refused(&mut self) {
-        if self.told.is_none_or(|told| told.elapsed() > SILENCE) {
-            self.told = Some(Instant::now());
-            let text = "connections are refused: no descriptor is left for them; raise the limit of open files (ulimit -n)".to_owned();
+        if self
+            .logged
+            .is_none_or(|logged| logged.elapsed() > LOG_INTERVAL)
+        {
+            self.logged = Some(Instant::now());
+            let text =
+                "rejecting new connections because no file descriptors are available: raise the \
+             open file limit (ulimit -n)"
+                    .to_owned();
             let level = Level::Error;
             self.note = Some(Note { level, text });
         }
@@ -114,46 +121,46 @@ impl Crowd {
 /// Waits for a file descriptor, which is worthwhile because many files are open only briefly. After
 /// one wait times out, further attempts fail immediately for a while.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
-    in_vain: Option<Instant>,
+pub(crate) struct DescriptorWait {
+    timed_out: Option<Instant>,
 }
 
-impl Patience {
+impl DescriptorWait {
     /// Waits until a descriptor is available for a file. Returns `false` on timeout.
     pub(crate) fn wait_for_file(&mut self, any: impl AsFd) -> bool {
-        self.in_vain.take_if(|at| at.elapsed() > PATIENCE);
+        self.timed_out.take_if(|at| at.elapsed() > WAIT_TIMEOUT);
         let began = Instant::now();
         while !may_have(Want::File, &any) {
-            if self.in_vain.is_some() {
+            if self.timed_out.is_some() {
                 return false;
             }
             thread::sleep(PAUSE);
-            if began.elapsed() > PATIENCE {
-                self.in_vain = Some(Instant::now());
+            if began.elapsed() > WAIT_TIMEOUT {
+                self.timed_out = Some(Instant::now());
             }
         }
         true
     }
 }
 
-fn border(want: Want, limit: u64) -> u64 {
+fn threshold(want: Want, limit: u64) -> u64 {
     match want {
         Want::Connection(others) if others as u64 >= limit / 4 => limit / 4 * 3,
-        Want::Connection(_) => limit.saturating_sub(PASSING),
-        Want::File => limit.saturating_sub(PASSING.max(limit / 8)),
+        Want::Connection(_) => limit.saturating_sub(DIRECTORY_RESERVE),
+        Want::File => limit.saturating_sub(DIRECTORY_RESERVE.max(limit / 8)),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Want, border};
+    use super::{Want, threshold};
 
     #[test]
-    fn neither_a_crowd_nor_many_files_take_all() {
-        for (limit, crowd, few, files) in [(1024, 768, 1020, 896), (40, 30, 36, 35)] {
-            assert_eq!(border(Want::Connection(limit as usize / 4), limit), crowd);
-            assert_eq!(border(Want::File, limit), files);
-            assert_eq!(border(Want::Connection(0), limit), few);
+    fn neither_connections_nor_files_take_all_descriptors() {
+        for (limit, many, few, files) in [(1024, 768, 1020, 896), (40, 30, 36, 35)] {
+            assert_eq!(threshold(Want::Connection(limit as usize / 4), limit), many);
+            assert_eq!(threshold(Want::File, limit), files);
+            assert_eq!(threshold(Want::Connection(0), limit), few);
         }
     }
 }

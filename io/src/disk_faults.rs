@@ -1,8 +1,8 @@
 //! Fault injection for testing applications: makes a disk slow or full on demand.
 //!
-//! - D1: calls in the same lane of a log directory stay in order, so a delayed call delays all
-//!   later ones.
-//! - D2: a full disk still has its reserve. Directory operations, writes to files without
+//! - Lane order: calls in the same lane of a log directory stay in order, so a delayed call delays
+//!   all later ones.
+//! - Reserve: a full disk still has its reserve. Directory operations, writes to files without
 //!   preallocated space (small files), and all writes in one exempt directory still succeed.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -13,24 +13,24 @@ use std::time::{Duration, Instant};
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::{Dir, Note};
 
-use crate::bell::Bell;
 use crate::files::{Files, Finished, Range, Threads};
+use crate::notifier::Notifier;
 
 /// The faults injected into a disk. The owner can change them at any time.
 #[derive(Clone, Debug)]
 pub struct DiskFaults {
     /// The subdirectory of each log directory that is exempt from a full disk.
-    favoured: &'static str,
+    exempt: &'static str,
     full: Arc<AtomicBool>,
     slow_us: Arc<AtomicU64>,
 }
 
 impl DiskFaults {
-    /// Creates a set with no active faults. The subdirectory `favoured` of each log directory stays
+    /// Creates a set with no active faults. The subdirectory `exempt` of each log directory stays
     /// writable even when the disk is full.
-    pub fn new(favoured: &'static str) -> DiskFaults {
+    pub fn new(exempt: &'static str) -> DiskFaults {
         DiskFaults {
-            favoured,
+            exempt,
             full: Arc::default(),
             slow_us: Arc::default(),
         }
@@ -52,10 +52,10 @@ impl DiskFaults {
         Box::new(FaultyFiles {
             files,
             faults: self.clone(),
-            favoured: BTreeSet::new(),
-            granted: BTreeSet::new(),
+            exempt: BTreeSet::new(),
+            preallocated: BTreeSet::new(),
             held: VecDeque::new(),
-            bell: None,
+            notifier: None,
         })
     }
 
@@ -73,7 +73,7 @@ impl DiskFaults {
     }
 }
 
-struct Held {
+struct DelayedCall {
     until: Instant,
     id: CallId,
     lane: Lane,
@@ -85,16 +85,16 @@ struct FaultyFiles {
     files: Box<dyn Files + Send>,
     faults: DiskFaults,
     /// Files that are exempt from a full disk.
-    favoured: BTreeSet<Fd>,
+    exempt: BTreeSet<Fd>,
     /// Files for which preallocation was requested.
-    granted: BTreeSet<Fd>,
-    held: VecDeque<Held>,
-    bell: Option<Arc<Bell>>,
+    preallocated: BTreeSet<Fd>,
+    held: VecDeque<DelayedCall>,
+    notifier: Option<Arc<Notifier>>,
 }
 
 impl FaultyFiles {
-    /// Returns the error that a full disk gives for `call` (D2), or hands the call back in `Err`.
-    fn refuse(&mut self, call: FileCall) -> Result<CallDone, FileCall> {
+    /// Returns the error that a full disk gives for `call`, or hands the call back in `Err`.
+    fn fail_if_full(&mut self, call: FileCall) -> Result<CallDone, FileCall> {
         let full = self.faults.full.load(Ordering::Acquire);
         match &call {
             FileCall::Openat {
@@ -104,21 +104,21 @@ impl FaultyFiles {
                 ..
             } => {
                 let (file, dir) = (*file, path.rest.split('/').next());
-                self.granted.remove(&file);
-                self.favoured.remove(&file);
-                if dir == Some(self.faults.favoured) {
-                    self.favoured.insert(file);
+                self.preallocated.remove(&file);
+                self.exempt.remove(&file);
+                if dir == Some(self.faults.exempt) {
+                    self.exempt.insert(file);
                 }
             }
-            FileCall::Fallocate { file, .. } if !self.favoured.contains(file) => {
-                self.granted.insert(*file);
+            FileCall::Fallocate { file, .. } if !self.exempt.contains(file) => {
+                self.preallocated.insert(*file);
                 if full {
                     return Ok(CallDone::Plain(Err(Errno::NoSpace)));
                 }
             }
-            FileCall::Pwritev { file, .. } if full && self.granted.contains(file) => {
+            FileCall::Pwritev { file, .. } if full && self.preallocated.contains(file) => {
                 let FileCall::Pwritev { bufs, .. } = call else {
-                    unreachable!("it was one a moment ago");
+                    unreachable!("the call was just matched as a write");
                 };
                 let result = Err(Errno::NoSpace);
                 return Ok(CallDone::Written { bufs, result });
@@ -128,7 +128,7 @@ impl FaultyFiles {
         Err(call)
     }
 
-    /// The time until which a call is delayed, if it is (D1).
+    /// The time until which a call is delayed, if it is.
     fn waits(&self, lane: Lane, root: Dir, call: &FileCall) -> Option<Instant> {
         if lane == Lane::Inline {
             return None;
@@ -145,12 +145,12 @@ impl FaultyFiles {
     }
 
     fn wake_at(&self, until: Instant) {
-        let Some(bell) = self.bell.clone() else {
+        let Some(notifier) = self.notifier.clone() else {
             return;
         };
         tokio::task::spawn_local(async move {
             tokio::time::sleep_until(until.into()).await;
-            bell.ring();
+            notifier.notify();
         });
     }
 }
@@ -160,13 +160,13 @@ impl Files for FaultyFiles {
         self.files.roots()
     }
 
-    fn wake_by(&mut self, bell: Arc<Bell>) {
-        self.bell = Some(bell.clone());
-        self.files.wake_by(bell);
+    fn wake_by(&mut self, notifier: Arc<Notifier>) {
+        self.notifier = Some(notifier.clone());
+        self.files.wake_by(notifier);
     }
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
-        let call = match self.refuse(call) {
+        let call = match self.fail_if_full(call) {
             Ok(refused) => return Some(refused),
             Err(call) => call,
         };
@@ -174,7 +174,7 @@ impl Files for FaultyFiles {
             return self.files.submit(id, lane, root, call);
         };
         self.wake_at(until);
-        self.held.push_back(Held {
+        self.held.push_back(DelayedCall {
             until,
             id,
             lane,

@@ -1,11 +1,11 @@
 //! The event loop of one machine. Each turn steps the ready events, settles the machine and
 //! performs its effects.
 //!
-//! - V1: a turn handles at most `TURN_EVENTS` events or `TURN_BYTES` received bytes, in at most
-//!   `TURN_ROUNDS` rounds.
-//! - V2: the clock is read once per turn.
-//! - V3: a panic in the machine or its driver core ends only this loop. The effects of the step
-//!   that panicked are discarded.
+//! - Bounded turns: a turn handles at most `TURN_EVENTS` events or `TURN_BYTES` received bytes, in
+//!   at most `TURN_ROUNDS` rounds.
+//! - One clock reading: the clock is read once per turn.
+//! - Panic isolation: a panic in the machine or its driver core ends only this loop. The effects of
+//!   the step that panicked are discarded.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -22,11 +22,11 @@ use ottla_machine::limits::{TURN_BYTES, TURN_EVENTS, TURN_ROUNDS};
 use ottla_machine::{Effect, Effects, Event, Job, Machine, Note, Now, Output, Switch, Time};
 use tokio::time::{Sleep, sleep_until};
 
-use crate::bell::locked;
 use crate::clock::Clock;
 use crate::descriptors::held_files;
 use crate::files::{Files, Finished, Threads};
-use crate::handle::{FromMachine, Gone, Look, Product, Shared};
+use crate::handle::{FromMachine, Gone, Inspection, Product, Shared};
+use crate::notifier::locked;
 use crate::sockets::Sockets;
 use crate::worker::Worker;
 
@@ -34,7 +34,7 @@ use crate::worker::Worker;
 pub(crate) type Notes = Box<dyn FnMut(Note) + Send>;
 
 /// The resources and channels that a machine's loop uses for its lifetime.
-pub(crate) struct World<M: Machine> {
+pub(crate) struct Resources<M: Machine> {
     pub(crate) files: Box<dyn Files>,
     pub(crate) sockets: Box<dyn Sockets>,
     pub(crate) notes: Notes,
@@ -57,12 +57,12 @@ struct Running<M: Machine> {
     products: VecDeque<Product<M::Job>>,
     /// The number of outstanding jobs.
     jobs: usize,
-    looks: Vec<Look<M>>,
+    inspections: Vec<Inspection<M>>,
     /// Inspections that wait until the machine is idle.
-    quiet_looks: Vec<Look<M>>,
-    hears_peers: bool,
+    idle_inspections: Vec<Inspection<M>>,
+    polls_network: bool,
     /// Whether to skip the wait for the next deadline.
-    hurries: bool,
+    skips_wait: bool,
     finished: Vec<Finished>,
 }
 
@@ -77,32 +77,32 @@ pub(crate) struct Driver<M: Machine> {
 }
 
 impl<M: Machine> Driver<M> {
-    pub(crate) fn new(machine: M, world: World<M>) -> Driver<M> {
-        let mut core = DriverCore::new(world.files.roots(), Switch::default());
+    pub(crate) fn new(machine: M, resources: Resources<M>) -> Driver<M> {
+        let mut core = DriverCore::new(resources.files.roots(), Switch::default());
         core.hold_files(held_files());
         let running = Running {
             machine,
             core,
             fx: Effects::new(),
-            files: world.files,
-            sockets: world.sockets,
-            notes: world.notes,
-            worker: world.worker,
+            files: resources.files,
+            sockets: resources.sockets,
+            notes: resources.notes,
+            worker: resources.worker,
             commands: VecDeque::new(),
             products: VecDeque::new(),
             jobs: 0,
-            looks: Vec::new(),
-            quiet_looks: Vec::new(),
-            hears_peers: true,
-            hurries: false,
+            inspections: Vec::new(),
+            idle_inspections: Vec::new(),
+            polls_network: true,
+            skips_wait: false,
             finished: Vec::new(),
         };
         Driver {
             running: Some(running),
-            clock: world.clock,
-            shared: world.shared,
-            replies: world.replies,
-            remains: world.remains,
+            clock: resources.clock,
+            shared: resources.shared,
+            replies: resources.replies,
+            remains: resources.remains,
             timer: None,
         }
     }
@@ -112,14 +112,14 @@ impl<M: Machine> Driver<M> {
         let Some(running) = self.running.take() else {
             return;
         };
-        let looks = {
+        let inspections = {
             let mut inbox = locked(&self.shared.inbox);
             inbox.gone = true;
             inbox.commands.clear();
-            let quiet = std::mem::take(&mut inbox.quiet_looks);
-            (std::mem::take(&mut inbox.looks), quiet)
+            let quiet = std::mem::take(&mut inbox.idle_inspections);
+            (std::mem::take(&mut inbox.inspections), quiet)
         };
-        drop(looks);
+        drop(inspections);
         let Running {
             machine,
             files,
@@ -127,13 +127,13 @@ impl<M: Machine> Driver<M> {
             ..
         } = running;
         drop(sockets);
-        // What a broken machine does when it is dropped must not hide why it broke.
+        // A second panic while dropping the machine must not hide the first one.
         let dropped = catch_unwind(AssertUnwindSafe(move || drop(machine)));
         let gone = match (gone, dropped) {
-            (Gone::Stopped, Err(payload)) => Gone::Panicked(words(&*payload)),
+            (Gone::Stopped, Err(payload)) => Gone::Panicked(panic_message(&*payload)),
             (gone, _) => gone,
         };
-        // The owner may be gone already.
+        // The owner may have dropped its handle already.
         let _ = self.replies.send(FromMachine::Gone(gone));
         let _ = self.remains.send(files.close());
     }
@@ -170,7 +170,7 @@ impl<M: Machine> Future for Driver<M> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let driver = self.get_mut();
-        driver.shared.bell.look(context.waker());
+        driver.shared.notifier.register(context.waker());
         let Some(running) = &mut driver.running else {
             return Poll::Ready(());
         };
@@ -185,10 +185,10 @@ impl<M: Machine> Future for Driver<M> {
                 return Poll::Pending;
             }
             running.commands.extend(inbox.commands.drain(..));
-            running.looks.append(&mut inbox.looks);
-            running.quiet_looks.append(&mut inbox.quiet_looks);
-            running.hears_peers = !inbox.deaf;
-            running.hurries |= std::mem::take(&mut inbox.hurries);
+            running.inspections.append(&mut inbox.inspections);
+            running.idle_inspections.append(&mut inbox.idle_inspections);
+            running.polls_network = !inbox.network_paused;
+            running.skips_wait |= std::mem::take(&mut inbox.skips_wait);
             inbox.ahead_ms
         };
         driver.shared.products.take(&mut running.products);
@@ -198,7 +198,7 @@ impl<M: Machine> Future for Driver<M> {
         let turn = AssertUnwindSafe(|| running.turn(now, shared, replies));
         match catch_unwind(turn) {
             Err(payload) => {
-                driver.end(Gone::Panicked(words(&*payload)));
+                driver.end(Gone::Panicked(panic_message(&*payload)));
                 return Poll::Ready(());
             }
             Ok(Next::Again) => context.waker().wake_by_ref(),
@@ -258,24 +258,24 @@ impl<M: Machine> Running<M> {
             self.machine.settle(now, &mut self.fx);
             self.perform(shared, replies);
         }
-        for look in self.looks.drain(..) {
+        for look in self.inspections.drain(..) {
             look(&self.machine);
         }
         let deadline = self.machine.deadline();
         let again = self.core.is_ready()
             || !self.commands.is_empty()
             || !self.products.is_empty()
-            || self.hears_peers && self.sockets.is_ready()
+            || self.polls_network && self.sockets.is_ready()
             || deadline.is_some_and(|at| at <= now.mono);
-        let wanted = self.hurries || !self.quiet_looks.is_empty();
+        let wanted = self.skips_wait || !self.idle_inspections.is_empty();
         if wanted && !again && self.jobs == 0 && !self.core.waits_for_disk() {
-            for look in self.quiet_looks.drain(..) {
+            for look in self.idle_inspections.drain(..) {
                 look(&self.machine);
             }
-            if self.hurries
+            if self.skips_wait
                 && let Some(deadline) = deadline.filter(|at| *at < Time::NEVER)
             {
-                self.hurries = false;
+                self.skips_wait = false;
                 return Next::Skip(deadline);
             }
         }
@@ -289,8 +289,8 @@ impl<M: Machine> Running<M> {
     /// Collects completed file and network calls.
     fn gather(&mut self) {
         self.files.reap(&mut self.finished);
-        if self.hears_peers {
-            self.hear();
+        if self.polls_network {
+            self.gather_network();
         }
         for (id, done) in self.finished.drain(..) {
             self.core.back(id, done);
@@ -299,7 +299,7 @@ impl<M: Machine> Running<M> {
     }
 
     /// Collects completed network calls and accepts new connections.
-    fn hear(&mut self) {
+    fn gather_network(&mut self) {
         self.sockets
             .reap(&mut *self.files, TURN_BYTES, &mut self.finished);
         while let Some(accepted) = self.sockets.accepted() {
@@ -317,7 +317,7 @@ impl<M: Machine> Running<M> {
             self.jobs -= 1;
             return match result {
                 Ok(product) => Some(Event::Done(op, Ok(Output::Product(product)))),
-                Err(words) => panic!("a job panicked: {words}"),
+                Err(message) => panic!("a job panicked: {message}"),
             };
         }
         self.commands.pop_front().map(Event::Command)
@@ -328,16 +328,16 @@ impl<M: Machine> Running<M> {
             match self.core.take(effect) {
                 None => {}
                 Some(Effect::Reply(reply)) => {
-                    // An owner that does not listen is not a machine's trouble.
+                    // The machine keeps running if the owner no longer receives replies.
                     let _ = replies.send(FromMachine::Reply(reply));
                 }
                 Some(Effect::Note(note)) => (self.notes)(note),
                 Some(Effect::Work(op, job)) => {
                     self.jobs += 1;
                     let products = shared.products.clone();
-                    self.worker.borrow_mut().hand(Box::new(move || {
+                    self.worker.borrow_mut().submit(Box::new(move || {
                         let result = catch_unwind(AssertUnwindSafe(|| job.run()))
-                            .map_err(|payload| words(&*payload));
+                            .map_err(|payload| panic_message(&*payload));
                         products.leave((op, result));
                     }));
                 }
@@ -349,17 +349,17 @@ impl<M: Machine> Running<M> {
     }
 
     fn make_calls(&mut self) {
-        self.make_those_that_wait();
+        self.make_ready_calls();
         if self.files.lacks_descriptors() | self.sockets.lacks_descriptors() {
             self.core.spare_descriptors();
-            self.make_those_that_wait();
+            self.make_ready_calls();
         }
         while let Some(note) = self.files.note().or_else(|| self.sockets.note()) {
             (self.notes)(note);
         }
     }
 
-    fn make_those_that_wait(&mut self) {
+    fn make_ready_calls(&mut self) {
         while let Some((id, call)) = self.core.next_call() {
             let done = match call {
                 Syscall::File(lane, root, call) => self.files.submit(id, lane, root, call),
@@ -373,12 +373,12 @@ impl<M: Machine> Running<M> {
 }
 
 /// Extracts the message from a panic payload.
-fn words(payload: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
     if let Some(text) = payload.downcast_ref::<&str>() {
         (*text).into()
     } else if let Some(text) = payload.downcast_ref::<String>() {
         text.clone()
     } else {
-        "without words".into()
+        "(the panic has no message)".into()
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::{Dir, Note};
 
-use crate::bell::Bell;
+use crate::notifier::Notifier;
 
 /// A completed call and its result.
 pub type Finished = (CallId, CallDone);
@@ -29,8 +29,8 @@ pub trait Files {
     /// The machine's handles for the log directories.
     fn roots(&self) -> Vec<Dir>;
 
-    /// Sets the bell to ring when a call completes. Called once, before any call is submitted.
-    fn wake_by(&mut self, bell: Arc<Bell>);
+    /// Sets the notifier to call when a call completes. Called once, before any call is submitted.
+    fn wake_by(&mut self, notifier: Arc<Notifier>);
 
     /// Submits a call. Returns its result if it completes immediately; otherwise [`Files::reap`]
     /// returns it later.

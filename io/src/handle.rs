@@ -1,9 +1,9 @@
 //! The owner's handle to a running machine, used to send commands, receive replies, inspect the
 //! machine and stop it.
 //!
-//! - H1: the last message is [`FromMachine::Gone`], which is sent exactly once.
-//! - H2: dropping the handle stops the machine. Its sockets close immediately, and its threads exit
-//!   when their last calls return.
+//! - Last message: the last message is [`FromMachine::Gone`], which is sent exactly once.
+//! - Stop on drop: dropping the handle stops the machine. Its sockets close immediately, and its
+//!   threads exit when their last calls return.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use ottla_machine::{Job, Machine, Op};
 
-use crate::bell::{Bell, locked};
 use crate::files::Threads;
+use crate::notifier::{Notifier, locked};
 
 /// How long dropping a handle waits for a call that is blocked in the kernel.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason a machine stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub enum FromMachine<T> {
     Gone(Gone),
 }
 
-pub(crate) type Look<M> = Box<dyn FnOnce(&M) + Send>;
+pub(crate) type Inspection<M> = Box<dyn FnOnce(&M) + Send>;
 
 /// A job's result, or its panic message.
 pub(crate) type Product<J> = (Op, Result<<J as Job>::Product, String>);
@@ -45,13 +45,13 @@ pub(crate) type Product<J> = (Op, Result<<J as Job>::Product, String>);
 /// The queue through which the worker returns job results.
 pub(crate) struct Products<J: Job> {
     list: Mutex<Vec<Product<J>>>,
-    bell: Arc<Bell>,
+    notifier: Arc<Notifier>,
 }
 
 impl<J: Job> Products<J> {
     pub(crate) fn leave(&self, product: Product<J>) {
         locked(&self.list).push(product);
-        self.bell.ring();
+        self.notifier.notify();
     }
 
     pub(crate) fn take(&self, into: &mut VecDeque<Product<J>>) {
@@ -62,18 +62,18 @@ impl<J: Job> Products<J> {
 /// The owner's pending requests and settings for a machine.
 pub(crate) struct Inbox<M: Machine> {
     pub(crate) commands: Vec<M::Command>,
-    pub(crate) looks: Vec<Look<M>>,
+    pub(crate) inspections: Vec<Inspection<M>>,
     /// Inspections that wait until the machine is idle.
-    pub(crate) quiet_looks: Vec<Look<M>>,
+    pub(crate) idle_inspections: Vec<Inspection<M>>,
     pub(crate) stop: bool,
     /// Whether the machine is paused.
     pub(crate) paused: bool,
     /// The milliseconds added to the wall-clock time that the machine sees.
     pub(crate) ahead_ms: i64,
     /// Whether network events are withheld from the machine.
-    pub(crate) deaf: bool,
+    pub(crate) network_paused: bool,
     /// Whether to skip the wait for the next deadline.
-    pub(crate) hurries: bool,
+    pub(crate) skips_wait: bool,
     /// Whether the machine has stopped, after which the inbox accepts nothing.
     pub(crate) gone: bool,
 }
@@ -81,29 +81,29 @@ pub(crate) struct Inbox<M: Machine> {
 pub(crate) struct Shared<M: Machine> {
     pub(crate) inbox: Mutex<Inbox<M>>,
     pub(crate) products: Arc<Products<M::Job>>,
-    pub(crate) bell: Arc<Bell>,
+    pub(crate) notifier: Arc<Notifier>,
 }
 
 impl<M: Machine> Shared<M> {
     pub(crate) fn new() -> Shared<M> {
-        let bell = Arc::new(Bell::default());
+        let notifier = Arc::new(Notifier::default());
         Shared {
             inbox: Mutex::new(Inbox {
                 commands: Vec::new(),
-                looks: Vec::new(),
-                quiet_looks: Vec::new(),
+                inspections: Vec::new(),
+                idle_inspections: Vec::new(),
                 stop: false,
                 paused: false,
                 ahead_ms: 0,
-                deaf: false,
-                hurries: false,
+                network_paused: false,
+                skips_wait: false,
                 gone: false,
             }),
             products: Arc::new(Products {
                 list: Mutex::new(Vec::new()),
-                bell: bell.clone(),
+                notifier: notifier.clone(),
             }),
-            bell,
+            notifier,
         }
     }
 
@@ -115,7 +115,7 @@ impl<M: Machine> Shared<M> {
         }
         what(&mut inbox);
         drop(inbox);
-        self.bell.ring();
+        self.notifier.notify();
         true
     }
 }
@@ -147,7 +147,7 @@ impl<M: Machine> CommandSender<M> {
     /// Skips one wait. The next time the machine is idle and waiting for a deadline, its clock
     /// jumps to that deadline.
     pub fn hurry(&self) -> bool {
-        self.shared.leave(|inbox| inbox.hurries = true)
+        self.shared.leave(|inbox| inbox.skips_wait = true)
     }
 
     /// Pauses or resumes the machine, as SIGSTOP and SIGCONT would a process. While it is paused,
@@ -163,7 +163,7 @@ impl<M: Machine> CommandSender<M> {
     pub fn set_ahead(&self, ms: i64) -> bool {
         self.shared.leave(|inbox| {
             inbox.ahead_ms = ms;
-            inbox.deaf = ms != 0;
+            inbox.network_paused = ms != 0;
         })
     }
 
@@ -180,7 +180,7 @@ impl<M: Machine> CommandSender<M> {
         &self,
         look: impl FnOnce(&M) -> R + Send + 'static,
     ) -> Option<R> {
-        self.look(look, |inbox, look| inbox.looks.push(look))
+        self.look(look, |inbox, look| inbox.inspections.push(look))
     }
 
     /// Like `inspect`, but first waits until the machine is idle, with no outstanding disk calls or
@@ -189,24 +189,24 @@ impl<M: Machine> CommandSender<M> {
         &self,
         look: impl FnOnce(&M) -> R + Send + 'static,
     ) -> Option<R> {
-        self.look(look, |inbox, look| inbox.quiet_looks.push(look))
+        self.look(look, |inbox, look| inbox.idle_inspections.push(look))
     }
 
     fn look<R: Send + 'static>(
         &self,
         look: impl FnOnce(&M) -> R + Send + 'static,
-        leave: impl FnOnce(&mut Inbox<M>, Look<M>),
+        leave: impl FnOnce(&mut Inbox<M>, Inspection<M>),
     ) -> Option<R> {
-        let (send, answer) = sync_channel(1);
+        let (send, result) = sync_channel(1);
         let look = Box::new(move |machine: &M| {
             let look = AssertUnwindSafe(|| look(machine));
-            // A look that panics harms whoever looks, not the machine.
+            // A panic in an inspection fails only that inspection, not the machine.
             if let Ok(seen) = std::panic::catch_unwind(look) {
                 let _ = send.send(seen);
             }
         });
         self.shared.leave(|inbox| leave(inbox, look));
-        answer.recv().ok()
+        result.recv().ok()
     }
 }
 
@@ -256,7 +256,7 @@ impl<M: Machine> Handle<M> {
     /// Stops the machine and waits for all of its threads to exit, even if a call blocks
     /// indefinitely.
     pub fn join(self) {
-        self.let_go(None);
+        self.stop_and_wait(None);
     }
 
     /// Stops the machine, exactly as dropping the handle does. Its sockets are closed when this
@@ -264,32 +264,32 @@ impl<M: Machine> Handle<M> {
     /// detached.
     pub fn abandon(self) {}
 
-    fn let_go(&self, patience: Option<Duration>) {
+    fn stop_and_wait(&self, timeout: Option<Duration>) {
         self.commands.shared.leave(|inbox| inbox.stop = true);
         let start = Instant::now();
-        let left = || patience.map(|patience| patience.saturating_sub(start.elapsed()));
+        let left = || timeout.map(|timeout| timeout.saturating_sub(start.elapsed()));
         let Some(threads) = wait(&self.remains, left()) else {
             return;
         };
         for (ended, thread) in threads.list {
             if wait_end(&ended, left()) {
-                // A lane that panicked has answered nothing more; there is nobody left to tell.
+                // The machine has stopped, so there is no caller to report a lane's panic to.
                 let _ = thread.join();
             }
         }
     }
 }
 
-fn wait<T>(from: &Receiver<T>, patience: Option<Duration>) -> Option<T> {
-    match patience {
-        Some(patience) => from.recv_timeout(patience).ok(),
+fn wait<T>(from: &Receiver<T>, timeout: Option<Duration>) -> Option<T> {
+    match timeout {
+        Some(timeout) => from.recv_timeout(timeout).ok(),
         None => from.recv().ok(),
     }
 }
 
-fn wait_end(ended: &Receiver<()>, patience: Option<Duration>) -> bool {
-    match patience {
-        Some(patience) => ended.recv_timeout(patience) != Err(RecvTimeoutError::Timeout),
+fn wait_end(ended: &Receiver<()>, timeout: Option<Duration>) -> bool {
+    match timeout {
+        Some(timeout) => ended.recv_timeout(timeout) != Err(RecvTimeoutError::Timeout),
         None => {
             let _ = ended.recv();
             true
@@ -299,6 +299,6 @@ fn wait_end(ended: &Receiver<()>, patience: Option<Duration>) -> bool {
 
 impl<M: Machine> Drop for Handle<M> {
     fn drop(&mut self) {
-        self.let_go(Some(PATIENCE));
+        self.stop_and_wait(Some(STOP_TIMEOUT));
     }
 }

@@ -14,30 +14,30 @@ use ottla_machine::{Machine, Note};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{LocalSet, spawn_local, unconstrained};
 
-use crate::bell::{Bell, locked};
 use crate::clock::Clock;
-use crate::driver::{Driver, World};
+use crate::driver::{Driver, Resources};
 use crate::files::{Files, Threads};
 use crate::handle::{FromMachine, Gone, Handle, Shared};
+use crate::notifier::{Notifier, locked};
 use crate::signals;
 use crate::sockets::OpenSockets;
 use crate::worker::Worker;
 
 /// How long a host's shutdown waits for a DNS lookup in progress.
-const RESOLVER_PATIENCE: Duration = Duration::from_secs(1);
+const RESOLVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Order = Box<dyn FnOnce(&Rc<RefCell<Worker>>, Clock) + Send>;
+type Launch = Box<dyn FnOnce(&Rc<RefCell<Worker>>, Clock) + Send>;
 
 #[derive(Default)]
-struct Orders {
-    list: Vec<Order>,
+struct Launches {
+    list: Vec<Launch>,
     end: bool,
 }
 
 #[derive(Default)]
-struct OrderBook {
-    orders: Mutex<Orders>,
-    bell: Bell,
+struct LaunchQueue {
+    launches: Mutex<Launches>,
+    notifier: Notifier,
 }
 
 /// The I/O resources of a machine.
@@ -52,7 +52,7 @@ pub struct Setup {
 
 /// A thread that runs machines. Dropping the host stops all of them.
 pub struct Host {
-    book: Arc<OrderBook>,
+    queue: Arc<LaunchQueue>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -62,17 +62,17 @@ impl Host {
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
-            // Sockets are looked at between any two turns.
+            // Poll the sockets between any two turns.
             .event_interval(1)
             .thread_name(format!("{name}-names"))
             .build()?;
-        let book = Arc::new(OrderBook::default());
-        let (orders, work) = (book.clone(), format!("{name}-work"));
+        let queue = Arc::new(LaunchQueue::default());
+        let (launches, work) = (queue.clone(), format!("{name}-work"));
         let thread = thread::Builder::new()
             .name(name.into())
-            .spawn(move || run(runtime, &orders, work))?;
+            .spawn(move || run(runtime, &launches, work))?;
         Ok(Host {
-            book,
+            queue,
             thread: Some(thread),
         })
     }
@@ -85,24 +85,24 @@ impl Host {
         M::Reply: Send,
     {
         let shared = Arc::new(Shared::new());
-        let (replies, told) = channel();
+        let (replies, receiver) = channel();
         let (remains, remaining) = channel();
-        let handle = Handle::new(shared.clone(), told, remaining);
-        let order: Order = Box::new(move |worker, clock| {
+        let handle = Handle::new(shared.clone(), receiver, remaining);
+        let launch: Launch = Box::new(move |worker, clock| {
             begin(machine, setup, (shared, replies, remains), worker, clock);
         });
-        locked(&self.book.orders).list.push(order);
-        self.book.bell.ring();
+        locked(&self.queue.launches).list.push(launch);
+        self.queue.notifier.notify();
         handle
     }
 }
 
 impl Drop for Host {
     fn drop(&mut self) {
-        locked(&self.book.orders).end = true;
-        self.book.bell.ring();
+        locked(&self.queue.launches).end = true;
+        self.queue.notifier.notify();
         if let Some(thread) = self.thread.take() {
-            // A loop that panicked has dropped its machines, and they told their owners.
+            // If the loop panicked, it dropped its machines, which notified their owners.
             let _ = thread.join();
         }
     }
@@ -125,19 +125,19 @@ fn begin<M>(
     M: Machine + 'static,
 {
     let mut files = setup.files;
-    files.wake_by(shared.bell.clone());
-    let sockets = match (setup.sockets)(shared.bell.clone()) {
+    files.wake_by(shared.notifier.clone());
+    let sockets = match (setup.sockets)(shared.notifier.clone()) {
         Ok(sockets) => sockets,
         Err(error) => {
             locked(&shared.inbox).gone = true;
-            let words = format!("cannot listen: {error}");
-            // The owner may be gone already.
-            let _ = replies.send(FromMachine::Gone(Gone::Panicked(words)));
+            let message = format!("cannot listen: {error}");
+            // The owner may have dropped its handle already.
+            let _ = replies.send(FromMachine::Gone(Gone::Panicked(message)));
             let _ = remains.send(files.close());
             return;
         }
     };
-    let world = World {
+    let resources = Resources {
         files,
         sockets,
         notes: setup.notes,
@@ -148,33 +148,33 @@ fn begin<M>(
         remains,
     };
     // The loop yields by itself after each turn.
-    spawn_local(unconstrained(Driver::new(machine, world)));
+    spawn_local(unconstrained(Driver::new(machine, resources)));
 }
 
-fn run(runtime: Runtime, book: &OrderBook, work: String) {
-    signals::block_pipe().expect("SIGPIPE is a signal that can be blocked");
+fn run(runtime: Runtime, queue: &LaunchQueue, work: String) {
+    signals::block_pipe().expect("SIGPIPE can be blocked");
     let worker = Rc::new(RefCell::new(Worker::new(work)));
     let clock = Clock::start();
     let machines = LocalSet::new();
     machines.block_on(
         &runtime,
         poll_fn(|context| {
-            book.bell.look(context.waker());
+            queue.notifier.register(context.waker());
             let (list, end) = {
-                let mut orders = locked(&book.orders);
-                (std::mem::take(&mut orders.list), orders.end)
+                let mut launches = locked(&queue.launches);
+                (std::mem::take(&mut launches.list), launches.end)
             };
-            for order in list {
-                order(&worker, clock);
+            for launch in list {
+                launch(&worker, clock);
             }
             if end { Poll::Ready(()) } else { Poll::Pending }
         }),
     );
     {
-        // Sockets are given back to the loop they came from.
+        // Sockets must be dropped within the runtime that registered them.
         let _entered = runtime.enter();
         drop(machines);
     }
     drop(worker);
-    runtime.shutdown_timeout(RESOLVER_PATIENCE);
+    runtime.shutdown_timeout(RESOLVER_TIMEOUT);
 }

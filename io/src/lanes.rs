@@ -1,11 +1,12 @@
 //! A lane is a thread that makes one class of calls for one log directory, in order. The thread
 //! starts with the first call.
 //!
-//! - L1: a lane makes calls in the order in which they were submitted.
-//! - L2: consecutive queued syncs are combined when [`Together`] allows it.
-//! - L3: a lane exits once its queue is empty and closed.
-//! - L4: the completion of a truncation is delayed by [`BREATH`], and completions are at least that
-//!   far apart. This paces the slices in which removed files are truncated.
+//! - Order: a lane makes calls in the order in which they were submitted.
+//! - Combined syncs: consecutive queued syncs are combined when [`SyncCombiner`] allows it.
+//! - Exit: a lane exits once its queue is empty and closed.
+//! - Paced truncation: the completion of a truncation is delayed by [`TRUNCATION_PAUSE`], and
+//!   completions are at least that far apart. This paces the slices in which removed files are
+//!   truncated.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,27 +18,27 @@ use std::time::{Duration, Instant};
 
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall};
 
-use crate::bell::{Bell, locked};
-use crate::descriptors::{PAUSE, Patience};
+use crate::descriptors::{DescriptorWait, PAUSE};
+use crate::error_log::CallError;
 use crate::files::Threads;
 use crate::log_dir::LogDir;
-use crate::perform::{Place, perform, plain};
-use crate::together::Together;
-use crate::trouble::Trouble;
+use crate::notifier::{Notifier, locked};
+use crate::perform::{CallTarget, perform, plain};
+use crate::sync_combiner::SyncCombiner;
 
 /// The maximum number of syncs that are combined.
-const MOST: usize = 1024;
+const MAX_COMBINED_SYNCS: usize = 1024;
 
 /// The pause after each slice of a removed file, which leaves the disk free for other I/O.
 ///
 /// A disk mounted with `discard` processes freed space in bursts. In measurements, unlinking 1 GB
 /// delayed a concurrent `fdatasync` by 600 ms. Slices of 1 MiB every 2 ms delayed it by 150 ms, and
 /// every 30 ms by 20 ms.
-const BREATH: Duration = Duration::from_millis(30);
+const TRUNCATION_PAUSE: Duration = Duration::from_millis(30);
 
 /// A call and the descriptor that it operates on.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct Submission {
     pub(crate) id: CallId,
     pub(crate) call: FileCall,
     pub(crate) file: Option<Arc<OwnedFd>>,
@@ -45,41 +46,41 @@ pub(crate) struct Order {
 
 /// The result of a call. A newly opened descriptor still has to be stored in its slot.
 #[derive(Debug)]
-pub(crate) struct Made {
+pub(crate) struct Completion {
     pub(crate) id: CallId,
     pub(crate) done: CallDone,
     pub(crate) opened: Option<(Fd, OwnedFd)>,
-    pub(crate) trouble: Option<Trouble>,
+    pub(crate) call_error: Option<CallError>,
 }
 
 /// The queue through which lanes return their results.
 #[derive(Debug, Default)]
-pub(crate) struct Tray {
-    made: Mutex<Vec<Made>>,
-    bell: Mutex<Option<Arc<Bell>>>,
+pub(crate) struct Completions {
+    made: Mutex<Vec<Completion>>,
+    notifier: Mutex<Option<Arc<Notifier>>>,
 }
 
-impl Tray {
-    pub(crate) fn wake_by(&self, bell: Arc<Bell>) {
-        *locked(&self.bell) = Some(bell);
+impl Completions {
+    pub(crate) fn wake_by(&self, notifier: Arc<Notifier>) {
+        *locked(&self.notifier) = Some(notifier);
     }
 
-    pub(crate) fn take(&self, into: &mut Vec<Made>) {
+    pub(crate) fn take(&self, into: &mut Vec<Completion>) {
         into.append(&mut locked(&self.made));
     }
 
-    fn put(&self, made: impl IntoIterator<Item = Made>) {
+    fn put(&self, made: impl IntoIterator<Item = Completion>) {
         locked(&self.made).extend(made);
-        let bell = locked(&self.bell).clone();
-        if let Some(bell) = bell {
-            bell.ring();
+        let notifier = locked(&self.notifier).clone();
+        if let Some(notifier) = notifier {
+            notifier.notify();
         }
     }
 }
 
 #[derive(Debug)]
 struct Running {
-    orders: Sender<Order>,
+    orders: Sender<Submission>,
     ended: Receiver<()>,
     thread: JoinHandle<()>,
 }
@@ -88,25 +89,29 @@ struct Running {
 pub(crate) struct LaneThread {
     name: String,
     root: Arc<LogDir>,
-    tray: Arc<Tray>,
+    completions: Arc<Completions>,
     running: Option<Running>,
 }
 
 impl LaneThread {
-    pub(crate) fn new(name: String, root: Arc<LogDir>, tray: Arc<Tray>) -> LaneThread {
+    pub(crate) fn new(
+        name: String,
+        root: Arc<LogDir>,
+        completions: Arc<Completions>,
+    ) -> LaneThread {
         LaneThread {
             name,
             root,
-            tray,
+            completions,
             running: None,
         }
     }
 
     /// Submits a call. Returns an error result immediately if the thread is unavailable.
-    pub(crate) fn hand(&mut self, order: Order) -> Option<CallDone> {
+    pub(crate) fn submit(&mut self, order: Submission) -> Option<CallDone> {
         let running = match &mut self.running {
             Some(running) => running,
-            none => match start(&self.name, self.root.clone(), self.tray.clone()) {
+            none => match start(&self.name, self.root.clone(), self.completions.clone()) {
                 Ok(running) => none.insert(running),
                 Err(_) => return Some(order.call.failed(Errno::NoMemory)),
             },
@@ -125,11 +130,11 @@ impl LaneThread {
     }
 }
 
-fn start(name: &str, root: Arc<LogDir>, tray: Arc<Tray>) -> io::Result<Running> {
-    let (orders, inbox) = channel::<Order>();
+fn start(name: &str, root: Arc<LogDir>, completions: Arc<Completions>) -> io::Result<Running> {
+    let (orders, inbox) = channel::<Submission>();
     let (end, ended) = channel();
     let thread = thread::Builder::new().name(name.into()).spawn(move || {
-        let mut lane = Lane::new(root, tray);
+        let mut lane = Lane::new(root, completions);
         let mut next = None;
         while let Some(order) = next.take().or_else(|| lane.next(&inbox)) {
             if is_sync(&order) {
@@ -140,7 +145,7 @@ fn start(name: &str, root: Arc<LogDir>, tray: Arc<Tray>) -> io::Result<Running> 
                 lane.make(order);
             }
         }
-        // Whoever waits sees this, or the channel closed: the same.
+        // If the receiver is gone, nothing is waiting for this thread.
         let _ = end.send(());
     })?;
     Ok(Running {
@@ -154,7 +159,7 @@ pub(crate) fn is_open(call: &FileCall) -> bool {
     matches!(call, FileCall::Openat { .. })
 }
 
-fn is_sync(order: &Order) -> bool {
+fn is_sync(order: &Submission) -> bool {
     matches!(
         order.call,
         FileCall::Fdatasync { .. } | FileCall::FsyncDir { .. }
@@ -162,8 +167,8 @@ fn is_sync(order: &Order) -> bool {
 }
 
 /// Appends consecutive queued syncs to `syncs`. Returns the first other call, if it dequeued one.
-fn more_syncs(inbox: &Receiver<Order>, syncs: &mut Vec<Order>) -> Option<Order> {
-    while syncs.len() < MOST {
+fn more_syncs(inbox: &Receiver<Submission>, syncs: &mut Vec<Submission>) -> Option<Submission> {
+    while syncs.len() < MAX_COMBINED_SYNCS {
         match inbox.try_recv() {
             Ok(order) if is_sync(&order) => syncs.push(order),
             other => return other.ok(),
@@ -175,26 +180,26 @@ fn more_syncs(inbox: &Receiver<Order>, syncs: &mut Vec<Order>) -> Option<Order> 
 /// The state of a lane's thread.
 struct Lane {
     root: Arc<LogDir>,
-    tray: Arc<Tray>,
-    together: Together,
-    patience: Patience,
-    /// Delayed completions and their due times (L4).
-    held: VecDeque<(Instant, Made)>,
+    completions: Arc<Completions>,
+    sync_combiner: SyncCombiner,
+    descriptor_wait: DescriptorWait,
+    /// Delayed completions and their due times.
+    held: VecDeque<(Instant, Completion)>,
 }
 
 impl Lane {
-    fn new(root: Arc<LogDir>, tray: Arc<Tray>) -> Lane {
+    fn new(root: Arc<LogDir>, completions: Arc<Completions>) -> Lane {
         Lane {
-            together: Together::new(&root),
+            sync_combiner: SyncCombiner::new(&root),
             root,
-            tray,
-            patience: Patience::default(),
+            completions,
+            descriptor_wait: DescriptorWait::default(),
             held: VecDeque::new(),
         }
     }
 
     /// Waits for the next call, and delivers delayed completions as they become due.
-    fn next(&mut self, inbox: &Receiver<Order>) -> Option<Order> {
+    fn next(&mut self, inbox: &Receiver<Submission>) -> Option<Submission> {
         while let Some((due, _)) = self.held.front() {
             let left = due.saturating_duration_since(Instant::now());
             if !left.is_zero() {
@@ -203,67 +208,68 @@ impl Lane {
                     order => return order.ok(),
                 }
             }
-            self.tray.put(self.held.pop_front().map(|(_, made)| made));
+            self.completions
+                .put(self.held.pop_front().map(|(_, made)| made));
         }
         inbox.recv().ok()
     }
 
-    fn make(&mut self, order: Order) {
-        let Order { id, call, file } = order;
-        let place = Place {
+    fn make(&mut self, order: Submission) {
+        let Submission { id, call, file } = order;
+        let place = CallTarget {
             file: file.as_deref(),
             root: &self.root,
             other: &self.root,
         };
         let shortened = matches!(call, FileCall::Ftruncate { .. });
         if let FileCall::Openat { again, .. } = call {
-            // Whoever had it open counts on it.
-            while !self.patience.wait_for_file(&self.root) && again {
+            // A reopen must not fail, because the machine considers the file open.
+            while !self.descriptor_wait.wait_for_file(&self.root) && again {
                 thread::sleep(PAUSE);
             }
         }
-        let (done, opened, trouble) = perform(call, place);
-        // The last holder closes: before it is said to be done.
+        let (done, opened, call_error) = perform(call, place);
+        // Drop the descriptor before reporting completion, since this may be what closes it.
         drop(file);
-        let made = Made {
+        let made = Completion {
             id,
             done,
             opened,
-            trouble,
+            call_error,
         };
         if shortened {
             let last = self.held.back().map(|(due, _)| *due);
             let from = last.map_or_else(Instant::now, |last| last.max(Instant::now()));
-            self.held.push_back((from + BREATH, made));
+            self.held.push_back((from + TRUNCATION_PAUSE, made));
         } else {
-            self.tray.put([made]);
+            self.completions.put([made]);
         }
     }
 
-    fn sync(&mut self, orders: Vec<Order>) {
-        let made = |id, done, trouble| Made {
+    fn sync(&mut self, orders: Vec<Submission>) {
+        let made = |id, done, call_error| Completion {
             id,
             done,
             opened: None,
-            trouble,
+            call_error,
         };
-        if self.together.whole(orders.len()) {
+        if self.sync_combiner.whole(orders.len()) {
             let all = orders
                 .into_iter()
                 .map(|order| made(order.id, CallDone::Plain(Ok(())), None));
-            self.tray.put(all);
+            self.completions.put(all);
             return;
         }
-        for Order { id, call, file } in orders {
+        for Submission { id, call, file } in orders {
             let Some(file) = file else {
-                self.make(Order { id, call, file });
+                self.make(Submission { id, call, file });
                 continue;
             };
-            let done = plain(self.together.one(&file));
-            let trouble = Trouble::of(&done, (&*file, None));
+            let done = plain(self.sync_combiner.one(&file));
+            let call_error = CallError::of(&done, (&*file, None));
             // As in `make`.
             drop(file);
-            self.tray.put([made(id, done, trouble)]);
+            self.completions.put([made(id, done, call_error)]);
         }
     }
 }
@@ -276,16 +282,16 @@ mod tests {
     use ottla_driver::{CallDone, CallId, Fd, FileCall, Path};
     use ottla_machine::Dir;
 
-    use super::{Lane, Order, Tray};
+    use super::{Completions, Lane, Submission};
     use crate::log_dir::LogDir;
 
     #[test]
-    fn syncs_that_wait_together_are_all_answered_in_order() {
+    fn queued_syncs_all_complete_in_order() {
         let directory = tempfile::tempdir().expect("a directory");
         let root = std::fs::File::open(directory.path()).expect("it opens");
         let root = Arc::new(LogDir::new(root.into()));
-        let tray = Arc::new(Tray::default());
-        let mut lane = Lane::new(root, tray.clone());
+        let completions = Arc::new(Completions::default());
+        let mut lane = Lane::new(root, completions.clone());
         let here = || Path {
             root: Dir(0),
             rest: "".into(),
@@ -293,7 +299,7 @@ mod tests {
         for count in [1, 3, 40] {
             let orders = (0..count).map(|n| {
                 if n % 3 == 2 {
-                    return Order {
+                    return Submission {
                         id: CallId(n),
                         call: FileCall::FsyncDir { path: here() },
                         file: None,
@@ -302,7 +308,7 @@ mod tests {
                 let path = directory.path().join(n.to_string());
                 std::fs::write(&path, "bytes").expect("written");
                 let file = std::fs::File::open(path).expect("it opens");
-                Order {
+                Submission {
                     id: CallId(n),
                     call: FileCall::Fdatasync { file: Fd(n as u32) },
                     file: Some(Arc::new(OwnedFd::from(file))),
@@ -310,9 +316,9 @@ mod tests {
             });
             lane.sync(orders.collect());
             let mut made = Vec::new();
-            tray.take(&mut made);
-            let said: Vec<CallId> = made.iter().map(|it| it.id).collect();
-            assert_eq!(said, (0..count).map(CallId).collect::<Vec<_>>());
+            completions.take(&mut made);
+            let completed: Vec<CallId> = made.iter().map(|it| it.id).collect();
+            assert_eq!(completed, (0..count).map(CallId).collect::<Vec<_>>());
             assert!(made.iter().all(|it| it.done == CallDone::Plain(Ok(()))));
         }
     }

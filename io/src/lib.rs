@@ -12,22 +12,22 @@
 //! tested there.
 //!
 //! Invariants:
-//! - W1: turns follow `core/machine/CONTRACT.md`.
-//! - W2: a machine that panics is dropped without affecting other machines. Its owner is notified
-//!   and its sockets are closed.
-//! - W3: when a machine stops, its descriptors are closed, and its threads exit as soon as their
-//!   last calls return.
-//! - W4: no process-wide state is changed: no signal disposition, hook, logger, environment
-//!   variable or working directory.
+//! - Turns: turns follow `core/machine/CONTRACT.md`.
+//! - Panic isolation: a machine that panics is dropped without affecting other machines. Its owner
+//!   is notified and its sockets are closed.
+//! - Cleanup: when a machine stops, its descriptors are closed, and its threads exit as soon as
+//!   their last calls return.
+//! - No global state: no process-wide state is changed: no signal disposition, hook, logger,
+//!   environment variable or working directory.
 #![deny(unsafe_code, unsafe_op_in_unsafe_fn)]
 
 mod arena;
-mod bell;
 mod clock;
 mod descriptors;
 mod dial;
 mod disk_faults;
 mod driver;
+mod error_log;
 mod files;
 mod handle;
 mod host;
@@ -37,12 +37,14 @@ mod lock;
 mod log_dir;
 mod memory;
 mod network_faults;
+mod notifier;
 mod perform;
 mod real;
 mod recording;
 mod signals;
 mod sockets;
 mod stream;
+mod sync_combiner;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux.rs")]
 #[cfg_attr(
     not(all(target_os = "linux", not(feature = "portable"))),
@@ -50,11 +52,8 @@ mod stream;
 )]
 mod system;
 mod tcp;
-mod together;
-mod trouble;
 mod worker;
 
-pub use bell::Bell;
 pub use disk_faults::DiskFaults;
 pub use files::{Files, Finished, Range, Threads};
 pub use handle::{CommandSender, FromMachine, Gone, Handle};
@@ -63,6 +62,7 @@ pub use listen::{Listener, Port, bind, reserve};
 pub use lock::{HeldBy, Lock, LockError, held, lock};
 pub use memory::{Memory, MemoryFiles};
 pub use network_faults::NetworkFaults;
+pub use notifier::Notifier;
 pub use real::RealFiles;
 pub use recording::{Recording, RecordingFiles};
 pub use sockets::{Accepted, OpenSockets, Sockets};

@@ -1,9 +1,11 @@
-//! What Linux alone offers. `portable.rs` has the same functions for every other system; `lib.rs` says which of the two is compiled.
+//! The Linux-specific system calls. `portable.rs` has the same functions for other systems, and
+//! `lib.rs` selects one of the two.
 //!
-//! T1: one call stands for the syncs of all files only where it is known to say as much: ext4, and Linux 6.13 or later. Before 5.8,
-//!     syncfs(2) did not say that writes had failed before it was called; before 6.13, ext4 answered that all is well when it had shut itself
-//!     down. That a block cannot be had when its bytes are written back is said by neither, and cannot come up: logs write into room that was
-//!     set aside, and ext4 keeps room for the rest.
+//! One `syncfs` replaces per-file syncs only where it reports the same errors: on ext4 with Linux
+//! 6.13 or later. Before 5.8, `syncfs` did not report earlier writeback errors. Before 6.13, ext4
+//! reported success after it had shut itself down. Neither call reports a failure to allocate a
+//! block during writeback, but that cannot occur: logs write to preallocated space, and ext4
+//! reserves space for the rest.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +17,8 @@ use rustix::fs::{self, FallocateFlags, Mode, OFlags, major, minor};
 use rustix::io::{Errno as Os, ReadWriteFlags};
 use rustix::net::{SendFlags, sockopt};
 
-/// Reads what is in memory. `AGAIN`: the disk is needed; another error: nobody can say.
+/// Reads from the page cache. Fails with `AGAIN` if the read needs the disk; any other error means
+/// that this is unknown.
 pub(crate) fn read_cached(file: impl AsFd, at: u64, into: &mut [u8]) -> Result<usize, Os> {
     let mut slice = [io::IoSliceMut::new(into)];
     rustix::io::preadv2(file, &mut slice, at, ReadWriteFlags::NOWAIT)
@@ -31,7 +34,7 @@ pub(crate) fn send_file(
     fs::sendfile(stream, file, Some(&mut at), len)
 }
 
-/// How bytes are sent: `more` will follow at once.
+/// The flags for a send. `more` means that more data follows immediately.
 pub(crate) fn send_flags(more: bool) -> SendFlags {
     let more = if more {
         SendFlags::MORE
@@ -41,10 +44,10 @@ pub(crate) fn send_flags(more: bool) -> SendFlags {
     SendFlags::NOSIGNAL | more
 }
 
-/// Keeps a new connection from raising SIGPIPE: [`send_flags`] do that with each call.
+/// Does nothing, because [`send_flags`] suppresses SIGPIPE on every send.
 pub(crate) fn quiet(_stream: impl AsFd) {}
 
-/// Binds and listens. A [`Port`](crate::Port) that is lent does not stand in the way, nor do connections that are ending.
+/// Binds and listens, even if a lent [`Port`](crate::Port) or closing connections use the address.
 pub(crate) fn listen(address: &str, backlog: i32) -> io::Result<TcpListener> {
     // The standard library sets SO_REUSEADDR and close-on-exec.
     let socket = TcpListener::bind(address)?;
@@ -52,26 +55,26 @@ pub(crate) fn listen(address: &str, backlog: i32) -> io::Result<TcpListener> {
     Ok(socket)
 }
 
-/// Lets others bind where a socket is bound, or not.
+/// Sets whether other sockets may bind to this socket's address.
 pub(crate) fn share_port(socket: impl AsFd, shared: bool) -> io::Result<()> {
     Ok(sockopt::set_socket_reuseaddr(socket, shared)?)
 }
 
-/// Makes a file's bytes durable, and its length.
+/// Makes a file's data and length durable.
 pub(crate) fn sync_file(file: impl AsFd) -> Result<(), Os> {
     fs::fdatasync(file)
 }
 
-/// Makes a directory's names durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync_dir(dir: impl AsFd) -> Result<(), Os> {
     fs::fsync(dir)
 }
 
-/// Whether [`sync_whole`] can stand for the syncs of all files that lie there (T1).
+/// Whether [`sync_whole`] can replace the syncs of individual files in this directory.
 pub(crate) fn can_sync_whole(dir: impl AsFd) -> bool {
     let release = rustix::system::uname();
-    let knows = tells_of_failures(&release.release().to_string_lossy());
-    knows && file_system(dir).as_deref() == Some("ext4")
+    let is_reliable = syncfs_reports_errors(&release.release().to_string_lossy());
+    is_reliable && file_system(dir).as_deref() == Some("ext4")
 }
 
 /// Syncs a whole file system.
@@ -79,24 +82,24 @@ pub(crate) fn sync_whole(dir: impl AsFd) -> Result<(), Os> {
     fs::syncfs(dir)
 }
 
-/// Sets room aside without a change of the file's length.
+/// Preallocates space without changing the file's length.
 pub(crate) fn allocate(file: impl AsFd, at: u64, len: u64) -> Result<(), Os> {
     fs::fallocate(file, FallocateFlags::KEEP_SIZE, at, len)
 }
 
-/// A new file in this directory that has no name.
+/// Creates an unnamed file in this directory.
 pub(crate) fn unnamed(dir: impl AsFd) -> Result<OwnedFd, Os> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     fs::openat(dir, ".", flags, Mode::from(0o600))
 }
 
-/// Where an open file is now, as far as the kernel replies.
+/// The current path of an open file, or an empty path if it is unknown.
 pub(crate) fn path_of(file: impl AsFd) -> PathBuf {
     let link = format!("/proc/self/fd/{}", file.as_fd().as_raw_fd());
     std::fs::read_link(link).unwrap_or_default()
 }
 
-/// The command of a process, as far as the kernel replies.
+/// The command line of a process, or an empty string if it is unknown.
 pub(crate) fn command_of(process: u32) -> String {
     let Ok(bytes) = std::fs::read(format!("/proc/{process}/cmdline")) else {
         return String::new();
@@ -105,7 +108,8 @@ pub(crate) fn command_of(process: u32) -> String {
     text.trim_end_matches('\0').replace(['\0', '\n'], " ")
 }
 
-/// Takes the lock of an open file description on a file: others' record locks exclude it, too. False: somebody has it.
+/// Takes an open file description lock, which also conflicts with POSIX record locks. Returns
+/// `false` if the file is already locked.
 pub(crate) fn take_lock(file: &File) -> io::Result<bool> {
     match ofd(file, libc::F_OFD_SETLK, libc::F_WRLCK) {
         Ok(_) => Ok(true),
@@ -121,13 +125,13 @@ pub(crate) fn release_lock(file: &File) -> io::Result<()> {
     ofd(file, libc::F_OFD_SETLK, libc::F_UNLCK).map(drop)
 }
 
-/// Whether somebody has a file's lock.
+/// Whether the file is locked.
 pub(crate) fn is_locked(file: &File) -> io::Result<bool> {
     let found = ofd(file, libc::F_OFD_GETLK, libc::F_WRLCK)?;
     Ok(libc::c_int::from(found.l_type) != libc::F_UNLCK as libc::c_int)
 }
 
-/// The process that has a file's lock, if the kernel knows it.
+/// The process that holds a file's lock, if the kernel knows it.
 pub(crate) fn lock_holder(file: &File) -> Option<u32> {
     let held = ofd(file, libc::F_OFD_GETLK, libc::F_WRLCK).ok()?;
     u32::try_from(held.l_pid).ok().filter(|pid| *pid > 0)
@@ -139,11 +143,12 @@ pub(crate) fn lock_holder(file: &File) -> Option<u32> {
     reason = "no safe crate offers open-file-description locks"
 )]
 fn ofd(file: &File, command: libc::c_int, kind: libc::c_int) -> io::Result<libc::flock> {
-    // SAFETY: `flock` is plain numbers, for which zero is a value.
+    // SAFETY: `flock` contains only integers, for which zero is valid.
     let mut what: libc::flock = unsafe { std::mem::zeroed() };
     what.l_type = kind as libc::c_short;
     what.l_whence = libc::SEEK_SET as libc::c_short;
-    // SAFETY: the descriptor is open as long as `file`, and the kernel reads and writes `what` only during the call.
+    // SAFETY: `file` keeps the descriptor open, and the kernel accesses `what` only during the
+    // call.
     let result = unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut what) };
     if result < 0 {
         return Err(io::Error::last_os_error());
@@ -151,8 +156,8 @@ fn ofd(file: &File, command: libc::c_int, kind: libc::c_int) -> io::Result<libc:
     Ok(what)
 }
 
-/// Whether syncfs of this release of Linux says whatever fdatasync would say (T1).
-fn tells_of_failures(release: &str) -> bool {
+/// Whether `syncfs` in this Linux release reports every error that `fdatasync` would.
+fn syncfs_reports_errors(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut number = || numbers.next().and_then(|it| it.parse::<u32>().ok());
     match (number(), number()) {
@@ -161,7 +166,7 @@ fn tells_of_failures(release: &str) -> bool {
     }
 }
 
-/// What the file system of a directory is called, as far as the kernel replies.
+/// The type of a directory's file system, if it can be determined.
 fn file_system(dir: impl AsFd) -> Option<String> {
     let device = fs::fstat(dir).ok()?.st_dev;
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").ok()?;
@@ -169,7 +174,7 @@ fn file_system(dir: impl AsFd) -> Option<String> {
     mounted(&mounts, &device).map(Into::into)
 }
 
-/// The type of the file system on a device, by the lines of proc_pid_mountinfo(5).
+/// Finds the file system type of a device in the contents of proc_pid_mountinfo(5).
 fn mounted<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
     let mut lines = mounts.lines();
     let line = lines.find(|line| line.split(' ').nth(2) == Some(device))?;
@@ -179,14 +184,14 @@ fn mounted<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{mounted, tells_of_failures};
+    use super::{mounted, syncfs_reports_errors};
 
     #[test]
-    fn only_releases_whose_syncfs_tells_are_trusted() {
-        for told in ["6.13.0", "6.18.44-amd64", "7.0", "10.0.1"] {
-            assert!(tells_of_failures(told), "{told}");
+    fn only_releases_whose_syncfs_reports_errors_are_trusted() {
+        for trusted in ["6.13.0", "6.18.44-amd64", "7.0", "10.0.1"] {
+            assert!(syncfs_reports_errors(trusted), "{trusted}");
         }
-        for silent in [
+        for untrusted in [
             "6.12.74+deb13-amd64",
             "6.1.0",
             "5.15.0",
@@ -194,12 +199,12 @@ mod tests {
             "",
             "new",
         ] {
-            assert!(!tells_of_failures(silent), "{silent}");
+            assert!(!syncfs_reports_errors(untrusted), "{untrusted}");
         }
     }
 
     #[test]
-    fn a_file_system_is_found_by_its_device() {
+    fn file_system_is_found_by_its_device() {
         let mounts = "22 27 0:21 / /proc rw,relatime - proc proc rw\n\
                       36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext4 /dev/root rw,errors=continue\n\
                       37 35 98:1 /a /b rw - xfs /dev/b rw\n";

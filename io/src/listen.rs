@@ -1,4 +1,5 @@
-//! Listeners: bound before a machine starts, so that ports are known.
+//! TCP listeners and port reservations. They are bound before a machine starts, so that its ports
+//! are known in advance.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
@@ -7,7 +8,7 @@ use tokio::net::TcpSocket;
 
 use crate::system;
 
-/// How many connections may wait to be accepted: a storm of reconnecting clients is not turned away.
+/// The accept backlog, which is large enough for many clients reconnecting at the same time.
 const BACKLOG: i32 = 1024;
 
 /// A bound listener. Dropping it frees the port.
@@ -17,8 +18,8 @@ pub struct Listener {
     address: SocketAddr,
 }
 
-/// Binds `host:port`, or `[v6]:port`; port 0 takes a free one. The address may be used again at once after its
-/// last owner went.
+/// Binds `host:port` or `[v6]:port`; port 0 selects a free port. The address can be bound again
+/// immediately after its previous listener has closed.
 pub fn bind(address: &str) -> io::Result<Listener> {
     let socket = system::listen(address, BACKLOG)?;
     socket.set_nonblocking(true)?;
@@ -27,7 +28,7 @@ pub fn bind(address: &str) -> io::Result<Listener> {
 }
 
 impl Listener {
-    /// Where it listens, with the true port.
+    /// The bound address, including the assigned port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -37,7 +38,7 @@ impl Listener {
     }
 }
 
-/// A port that stays ours while nobody listens there: clients are refused, and nobody else can take it.
+/// A reserved port without a listener. Connections are refused, and no other socket can bind it.
 #[derive(Debug)]
 pub struct Port {
     socket: TcpSocket,
@@ -56,16 +57,16 @@ impl Drop for Port {
     }
 }
 
-/// Takes the port of `host:port`, or `[v6]:port`, without listening; port 0 takes a free one.
+/// Reserves `host:port` or `[v6]:port` without listening; port 0 selects a free port.
 pub fn reserve(address: &str) -> io::Result<Port> {
-    let mut refusal = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in address.to_socket_addrs()? {
         match Port::take(address) {
             Ok(port) => return Ok(port),
-            Err(error) => refusal = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(refusal)
+    Err(last_error)
 }
 
 impl Port {
@@ -75,7 +76,7 @@ impl Port {
         } else {
             TcpSocket::new_v6()?
         };
-        // Connections of an earlier owner may still be ending.
+        // The connections of an earlier listener may still be closing.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         socket.set_reuseaddr(false)?;
@@ -87,12 +88,13 @@ impl Port {
         })
     }
 
-    /// The address, with the true port.
+    /// The reserved address, including the assigned port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// [`bind`] may take the port within `listen`: two sockets may have one address while both allow it and at most one listens.
+    /// Lets [`bind`] use the port while `listen` runs. Two sockets can share an address if both
+    /// allow it and at most one listens.
     pub fn lend<T>(&self, listen: impl FnOnce() -> T) -> io::Result<T> {
         system::share_port(&self.socket, true)?;
         let done = listen();
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_stays_ours_while_nobody_listens() {
+    fn reserved_port_refuses_connections_and_cannot_be_bound() {
         let port = reserve("127.0.0.1:0").expect("a free port");
         let address = port.address().to_string();
         let refused = || TcpStream::connect(port.address()).map_err(|error| error.kind());

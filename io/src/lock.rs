@@ -1,5 +1,6 @@
-//! The lock of a data directory: a lock on `.lock` that belongs to the open file, not to the process. It excludes a second one in this
-//! process as well as others', and any program that takes an ordinary record lock on the same file.
+//! The lock on a data directory's `.lock` file. The lock belongs to the open file, not to the
+//! process. It therefore excludes other brokers in this process as well as in others, and any
+//! program that takes a POSIX record lock on the file.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -11,32 +12,32 @@ use crate::system;
 
 const NAME: &str = ".lock";
 
-/// A data directory that is ours until this is dropped.
+/// An exclusive lock on a data directory, which is released on drop.
 #[derive(Debug)]
 pub struct Lock {
     file: File,
     path: PathBuf,
-    /// The file was not there before.
+    /// Whether taking the lock created the file.
     made: bool,
     /// The process that took the lock. A forked child shares the lock and must not release it.
     owner: u32,
 }
 
-/// Who has the lock.
+/// The holder of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldBy {
-    /// The process, when it is known.
+    /// The process ID, if it is known.
     pub pid: Option<u32>,
-    /// Its command; empty when it is not known.
+    /// The command line, or an empty string if it is unknown.
     pub command: String,
 }
 
-/// Why there is no lock.
+/// The reason a directory could not be locked.
 #[derive(Debug)]
 pub enum LockError {
-    /// Somebody has it.
+    /// The directory is already locked.
     Held(HeldBy),
-    /// The file cannot be made or locked.
+    /// The lock file could not be created or locked.
     Io(io::Error),
 }
 
@@ -66,7 +67,7 @@ impl From<io::Error> for LockError {
     }
 }
 
-/// Locks a directory, or says who has it.
+/// Locks a directory. Fails with [`LockError::Held`] if it is already locked.
 pub fn lock(dir: &Path) -> Result<Lock, LockError> {
     let path = dir.join(NAME);
     loop {
@@ -84,7 +85,8 @@ pub fn lock(dir: &Path) -> Result<Lock, LockError> {
         if !system::take_lock(&file)? {
             return Err(LockError::Held(holder(&mut file)));
         }
-        // Its last owner may have taken the name away between our open and our lock: then this lock guards nothing.
+        // The previous holder may have unlinked the file between the open and the lock. A lock on
+        // an unlinked file protects nothing.
         let named = match std::fs::metadata(&path) {
             Ok(named) => named,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -94,10 +96,10 @@ pub fn lock(dir: &Path) -> Result<Lock, LockError> {
         if (named.dev(), named.ino()) != (ours.dev(), ours.ino()) {
             continue;
         }
-        match sign(&mut file) {
-            // The kernel knows the holder, too.
+        match write_holder(&mut file) {
+            // The lock is valid even if the disk is too full to record its holder.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
-            signed => signed?,
+            written => written?,
         }
         return Ok(Lock {
             file,
@@ -109,16 +111,16 @@ pub fn lock(dir: &Path) -> Result<Lock, LockError> {
 }
 
 impl Lock {
-    /// Gives the directory back as it was: a file that was made for this lock is gone.
+    /// Releases the lock, and removes the lock file if taking the lock created it.
     pub fn withdraw(self) {
         if self.made {
-            // An empty lock file that stays harms nobody.
+            // A leftover lock file is harmless.
             let _ = std::fs::remove_file(&self.path);
         }
     }
 }
 
-/// Who has a directory's lock, without taking it; nothing is changed.
+/// Returns the holder of a directory's lock, without taking the lock or changing any file.
 pub fn held(dir: &Path) -> io::Result<Option<HeldBy>> {
     let mut file = match File::open(dir.join(NAME)) {
         Ok(file) => file,
@@ -139,8 +141,8 @@ impl Drop for Lock {
     }
 }
 
-/// Writes into the file whose it is.
-fn sign(file: &mut File) -> io::Result<()> {
+/// Writes this process's ID and command line to the lock file.
+fn write_holder(file: &mut File) -> io::Result<()> {
     let pid = std::process::id();
     let command = system::command_of(pid);
     file.set_len(0)?;
@@ -148,10 +150,10 @@ fn sign(file: &mut File) -> io::Result<()> {
     file.write_all(format!("{pid}\n{command}\n").as_bytes())
 }
 
-/// What stands in the file, or what the kernel knows.
+/// Identifies the holder from the file's contents, or else from the kernel.
 fn holder(file: &mut File) -> HeldBy {
     let mut text = String::new();
-    // What cannot be read is not known.
+    // If the file cannot be read, fall back to the kernel.
     let _ = file.take(4096).read_to_string(&mut text);
     let mut lines = text.lines();
     if let Some(pid) = lines.next().and_then(|line| line.parse().ok()) {

@@ -1,9 +1,9 @@
 //! A log directory and its reserve of disk space. On a full disk, the reserve allows the directory
 //! operations and small writes that are needed to free space.
 //!
-//! - V1: space for data is preallocated only while the reserve is intact.
-//! - V2: the reserve is an unnamed file, so its space is freed however the process exits, and the
-//!   next process can start.
+//! - Reserve first: space for data is preallocated only while the reserve is intact.
+//! - Unnamed file: the reserve is an unnamed file, so its space is freed however the process exits,
+//!   and the next process can start.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Mutex;
@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use rustix::fs::{self, FallocateFlags};
 use rustix::io::Errno as Os;
 
-use crate::bell::locked;
+use crate::notifier::locked;
 use crate::system;
 
 /// The size of the reserve, which is capped at `1 / SHARE` of the disk.
@@ -85,10 +85,10 @@ impl Reserve {
         let mut lent = locked(&self.lent);
         if *lent {
             let room = fs::fallocate(&self.file, FallocateFlags::empty(), 0, self.len);
-            // Where room cannot be set aside, there is no reserve either.
+            // If the file system cannot preallocate, continue without a reserve.
             *lent = matches!(room, Err(Os::NOSPC | Os::DQUOT));
             if *lent {
-                // Part of it may have been there. If this fails, that part stays lent to nobody.
+                // Free any partial allocation. If this fails too, that space stays unused.
                 let _ = fs::ftruncate(&self.file, 0);
             }
         }
@@ -103,7 +103,7 @@ mod tests {
     use super::{LogDir, Os};
 
     #[test]
-    fn what_finds_no_room_is_tried_once_more_and_the_reserve_comes_back() {
+    fn call_is_retried_once_on_a_full_disk_and_the_reserve_is_restored() {
         let at = tempfile::tempdir().expect("a directory");
         let dir = std::fs::File::open(at.path()).expect("it opens");
         let dir = LogDir::new(dir.into());
@@ -121,6 +121,6 @@ mod tests {
             assert!(dir.is_whole(), "this disk is not full");
         }
         let seen = std::fs::read_dir(at.path()).expect("it is listed").count();
-        assert_eq!(seen, 0, "V2");
+        assert_eq!(seen, 0, "the reserve has no name");
     }
 }

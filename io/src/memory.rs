@@ -8,8 +8,8 @@ use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane, Opened, Path, St
 use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
 use ottla_media::{Media, MediaError, Node, Opening, Status};
 
-use crate::bell::{Bell, locked};
 use crate::files::{Files, Finished, Range, Threads};
+use crate::notifier::{Notifier, locked};
 
 /// A shared handle to an in-memory disk.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ impl Memory {
 
 /// The open file behind a descriptor.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Held {
+pub(crate) struct MemoryFile {
     node: Node,
     writable: bool,
 }
@@ -44,7 +44,7 @@ pub struct MemoryFiles {
     memory: Memory,
     /// Each log directory's path on the disk.
     roots: BTreeMap<Dir, String>,
-    places: Vec<Option<Held>>,
+    slots: Vec<Option<MemoryFile>>,
 }
 
 impl MemoryFiles {
@@ -61,18 +61,18 @@ impl MemoryFiles {
         Ok(MemoryFiles {
             memory: memory.clone(),
             roots: dirs.into_iter().collect(),
-            places: Vec::new(),
+            slots: Vec::new(),
         })
     }
 
     fn perform(&mut self, call: FileCall) -> CallDone {
         let mut media = self.memory.media();
-        let mut surface = Surface {
+        let mut disk = MemoryDisk {
             media: &mut media,
             roots: &self.roots,
-            places: &mut self.places,
+            slots: &mut self.slots,
         };
-        surface.perform(call)
+        disk.perform(call)
     }
 }
 
@@ -81,7 +81,7 @@ impl Files for MemoryFiles {
         self.roots.keys().copied().collect()
     }
 
-    fn wake_by(&mut self, _bell: Arc<Bell>) {}
+    fn wake_by(&mut self, _bell: Arc<Notifier>) {}
 
     fn submit(&mut self, _id: CallId, _lane: Lane, _root: Dir, call: FileCall) -> Option<CallDone> {
         Some(self.perform(call))
@@ -90,22 +90,22 @@ impl Files for MemoryFiles {
     fn reap(&mut self, _into: &mut Vec<Finished>) {}
 
     fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno> {
-        let place = self.places.get(file.0 as usize).copied().flatten();
+        let place = self.slots.get(file.0 as usize).copied().flatten();
         let held = place.ok_or(Errno::NotFound)?;
         let bytes = self.memory.media().read(held.node, at, len as usize);
         bytes.map(Range::Bytes).map_err(errno)
     }
 
     fn close(mut self: Box<Self>) -> Threads {
-        self.give_back();
+        self.close_all();
         Threads::default()
     }
 }
 
 impl MemoryFiles {
-    fn give_back(&mut self) {
+    fn close_all(&mut self) {
         let mut media = self.memory.media();
-        for held in self.places.drain(..).flatten() {
+        for held in self.slots.drain(..).flatten() {
             media.close(held.node);
         }
     }
@@ -113,18 +113,18 @@ impl MemoryFiles {
 
 impl Drop for MemoryFiles {
     fn drop(&mut self) {
-        self.give_back();
+        self.close_all();
     }
 }
 
 /// An in-memory disk with a descriptor table, on which calls are executed.
-pub(crate) struct Surface<'a> {
+pub(crate) struct MemoryDisk<'a> {
     pub(crate) media: &'a mut Media,
     pub(crate) roots: &'a BTreeMap<Dir, String>,
-    pub(crate) places: &'a mut Vec<Option<Held>>,
+    pub(crate) slots: &'a mut Vec<Option<MemoryFile>>,
 }
 
-impl Surface<'_> {
+impl MemoryDisk<'_> {
     pub(crate) fn path(&self, path: &Path) -> String {
         let root = &self.roots[&path.root];
         match (root.is_empty(), path.rest.is_empty()) {
@@ -134,8 +134,8 @@ impl Surface<'_> {
         }
     }
 
-    fn held(&self, file: Fd) -> Held {
-        let place = self.places.get(file.0 as usize).copied().flatten();
+    fn held(&self, file: Fd) -> MemoryFile {
+        let place = self.slots.get(file.0 as usize).copied().flatten();
         place.expect("the driver core's file is open")
     }
 
@@ -145,7 +145,7 @@ impl Surface<'_> {
 
     /// The inode of an open file, or an error if the file is read-only.
     fn to_change(&self, file: Fd) -> Result<Node, Errno> {
-        let Held { node, writable } = self.held(file);
+        let MemoryFile { node, writable } = self.held(file);
         if writable {
             Ok(node)
         } else {
@@ -190,7 +190,7 @@ impl Surface<'_> {
             }
             FileCall::Warm { .. } => CallDone::Plain(Ok(())),
             FileCall::CloseFile { file } => {
-                if let Some(held) = self.places.get_mut(file.0 as usize).and_then(Option::take) {
+                if let Some(held) = self.slots.get_mut(file.0 as usize).and_then(Option::take) {
                     self.media.close(held.node);
                 }
                 CallDone::Plain(Ok(()))
@@ -208,7 +208,7 @@ impl Surface<'_> {
             }
             FileCall::Lookup { path } => {
                 let status = self.media.status(&self.path(&path));
-                CallDone::Stat(status.map(looked).map_err(errno))
+                CallDone::Stat(status.map(stat).map_err(errno))
             }
             FileCall::StatFs { .. } => CallDone::Space(Ok(self.media.space())),
         }
@@ -222,10 +222,10 @@ impl Surface<'_> {
         let path = self.path(path);
         let status = self.media.open(&path, how)?;
         let place = file.0 as usize;
-        if self.places.len() <= place {
-            self.places.resize(place + 1, None);
+        if self.slots.len() <= place {
+            self.slots.resize(place + 1, None);
         }
-        self.places[place] = Some(Held {
+        self.slots[place] = Some(MemoryFile {
             node: status.node,
             writable: mode != Mode::Read,
         });
@@ -241,7 +241,7 @@ impl Surface<'_> {
         for buf in bufs {
             match self.media.write(node, at + done as u64, buf) {
                 Ok(()) => done += buf.len(),
-                // As a kernel does: what fits is written, the next call says why no more.
+                // Like a kernel, return a short write, and report the error on the next call.
                 Err(_) if done > 0 => break,
                 Err(error) => return Err(errno(error)),
             }
@@ -260,7 +260,7 @@ impl Surface<'_> {
             .media
             .list(&path, after.map(Name::as_str), most as usize)?;
         let entries = entries.into_iter().map(|(name, status)| DirEntry {
-            name: Name::new(&name).expect("names come from names"),
+            name: Name::new(&name).expect("the disk contains only valid names"),
             kind: kind(status),
             len: status.len,
         });
@@ -272,7 +272,7 @@ fn kind(status: Status) -> Kind {
     if status.is_dir { Kind::Dir } else { Kind::File }
 }
 
-fn looked(status: Status) -> Stat {
+fn stat(status: Status) -> Stat {
     Stat {
         kind: kind(status),
         len: status.len,

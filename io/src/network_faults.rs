@@ -1,12 +1,5 @@
-//! Fault injection for testing applications: cuts the network between machines in one process, or
-//! between a machine and its clients.
-//!
-//! A connection between two machines is blocked at the end that opened it, because that end knows
-//! the identity of its peer. A client's connection is blocked at the machine that accepted it.
-//!
-//! - N1: no data is lost. Blocked traffic resumes in order when the link is restored, as it would
-//!   through TCP retransmission.
-//! - N2: closing a connection is never blocked.
+//! Fault injection for testing applications: partitions the network between machines in one
+//! process, or between a machine and its clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use ottla_driver::{CallDone, CallId, NetCall};
 use ottla_machine::{Conn, Note};
 
-use crate::bell::{Bell, locked};
 use crate::files::{Files, Finished};
+use crate::notifier::{Notifier, locked};
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 
 /// The remote end of a connection.
@@ -33,8 +26,8 @@ struct Links {
     ports: BTreeMap<u16, i32>,
     /// The links that are cut, as pairs of machine and peer.
     cuts: BTreeSet<(i32, Peer)>,
-    /// The bell of each machine, which is rung when the cuts change.
-    bells: BTreeMap<i32, Arc<Bell>>,
+    /// The notifier of each machine, which is called when a link changes.
+    notifiers: BTreeMap<i32, Arc<Notifier>>,
 }
 
 /// The network faults injected into a set of numbered machines. The owner can change them at any
@@ -83,24 +76,27 @@ impl NetworkFaults {
                 false => links.cuts.remove(link),
             };
         }
-        links.bells.values().for_each(|bell| bell.ring());
+        links
+            .notifiers
+            .values()
+            .for_each(|notifier| notifier.notify());
     }
 
     /// Wraps a machine's `sockets` so that these faults apply to them. `clients` is the range of
     /// listener indexes on which clients connect.
     pub fn on(&self, machine: i32, clients: Range<u16>, sockets: OpenSockets) -> OpenSockets {
         let faults = self.clone();
-        Box::new(move |bell| {
-            let sockets = sockets(bell.clone())?;
-            locked(&faults.links).bells.insert(machine, bell);
+        Box::new(move |notifier| {
+            let sockets = sockets(notifier.clone())?;
+            locked(&faults.links).notifiers.insert(machine, notifier);
             Ok(Box::new(FaultySockets {
                 machine,
                 clients,
                 sockets,
                 faults,
                 peers: BTreeMap::new(),
-                strangers: BTreeSet::new(),
-                under_way: BTreeMap::new(),
+                unadopted: BTreeSet::new(),
+                in_flight: BTreeMap::new(),
                 held: Vec::new(),
             }))
         })
@@ -120,9 +116,9 @@ struct FaultySockets {
     /// The peer of each connection that can be cut.
     peers: BTreeMap<Conn, Peer>,
     /// The tokens of accepted client connections that have no ID yet.
-    strangers: BTreeSet<u64>,
+    unadopted: BTreeSet<u64>,
     /// The outstanding calls on connections that can be cut.
-    under_way: BTreeMap<CallId, Conn>,
+    in_flight: BTreeMap<CallId, Conn>,
     held: Vec<(Conn, Held)>,
 }
 
@@ -136,14 +132,14 @@ impl FaultySockets {
         })
     }
 
-    /// Discards the state and blocked calls of a connection that is closing (N2).
+    /// Discards the state and blocked calls of a connection that is closing.
     fn forget(&mut self, conn: Conn) {
         self.peers.remove(&conn);
-        self.under_way.retain(|_, of| *of != conn);
+        self.in_flight.retain(|_, of| *of != conn);
         self.held.retain(|(of, _)| *of != conn);
     }
 
-    /// Resumes the calls and completions whose links have been restored (N1).
+    /// Resumes the calls and completions whose links have been restored.
     fn release(&mut self, files: &mut dyn Files, into: &mut Vec<Finished>) {
         for (conn, held) in std::mem::take(&mut self.held) {
             match held {
@@ -181,7 +177,7 @@ impl Sockets for FaultySockets {
         }
         let done = self.sockets.submit(id, call, files);
         if done.is_none() && self.peers.contains_key(&conn) {
-            self.under_way.insert(id, conn);
+            self.in_flight.insert(id, conn);
         }
         done
     }
@@ -193,7 +189,7 @@ impl Sockets for FaultySockets {
         let mut finished = Vec::new();
         self.sockets.reap(files, bytes, &mut finished);
         for finished in finished {
-            match self.under_way.remove(&finished.0) {
+            match self.in_flight.remove(&finished.0) {
                 Some(conn) if self.is_cut(conn) => self.held.push((conn, Held::Done(finished))),
                 _ => into.push(finished),
             }
@@ -203,13 +199,13 @@ impl Sockets for FaultySockets {
     fn accepted(&mut self) -> Option<Accepted> {
         let accepted = self.sockets.accepted()?;
         if self.clients.contains(&accepted.listener) {
-            self.strangers.insert(accepted.token);
+            self.unadopted.insert(accepted.token);
         }
         Some(accepted)
     }
 
     fn adopt(&mut self, token: u64, conn: Conn) {
-        if self.strangers.remove(&token) {
+        if self.unadopted.remove(&token) {
             self.peers.insert(conn, Peer::Clients);
         }
         self.sockets.adopt(token, conn);
@@ -348,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cut_holds_back_goes_on_afterwards() {
+    fn blocked_traffic_resumes_when_the_link_is_restored() {
         let mut world = World::new();
         world.submit(1, connect(1, 2000));
         world.submit(2, connect(3, 3000));
@@ -356,7 +352,7 @@ mod tests {
         world.faults.set_cut(2, 1, true);
         world.submit(4, send(1));
         world.submit(5, send(3));
-        // An answer was on its way.
+        // A response was in flight.
         world.comes_back(3);
         world.comes_back(2);
         assert_eq!(world.reaped(), [2]);
@@ -367,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_closes_a_connection_waits_for_nothing() {
+    fn close_is_never_blocked() {
         let mut world = World::new();
         world.faults.set_cut(1, 2, true);
         world.submit(1, connect(1, 2000));
@@ -378,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_cut_off_and_other_machines_are_not() {
+    fn isolating_clients_does_not_affect_other_machines() {
         let mut world = World::new();
         for (token, listener) in [(7, 0), (8, 1)] {
             let address = "127.0.0.1:9".into();

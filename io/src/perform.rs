@@ -14,13 +14,13 @@ use rustix::fs::{self, AtFlags, FileType, OFlags};
 use rustix::io::Errno as Os;
 
 use crate::descriptors::{PAUSE, Want, may_have};
+use crate::error_log::CallError;
 use crate::log_dir::LogDir;
 use crate::system;
-use crate::trouble::Trouble;
 
 /// The descriptors that a call operates on.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct CallTarget<'a> {
     /// The open file, for a call on a descriptor.
     pub(crate) file: Option<&'a OwnedFd>,
     /// The log directory of the call's path. For a rename, this is that of the source.
@@ -53,24 +53,24 @@ pub(crate) fn errno(os: Os) -> Errno {
 pub(crate) fn of_io(error: &io::Error) -> Errno {
     match Os::from_io_error(error) {
         Some(os) => errno(os),
-        // A name that does not resolve, now: whoever has it may be there all the same.
+        // A DNS failure must not count as a refused connection: the peer may still be alive.
         None => Errno::NotFound,
     }
 }
 
 /// The result of a call. A newly opened descriptor still has to be stored in its slot.
-pub(crate) type Performed = (CallDone, Option<(Fd, OwnedFd)>, Option<Trouble>);
+pub(crate) type Performed = (CallDone, Option<(Fd, OwnedFd)>, Option<CallError>);
 
 /// Makes the call.
-pub(crate) fn perform(call: FileCall, place: Place<'_>) -> Performed {
+pub(crate) fn perform(call: FileCall, place: CallTarget<'_>) -> Performed {
     let named = call.path().cloned();
     let (done, opened) = make(call, place);
     let open = place.file.map_or(place.other.as_fd(), AsFd::as_fd);
-    let trouble = Trouble::of(&done, (open, named.as_ref()));
-    (done, opened, trouble)
+    let call_error = CallError::of(&done, (open, named.as_ref()));
+    (done, opened, call_error)
 }
 
-fn make(call: FileCall, place: Place<'_>) -> (CallDone, Option<(Fd, OwnedFd)>) {
+fn make(call: FileCall, place: CallTarget<'_>) -> (CallDone, Option<(Fd, OwnedFd)>) {
     let root = place.root;
     let done = match call {
         FileCall::Openat {
@@ -83,7 +83,7 @@ fn make(call: FileCall, place: Place<'_>) -> (CallDone, Option<(Fd, OwnedFd)>) {
                 Err(os) => (CallDone::Opened(Err(errno(os))), None),
             };
         }
-        FileCall::Lookup { path } => CallDone::Stat(look(root, &path).map_err(errno)),
+        FileCall::Lookup { path } => CallDone::Stat(stat_entry(root, &path).map_err(errno)),
         FileCall::ListDir { path, after, most } => {
             let listed = list(root, &path, after.as_ref(), most as usize);
             CallDone::Listed(listed.map_err(errno))
@@ -124,7 +124,7 @@ fn perform_on(call: FileCall, file: &OwnedFd, root: &LogDir) -> CallDone {
         FileCall::Fallocate { at, len, .. } => plain(system::allocate(file, at, len)),
         FileCall::Ftruncate { len, .. } => plain(fs::ftruncate(file, len)),
         FileCall::Warm { at, len, .. } => plain(warm(file, at, len)),
-        other => panic!("{other:?} is not about an open file"),
+        other => panic!("{other:?} does not operate on an open file"),
     }
 }
 
@@ -148,7 +148,7 @@ fn open(root: &LogDir, path: &Path, mode: Mode) -> Result<(Opened, OwnedFd), Os>
         Mode::Create => OFlags::RDWR | OFlags::CREATE,
         Mode::Fresh => OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC,
     };
-    // Non-blocking matters for what is no file after all, such as a pipe that nobody writes.
+    // NONBLOCK prevents a hang if the name refers to something else, such as a FIFO.
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK;
     if !may_have(Want::File, root) {
         return Err(Os::MFILE);
@@ -184,8 +184,7 @@ fn sync_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
 
 /// Creates a directory, or succeeds if it already exists.
 fn make_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
-    let there =
-        |stat: rustix::fs::Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+    let there = |stat: fs::Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
     match fs::mkdirat(root, relative(path), fs::Mode::from(0o755)) {
         Err(Os::EXIST) if fs::statat(root, relative(path), AtFlags::empty()).is_ok_and(there) => {
             Ok(())
@@ -194,7 +193,7 @@ fn make_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
     }
 }
 
-fn length(stat: &rustix::fs::Stat) -> u64 {
+fn length(stat: &fs::Stat) -> u64 {
     u64::try_from(stat.st_size).unwrap_or(0)
 }
 
@@ -206,7 +205,7 @@ fn kind(file_type: FileType) -> Kind {
     }
 }
 
-fn look(root: &LogDir, path: &Path) -> Result<Stat, Os> {
+fn stat_entry(root: &LogDir, path: &Path) -> Result<Stat, Os> {
     let stat = fs::statat(root, relative(path), AtFlags::SYMLINK_NOFOLLOW)?;
     let kind = kind(FileType::from_raw_mode(stat.st_mode));
     Ok(Stat {
@@ -253,7 +252,7 @@ fn list(
             len: 0,
         };
         if matches!(file_type, FileType::RegularFile | FileType::Unknown) {
-            // One that went away meanwhile is listed as it was.
+            // An entry that has been removed since the listing keeps its original type.
             if let Ok(stat) = fs::statat(&dir, &*name, AtFlags::SYMLINK_NOFOLLOW) {
                 entry.kind = kind(FileType::from_raw_mode(stat.st_mode));
                 entry.len = if entry.kind == Kind::File {
@@ -288,7 +287,7 @@ fn write(file: &OwnedFd, at: u64, bufs: &[Bytes]) -> Result<usize, Os> {
 }
 
 fn read(file: &OwnedFd, at: u64, len: usize, buf: &mut Vec<u8>) -> Result<usize, Os> {
-    // An empty file is read whole, too; rustix wants room to be there.
+    // rustix requires spare capacity, which a read of an empty file does not have.
     if len == 0 {
         return Ok(0);
     }
@@ -309,7 +308,7 @@ pub(crate) fn read_now(file: &OwnedFd, at: u64, len: usize, buf: &mut Vec<u8>) -
     buf.resize(before + len, 0);
     let got = system::read_cached(file, at, &mut buf[before..]).unwrap_or(0);
     buf.truncate(before + got);
-    // Nothing may be the end, or what the call says where it must not wait: the long way replies.
+    // Zero bytes may mean the end of the file or an uncached page, so let a lane decide.
     (got > 0).then(|| CallDone::Read {
         buf: std::mem::take(buf),
         result: Ok(got),
@@ -341,14 +340,14 @@ mod tests {
     use super::{Errno, Os, of_io, read, read_now, system};
 
     #[test]
-    fn a_name_that_is_not_known_now_does_not_mean_that_nobody_listens() {
-        // As the resolver's errors are: they have no number.
+    fn dns_failure_is_not_a_refused_connection() {
+        // Resolver errors have no OS error number.
         let unknown = std::io::Error::other("failed to lookup address information");
         assert_ne!(of_io(&unknown), Errno::Refused);
     }
 
     #[test]
-    fn an_empty_file_is_read_whole() {
+    fn empty_file_can_be_read() {
         let file = OwnedFd::from(tempfile::tempfile().expect("a file"));
         let mut buf = Vec::new();
         assert_eq!(read(&file, 0, 0, &mut buf), Ok(0));
@@ -357,12 +356,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_memory_is_read_at_once_and_the_end_is_left_to_the_lane() {
+    fn cached_data_is_read_inline_and_end_of_file_is_left_to_the_lane() {
         let file = tempfile::tempfile().expect("a file");
         rustix::io::pwrite(&file, &[7; 10_000], 0).expect("written");
         let file = OwnedFd::from(file);
         if system::read_cached(&file, 0, &mut [0]) == Err(Os::OPNOTSUPP) {
-            // Nobody can tell here: then every read takes the lane.
+            // This system cannot read without blocking, so every read goes to a lane.
             return;
         }
         let mut buf = vec![1];

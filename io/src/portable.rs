@@ -1,7 +1,9 @@
-//! What `linux.rs` has, for every other system, macOS first of all. Slower here and there, and it promises the same.
+//! Portable versions of the functions in `linux.rs`, mainly for macOS. Some are slower, but all
+//! give the same guarantees:
 //!
-//! M1: a sync reaches the disk itself. macOS' fsync(2) leaves the disk's own cache as it is.
-//! M2: two sockets have one address only while both allow it, as on Linux: there SO_REUSEADDR says so, on BSD and macOS SO_REUSEPORT.
+//! - A sync flushes the disk's own cache, which `fsync` on macOS does not do.
+//! - Two sockets share an address only while both allow it. Linux uses `SO_REUSEADDR` for that, and
+//!   BSD and macOS use `SO_REUSEPORT`.
 
 use std::fs::File;
 use std::io;
@@ -13,13 +15,14 @@ use rustix::fs::{self, AtFlags, FlockOperation, Mode, OFlags};
 use rustix::io::{Errno as Os, FdFlags};
 use rustix::net::{self, AddressFamily, SendFlags, SocketType, sockopt};
 
-/// A file is sent in pieces of this size.
+/// The maximum number of bytes per send from a file.
 const PIECE: usize = 64 << 10;
 
-/// For a moment, the name of a file that is to have none. Whoever has the directory's lock makes it, so nobody else has one.
-const PASSING: &str = ".ottla-reserve";
+/// The temporary name of a file that is unlinked immediately. Only the holder of the directory's
+/// lock creates it, so it cannot collide.
+const TEMPORARY_NAME: &str = ".ottla-reserve";
 
-/// Nobody can say what is in memory.
+/// Always fails, because there is no portable way to read only from the page cache.
 pub(crate) fn read_cached(_file: impl AsFd, _at: u64, _into: &mut [u8]) -> Result<usize, Os> {
     Err(Os::OPNOTSUPP)
 }
@@ -36,34 +39,34 @@ pub(crate) fn send_file(
     net::send(stream, &piece[..got], send_flags(false))
 }
 
-/// How bytes are sent. Nobody is told that more will follow.
+/// The flags for a send. There is no portable equivalent of `MSG_MORE`.
 pub(crate) fn send_flags(_more: bool) -> SendFlags {
-    // Elsewhere the socket is told once: `quiet`.
+    // On other systems, `quiet` sets a socket option instead.
     #[cfg(target_os = "linux")]
     return SendFlags::NOSIGNAL;
     #[cfg(not(target_os = "linux"))]
     SendFlags::empty()
 }
 
-/// Keeps a new connection from raising SIGPIPE, where calls cannot.
+/// Suppresses SIGPIPE on a new connection, on systems that have no send flag for it.
 pub(crate) fn quiet(_stream: impl AsFd) {
     #[cfg(target_vendor = "apple")]
     {
-        // A peer that is gone already needs it no more.
+        // This fails only if the peer has already disconnected.
         let _ = sockopt::set_socket_nosigpipe(_stream, true);
     }
 }
 
-/// Binds and listens. A [`Port`](crate::Port) that is lent does not stand in the way, nor do connections that are ending. M2.
+/// Binds and listens, even if a lent [`Port`](crate::Port) or closing connections use the address.
 pub(crate) fn listen(address: &str, backlog: i32) -> io::Result<TcpListener> {
-    let mut refusal = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in address.to_socket_addrs()? {
         match listen_at(address, backlog) {
             Ok(socket) => return Ok(socket.into()),
-            Err(os) => refusal = os.into(),
+            Err(os) => last_error = os.into(),
         }
     }
-    Err(refusal)
+    Err(last_error)
 }
 
 fn listen_at(address: SocketAddr, backlog: i32) -> Result<OwnedFd, Os> {
@@ -84,7 +87,7 @@ fn listen_at(address: SocketAddr, backlog: i32) -> Result<OwnedFd, Os> {
     Ok(socket)
 }
 
-/// Lets others bind where a socket is bound, or not. M2.
+/// Sets whether other sockets may bind to this socket's address.
 pub(crate) fn share_port(socket: impl AsFd, shared: bool) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     sockopt::set_socket_reuseaddr(socket, shared)?;
@@ -93,23 +96,23 @@ pub(crate) fn share_port(socket: impl AsFd, shared: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a file's bytes durable, and its length. M1.
+/// Makes a file's data and length durable.
 pub(crate) fn sync_file(file: impl AsFd) -> Result<(), Os> {
     #[cfg(target_vendor = "apple")]
     match fs::fcntl_fullfsync(&file) {
-        // A file system that is not on a disk of this machine.
+        // Network file systems do not support a full sync.
         Err(Os::NOTSUP | Os::OPNOTSUPP | Os::NOTTY | Os::INVAL) => {}
         done => return done,
     }
     fs::fsync(file)
 }
 
-/// Makes a directory's names durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync_dir(dir: impl AsFd) -> Result<(), Os> {
     sync_file(dir)
 }
 
-/// Each file is synced by itself.
+/// Always `false`: files are synced individually.
 pub(crate) fn can_sync_whole(_dir: impl AsFd) -> bool {
     false
 }
@@ -119,21 +122,21 @@ pub(crate) fn sync_whole(_dir: impl AsFd) -> Result<(), Os> {
     Err(Os::OPNOTSUPP)
 }
 
-/// Room cannot be set aside without a change of the file's length.
+/// Always fails, because there is no portable way to preallocate without changing the length.
 pub(crate) fn allocate(file: impl AsFd, _at: u64, _len: u64) -> Result<(), Os> {
     let is_written = fs::fcntl_getfl(file)?.intersects(OFlags::WRONLY | OFlags::RDWR);
     Err(if is_written { Os::OPNOTSUPP } else { Os::BADF })
 }
 
-/// A new file in this directory that has no name any more.
+/// Creates a file in this directory and unlinks it.
 pub(crate) fn unnamed(dir: impl AsFd) -> Result<OwnedFd, Os> {
     let flags = OFlags::CREATE | OFlags::TRUNC | OFlags::RDWR | OFlags::CLOEXEC;
-    let file = fs::openat(&dir, PASSING, flags, Mode::from(0o600))?;
-    fs::unlinkat(&dir, PASSING, AtFlags::empty())?;
+    let file = fs::openat(&dir, TEMPORARY_NAME, flags, Mode::from(0o600))?;
+    fs::unlinkat(&dir, TEMPORARY_NAME, AtFlags::empty())?;
     Ok(file)
 }
 
-/// Where an open file is now, as far as the kernel replies.
+/// The current path of an open file, or an empty path if it is unknown.
 pub(crate) fn path_of(file: impl AsFd) -> PathBuf {
     #[cfg(target_vendor = "apple")]
     {
@@ -149,7 +152,7 @@ pub(crate) fn path_of(file: impl AsFd) -> PathBuf {
     }
 }
 
-/// The command of this process; others' are not known.
+/// The command line of this process, or an empty string for any other process.
 pub(crate) fn command_of(process: u32) -> String {
     if process != std::process::id() {
         return String::new();
@@ -160,7 +163,8 @@ pub(crate) fn command_of(process: u32) -> String {
     words.join(" ")
 }
 
-/// Takes a file's lock, which belongs to the open file. False: somebody has it. On BSD and macOS record locks exclude it, too.
+/// Takes a lock that belongs to the open file. Returns `false` if the file is already locked. On
+/// BSD and macOS, it also conflicts with POSIX record locks.
 pub(crate) fn take_lock(file: &File) -> io::Result<bool> {
     flock(file, FlockOperation::NonBlockingLockExclusive)
 }
@@ -170,7 +174,7 @@ pub(crate) fn release_lock(file: &File) -> io::Result<()> {
     Ok(fs::flock(file, FlockOperation::Unlock)?)
 }
 
-/// Whether somebody has a file's lock. Who asks shares it for that moment.
+/// Whether the file is locked. The check briefly takes a shared lock.
 pub(crate) fn is_locked(file: &File) -> io::Result<bool> {
     let free = flock(file, FlockOperation::NonBlockingLockShared)?;
     if free {
@@ -179,7 +183,7 @@ pub(crate) fn is_locked(file: &File) -> io::Result<bool> {
     Ok(!free)
 }
 
-/// Nobody knows more than what stands in the file.
+/// Always `None`, because `flock` does not report the holder.
 pub(crate) fn lock_holder(_file: &File) -> Option<u32> {
     None
 }

@@ -11,13 +11,13 @@ use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::{Dir, Note};
 use rustix::fs::{self, OFlags};
 
-use crate::bell::Bell;
 use crate::descriptors::{Want, are_scarce, may_have};
+use crate::error_log::ErrorLog;
 use crate::files::{Files, Finished, Range, Threads};
-use crate::lanes::{LaneThread, Made, Order, Tray, is_open};
+use crate::lanes::{Completion, Completions, LaneThread, Submission, is_open};
 use crate::log_dir::LogDir;
-use crate::perform::{Place, perform, read_now};
-use crate::trouble::Troubles;
+use crate::notifier::Notifier;
+use crate::perform::{CallTarget, perform, read_now};
 
 /// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
@@ -35,10 +35,10 @@ struct Root {
 #[derive(Debug)]
 pub struct RealFiles {
     roots: BTreeMap<Dir, Root>,
-    places: Vec<Option<Arc<OwnedFd>>>,
-    tray: Arc<Tray>,
-    made: Vec<Made>,
-    troubles: Troubles,
+    slots: Vec<Option<Arc<OwnedFd>>>,
+    completions: Arc<Completions>,
+    made: Vec<Completion>,
+    error_log: ErrorLog,
     /// Whether a file was opened while descriptors were scarce.
     are_scarce: bool,
     /// The calls that are waiting for a descriptor.
@@ -49,7 +49,7 @@ impl RealFiles {
     /// Opens the log directories, which must exist. The threads are named `<name>-flush<n>`,
     /// `<name>-bulk<n>` and `<name>-wait<n>`, where `n` is the directory's number.
     pub fn open(name: &str, dirs: Vec<(Dir, PathBuf)>) -> io::Result<RealFiles> {
-        let tray = Arc::new(Tray::default());
+        let completions = Arc::new(Completions::default());
         let mut roots = BTreeMap::new();
         for (dir, path) in dirs {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -62,7 +62,7 @@ impl RealFiles {
             let at = Arc::new(LogDir::new(descriptor));
             let lane = |kind| {
                 let name = format!("{name}-{kind}{}", dir.0);
-                LaneThread::new(name, at.clone(), tray.clone())
+                LaneThread::new(name, at.clone(), completions.clone())
             };
             let root = Root {
                 dir: at.clone(),
@@ -74,10 +74,10 @@ impl RealFiles {
         }
         Ok(RealFiles {
             roots,
-            places: Vec::new(),
-            tray,
+            slots: Vec::new(),
+            completions,
             made: Vec::new(),
-            troubles: Troubles::default(),
+            error_log: ErrorLog::default(),
             are_scarce: false,
             waiting: BTreeSet::new(),
         })
@@ -85,15 +85,15 @@ impl RealFiles {
 
     fn put(&mut self, file: Fd, descriptor: OwnedFd) {
         let place = file.0 as usize;
-        if self.places.len() <= place {
-            self.places.resize(place + 1, None);
+        if self.slots.len() <= place {
+            self.slots.resize(place + 1, None);
         }
-        self.places[place] = Some(Arc::new(descriptor));
+        self.slots[place] = Some(Arc::new(descriptor));
     }
 
     /// The descriptor that a call needs. For a close, also removes it from its slot.
     fn file_of(&mut self, call: &FileCall) -> Option<Arc<OwnedFd>> {
-        let place = self.places.get_mut(call.file()?.0 as usize)?;
+        let place = self.slots.get_mut(call.file()?.0 as usize)?;
         match call {
             FileCall::CloseFile { .. } => place.take(),
             _ => place.clone(),
@@ -106,8 +106,8 @@ impl Files for RealFiles {
         self.roots.keys().copied().collect()
     }
 
-    fn wake_by(&mut self, bell: Arc<Bell>) {
-        self.tray.wake_by(bell);
+    fn wake_by(&mut self, notifier: Arc<Notifier>) {
+        self.completions.wake_by(notifier);
     }
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
@@ -119,7 +119,7 @@ impl Files for RealFiles {
         if is_open(&call) && are_scarce(&at.dir) {
             self.are_scarce = true;
             if !may_have(Want::File, &at.dir) {
-                let refused = at.wait.hand(Order { id, call, file });
+                let refused = at.wait.submit(Submission { id, call, file });
                 if refused.is_none() {
                     self.waiting.insert(id);
                 }
@@ -131,13 +131,13 @@ impl Files for RealFiles {
                 FileCall::Renameat { to, .. } => to.root,
                 _ => root,
             };
-            let place = Place {
+            let place = CallTarget {
                 file: file.as_deref(),
                 root: &self.roots[&root].dir,
                 other: &self.roots[&other].dir,
             };
-            let (done, opened, trouble) = perform(call, place);
-            self.troubles.add(trouble);
+            let (done, opened, call_error) = perform(call, place);
+            self.error_log.add(call_error);
             if let Some((file, descriptor)) = opened {
                 self.put(file, descriptor);
             }
@@ -154,24 +154,24 @@ impl Files for RealFiles {
             .roots
             .get_mut(&root)
             .expect("the driver core knows its roots");
-        let order = Order { id, call, file };
+        let order = Submission { id, call, file };
         match lane {
-            Lane::Bulk => root.bulk.hand(order),
-            _ => root.flush.hand(order),
+            Lane::Bulk => root.bulk.submit(order),
+            _ => root.flush.submit(order),
         }
     }
 
     fn reap(&mut self, into: &mut Vec<Finished>) {
         let mut made = std::mem::take(&mut self.made);
-        self.tray.take(&mut made);
+        self.completions.take(&mut made);
         for made in made.drain(..) {
-            let Made {
+            let Completion {
                 id,
                 done,
                 opened,
-                trouble,
+                call_error,
             } = made;
-            self.troubles.add(trouble);
+            self.error_log.add(call_error);
             if let Some((file, descriptor)) = opened {
                 self.put(file, descriptor);
             }
@@ -182,7 +182,7 @@ impl Files for RealFiles {
     }
 
     fn note(&mut self) -> Option<Note> {
-        self.troubles.take()
+        self.error_log.take()
     }
 
     fn lacks_descriptors(&mut self) -> bool {
@@ -190,7 +190,7 @@ impl Files for RealFiles {
     }
 
     fn range(&mut self, file: Fd, _at: u64, _len: u32) -> Result<Range<'_>, Errno> {
-        match self.places.get(file.0 as usize) {
+        match self.slots.get(file.0 as usize) {
             Some(Some(descriptor)) => Ok(Range::Descriptor(descriptor.as_fd())),
             _ => Err(Errno::NotFound),
         }
@@ -217,7 +217,7 @@ mod tests {
     use super::{Files, RealFiles};
 
     #[test]
-    fn what_the_system_said_of_a_failed_call_is_told_once_with_its_path() {
+    fn os_error_is_logged_once_with_its_path() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("file"), "bytes").expect("written");
         let files = RealFiles::open("test", vec![(Dir(0), dir.path().into())]);

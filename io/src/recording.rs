@@ -2,8 +2,8 @@
 //! in-memory disk. At any time, a test can export the state that a power failure would leave. The
 //! mirror holds all data in memory.
 //!
-//! G1: the mirror treats data as durable only if it was written before a sync started, and only
-//! once that sync has ended.
+//! The mirror treats data as durable only if it was written before a sync started, and only once
+//! that sync has ended.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,9 +14,9 @@ use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::Dir;
 use ottla_media::{Covered, CoveredNames, Failed, Media, MediaError, Node, Opening};
 
-use crate::bell::{Bell, locked};
 use crate::files::{Files, Finished, Range, Threads};
-use crate::memory::{Held, Surface};
+use crate::memory::{MemoryDisk, MemoryFile};
+use crate::notifier::{Notifier, locked};
 use crate::real::RealFiles;
 
 /// The capacity of the mirror, which is far more than any test writes.
@@ -26,14 +26,14 @@ const CAPACITY: u64 = 1 << 50;
 struct Mirror {
     media: Media,
     roots: BTreeMap<Dir, String>,
-    places: Vec<Option<Held>>,
+    slots: Vec<Option<MemoryFile>>,
     /// A snapshot of the disk after each call that changed it, if enabled.
     steps: Option<Vec<Media>>,
 }
 
 /// The change to apply to the mirror once a call succeeds.
 #[derive(Debug)]
-enum Meaning {
+enum MirrorChange {
     Same(FileCall),
     Synced(Node, Covered),
     SyncedDir(String, CoveredNames),
@@ -50,7 +50,7 @@ pub struct Recording {
 pub struct RecordingFiles {
     real: Box<RealFiles>,
     recording: Recording,
-    under_way: BTreeMap<CallId, Meaning>,
+    in_flight: BTreeMap<CallId, MirrorChange>,
 }
 
 impl RecordingFiles {
@@ -59,22 +59,22 @@ impl RecordingFiles {
         let mut mirror = Mirror {
             media: Media::new(CAPACITY),
             roots: BTreeMap::new(),
-            places: Vec::new(),
+            slots: Vec::new(),
             steps: None,
         };
         for (dir, path) in &dirs {
             let root = dir.0.to_string();
-            mirror.media.make_dir(&root).map_err(unlike)?;
+            mirror.media.make_dir(&root).map_err(mirror_error)?;
             load(&mut mirror.media, &root, path)?;
             mirror.roots.insert(*dir, root);
         }
-        mirror.media.sync_dir("").map_err(unlike)?;
+        mirror.media.sync_dir("").map_err(mirror_error)?;
         Ok(RecordingFiles {
             real: Box::new(RealFiles::open(name, dirs)?),
             recording: Recording {
                 mirror: Arc::new(Mutex::new(mirror)),
             },
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
         })
     }
 
@@ -84,17 +84,20 @@ impl RecordingFiles {
     }
 
     /// The change that a call makes to the mirror, or `None` if it makes none.
-    fn meaning(&self, call: &FileCall) -> Option<Meaning> {
+    fn change(&self, call: &FileCall) -> Option<MirrorChange> {
         let mut mirror = locked(&self.recording.mirror);
         match call {
             FileCall::Fdatasync { file } => {
-                let node = mirror.surface().node(*file);
+                let node = mirror.disk().node(*file);
                 let covered = mirror.media.sync_begins(node).ok()?;
-                Some(Meaning::Synced(node, covered))
+                Some(MirrorChange::Synced(node, covered))
             }
             FileCall::FsyncDir { path } => {
-                let path = mirror.surface().path(path);
-                Some(Meaning::SyncedDir(path, mirror.media.dir_sync_begins()))
+                let path = mirror.disk().path(path);
+                Some(MirrorChange::SyncedDir(
+                    path,
+                    mirror.media.dir_sync_begins(),
+                ))
             }
             FileCall::Pread { .. }
             | FileCall::ListDir { .. }
@@ -102,11 +105,11 @@ impl RecordingFiles {
             | FileCall::StatFs { .. }
             | FileCall::Fallocate { .. }
             | FileCall::Warm { .. } => None,
-            call => copy(call).map(Meaning::Same),
+            call => copy(call).map(MirrorChange::Same),
         }
     }
 
-    fn record(&self, meaning: Meaning, done: &CallDone) {
+    fn record(&self, change: MirrorChange, done: &CallDone) {
         let mut mirror = locked(&self.recording.mirror);
         let failed = matches!(
             done,
@@ -114,34 +117,37 @@ impl RecordingFiles {
                 | CallDone::Opened(Err(_))
                 | CallDone::Written { result: Err(_), .. }
         );
-        match (meaning, failed) {
-            (Meaning::Synced(node, covered), false) => {
+        match (change, failed) {
+            (MirrorChange::Synced(node, covered), false) => {
                 let ended = mirror.media.sync_ends(node, covered);
-                ended.expect("G1: a file that is synced is open");
+                ended.expect("a file that is being synced is open");
             }
-            (Meaning::Synced(node, _), true)
+            (MirrorChange::Synced(node, _), true)
                 if *done != CallDone::Plain(Err(Errno::Interrupted)) =>
             {
                 let failed = mirror.media.sync_fails(node, Failed::Keeps);
-                failed.expect("G1: a file that is synced is open");
+                failed.expect("a file that is being synced is open");
             }
-            (Meaning::SyncedDir(path, covered), false) => {
+            (MirrorChange::SyncedDir(path, covered), false) => {
                 // The directory may have been removed meanwhile.
                 let _ = mirror.media.dir_sync_ends(&path, covered);
             }
-            (Meaning::Same(call), false) => {
+            (MirrorChange::Same(call), false) => {
                 let written = match done {
                     CallDone::Written { result, .. } => result.ok(),
                     _ => None,
                 };
-                let mirrored = mirror.surface().perform(shortened(call, written));
+                let mirrored = mirror.disk().perform(shortened(call, written));
                 let same = !matches!(
                     mirrored,
                     CallDone::Opened(Err(_))
                         | CallDone::Plain(Err(_))
                         | CallDone::Written { result: Err(_), .. }
                 );
-                assert!(same, "G1: {done:?} became {mirrored:?} in the mirror");
+                assert!(
+                    same,
+                    "a call returned {done:?}, but {mirrored:?} in the mirror"
+                );
             }
             (_, true) => return,
         }
@@ -157,17 +163,17 @@ impl Files for RecordingFiles {
         self.real.roots()
     }
 
-    fn wake_by(&mut self, bell: Arc<Bell>) {
-        self.real.wake_by(bell);
+    fn wake_by(&mut self, notifier: Arc<Notifier>) {
+        self.real.wake_by(notifier);
     }
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
-        let meaning = self.meaning(&call);
+        let change = self.change(&call);
         let done = self.real.submit(id, lane, root, call);
-        match (&done, meaning) {
-            (Some(done), Some(meaning)) => self.record(meaning, done),
-            (None, Some(meaning)) => {
-                self.under_way.insert(id, meaning);
+        match (&done, change) {
+            (Some(done), Some(change)) => self.record(change, done),
+            (None, Some(change)) => {
+                self.in_flight.insert(id, change);
             }
             (_, None) => {}
         }
@@ -178,8 +184,8 @@ impl Files for RecordingFiles {
         let from = into.len();
         self.real.reap(into);
         for (id, done) in &into[from..] {
-            if let Some(meaning) = self.under_way.remove(id) {
-                self.record(meaning, done);
+            if let Some(change) = self.in_flight.remove(id) {
+                self.record(change, done);
             }
         }
     }
@@ -189,7 +195,7 @@ impl Files for RecordingFiles {
     }
 
     fn close(self: Box<Self>) -> Threads {
-        locked(&self.recording.mirror).places.clear();
+        locked(&self.recording.mirror).slots.clear();
         self.real.close()
     }
 }
@@ -229,11 +235,11 @@ impl Recording {
 }
 
 impl Mirror {
-    fn surface(&mut self) -> Surface<'_> {
-        Surface {
+    fn disk(&mut self) -> MemoryDisk<'_> {
+        MemoryDisk {
             media: &mut self.media,
             roots: &self.roots,
-            places: &mut self.places,
+            slots: &mut self.slots,
         }
     }
 }
@@ -287,8 +293,8 @@ fn shortened(call: FileCall, written: Option<usize>) -> FileCall {
     }
 }
 
-fn unlike(error: MediaError) -> io::Error {
-    io::Error::other(format!("the recording: {error:?}"))
+fn mirror_error(error: MediaError) -> io::Error {
+    io::Error::other(format!("cannot mirror the directory in memory: {error:?}"))
 }
 
 /// Copies a real directory into the mirror and makes it durable.
@@ -298,33 +304,33 @@ fn load(media: &mut Media, root: &str, path: &OsPath) -> io::Result<()> {
         let name = entry.file_name();
         let inside = format!("{root}/{}", name.to_string_lossy());
         if entry.file_type()?.is_dir() {
-            media.make_dir(&inside).map_err(unlike)?;
+            media.make_dir(&inside).map_err(mirror_error)?;
             load(media, &inside, &entry.path())?;
         } else {
             let how = Opening {
                 create: true,
                 truncate: false,
             };
-            let node = media.open(&inside, how).map_err(unlike)?.node;
+            let node = media.open(&inside, how).map_err(mirror_error)?.node;
             let bytes = std::fs::read(entry.path())?;
-            media.write(node, 0, &bytes).map_err(unlike)?;
-            media.sync(node).map_err(unlike)?;
+            media.write(node, 0, &bytes).map_err(mirror_error)?;
+            media.sync(node).map_err(mirror_error)?;
             media.close(node);
         }
     }
-    media.sync_dir(root).map_err(unlike)
+    media.sync_dir(root).map_err(mirror_error)
 }
 
 /// Copies a directory from the mirror to the real file system.
 fn unload(media: &Media, root: &str, path: &OsPath) -> io::Result<()> {
     std::fs::create_dir_all(path)?;
-    for (name, status) in media.list(root, None, usize::MAX).map_err(unlike)? {
+    for (name, status) in media.list(root, None, usize::MAX).map_err(mirror_error)? {
         let (inside, outside) = (format!("{root}/{name}"), path.join(&name));
         if status.is_dir {
             unload(media, &inside, &outside)?;
         } else {
             let bytes = media.read(status.node, 0, status.len as usize);
-            std::fs::write(outside, bytes.map_err(unlike)?)?;
+            std::fs::write(outside, bytes.map_err(mirror_error)?)?;
         }
     }
     Ok(())

@@ -7,9 +7,9 @@ use std::io;
 /// Blocks SIGPIPE in this thread. A call that would raise the signal still returns an error.
 #[allow(unsafe_code, reason = "no safe crate offers a thread's signal mask")]
 pub(crate) fn block_pipe() -> io::Result<()> {
-    // SAFETY: a signal set is plain data that `sigemptyset` makes valid before it is read.
+    // SAFETY: a signal set is plain data, and `sigemptyset` initializes it before it is read.
     let mut set: libc::sigset_t = unsafe { std::mem::zeroed() };
-    // SAFETY: the pointers are to a live set, and no old mask is asked for.
+    // SAFETY: the pointers refer to a live set, and the old mask is not requested.
     let result = unsafe {
         libc::sigemptyset(&raw mut set);
         libc::sigaddset(&raw mut set, libc::SIGPIPE);

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use ottla_driver::{CallDone, CallId, NetCall};
 use ottla_machine::{Conn, Note};
 
-use crate::bell::Bell;
 use crate::files::{Files, Finished};
+use crate::notifier::Notifier;
 
-/// Creates a machine's sockets on the thread that will use them. The sockets ring the bell when
+/// Creates a machine's sockets on the thread that will use them. The sockets call the notifier when
 /// they become ready.
-pub type OpenSockets = Box<dyn FnOnce(Arc<Bell>) -> io::Result<Box<dyn Sockets>> + Send>;
+pub type OpenSockets = Box<dyn FnOnce(Arc<Notifier>) -> io::Result<Box<dyn Sockets>> + Send>;
 
 /// An accepted connection that has no ID yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

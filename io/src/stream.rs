@@ -1,5 +1,5 @@
-//! The calls on one connection that only a kernel has. `io/turmoil` and `io/madsim` put their own networks in this file's place; all else is tried there
-//! as it is.
+//! The socket calls that need a real kernel. `io/turmoil` and `io/madsim` replace this file with
+//! their simulated networks, and test the rest of the driver unchanged.
 
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
@@ -43,7 +43,7 @@ pub(crate) fn keep_alive(stream: &TcpStream) {
     let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);
 }
 
-/// `None`: nothing can be taken.
+/// Sends the buffers. Returns `None` if the socket accepts no bytes.
 pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], more: bool) -> Option<Result<usize, Errno>> {
     let flags = system::send_flags(more);
     let total: usize = bufs.iter().take(SLICES.most()).map(Buf::remaining).sum();
@@ -72,7 +72,7 @@ fn taken(
     match result {
         Ok(count) => {
             if count < asked {
-                forget(stream, Interest::WRITABLE);
+                clear_readiness(stream, Interest::WRITABLE);
             }
             Some(Ok(count))
         }
@@ -81,14 +81,15 @@ fn taken(
     }
 }
 
-/// Whoever got less than asked for knows that there is no more: the next call waits for the kernel's word.
-pub(crate) fn forget(stream: &TcpStream, interest: Interest) {
+/// Clears the socket's readiness after a short read or write, which shows that the next call would
+/// block.
+pub(crate) fn clear_readiness(stream: &TcpStream, interest: Interest) {
     let _ = stream.try_io(interest, || -> io::Result<()> {
         Err(io::ErrorKind::WouldBlock.into())
     });
 }
 
-/// `None`: nothing can be taken.
+/// Sends a range of a file. Returns `None` if the socket accepts no bytes.
 pub(crate) fn send_range(
     stream: &TcpStream,
     files: &mut dyn Files,
@@ -111,8 +112,8 @@ pub(crate) fn send_range(
         system::send_file(stream, descriptor, at, len as usize).map_err(io::Error::from)
     });
     match result {
-        // Less than asked for may be the file's end as well as a full socket, so the kernel is asked again: only its
-        // refusal brings a wake-up.
+        // A short send may mean the end of the file rather than a full socket, so the readiness
+        // stays set. Only `WouldBlock` guarantees a later wakeup.
         Ok(count) => Some(Ok(SentFile::Count(count))),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
         Err(error) => Some(Err(match Os::from_io_error(&error) {

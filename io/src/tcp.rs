@@ -1,12 +1,13 @@
-//! TCP on tokio's readiness, without a task per connection: a socket that has a call waiting has a waker, which
-//! puts it on the ready list and wakes the loop.
+//! The TCP backend, built on tokio's readiness events without a task per connection. A socket with
+//! a pending call has a waker, which puts it on the ready list and wakes the loop.
 //!
-//! T1: readiness is forgotten when a socket took or gave less than it was asked for, so that no call is made in vain;
-//! never for another reason, because then no wake-up would come.
-//! T2: a listener that cannot accept for want of descriptors, or would take those kept for files, pauses; it never spins. When that was
-//! in vain for a while, it refuses whoever waits: closed at once, a client tries again, or elsewhere.
-//! T3: sockets are shut down before they are closed, because a forked child may share them. Only
-//! the machine's thread drops them, and a child does not inherit that thread.
+//! - Readiness is cleared after a short read or write, to avoid a call that would block. It is
+//!   never cleared for another reason, because no wakeup would follow.
+//! - A listener pauses instead of spinning if it has no descriptor, or would use one that is
+//!   reserved for files. If the shortage lasts, it accepts and closes the waiting connections, so
+//!   that their clients retry or try another broker.
+//! - Sockets are shut down before they are closed, because a forked child may share them. Only the
+//!   machine's thread drops them, and a child does not inherit that thread.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
@@ -25,27 +26,27 @@ use tokio::io::Interest;
 use tokio::time::{Sleep, sleep};
 
 use crate::arena::Arena;
-use crate::bell::{Bell, Ready, Source};
-use crate::descriptors::{Crowd, Want, may_have};
+use crate::descriptors::{AcceptBacklog, Want, may_have};
 use crate::files::{Files, Finished};
 use crate::listen::Listener;
+use crate::notifier::{Notifier, Ready, Source};
 use crate::perform::of_io;
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 use crate::stream::{
-    Dialer, TcpListener, TcpStream, disconnect, forget, keep_alive, quiet, send, send_range,
-    stop_listening,
+    Dialer, TcpListener, TcpStream, clear_readiness, disconnect, keep_alive, quiet, send,
+    send_range, stop_listening,
 };
 
 /// How long a listener pauses when there are no descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// So many connections are accepted before others have their turn.
+/// The maximum number of connections accepted before other sockets are served.
 const ACCEPTS: usize = 64;
 
-/// One read takes at most this many bytes, so that one connection does not use up a turn.
+/// The maximum size of one read, so that one connection does not use up a turn.
 const READ_BYTES: usize = 256 << 10;
 
-/// Connection numbers are handed out, not chosen by peers: no need for a keyed hash.
+/// A fast hasher for connection IDs. Peers cannot choose the IDs, so it needs no key.
 #[derive(Default)]
 struct NumberHasher(u64);
 
@@ -61,7 +62,7 @@ impl Hasher for NumberHasher {
     }
 
     fn write_u64(&mut self, number: u64) {
-        // Fibonacci hashing: neighbours go far apart.
+        // Fibonacci hashing spreads out consecutive IDs.
         self.0 = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     }
 }
@@ -126,9 +127,10 @@ struct Connecting {
     work: Establishing,
 }
 
-/// TCP connections that come in at these listeners, and whatever the machine dials; connections carry their listener's index.
+/// A TCP backend that accepts connections on `listeners` and opens those that the machine requests.
+/// An accepted connection reports the index of its listener.
 pub fn tcp(listeners: Vec<Listener>) -> OpenSockets {
-    Box::new(|bell| Ok(Box::new(TcpSockets::start(listeners, bell)?)))
+    Box::new(|notifier| Ok(Box::new(TcpSockets::start(listeners, notifier)?)))
 }
 
 /// TCP connections of one machine.
@@ -142,7 +144,7 @@ struct TcpSockets {
     accepted: VecDeque<Accepted>,
     unnamed: HashMap<u64, TcpStream>,
     tokens: u64,
-    crowd: Crowd,
+    backlog: AcceptBacklog,
     lacks_descriptors: bool,
 }
 
@@ -153,12 +155,12 @@ impl Drop for TcpSockets {
 }
 
 impl TcpSockets {
-    fn start(listeners: Vec<Listener>, bell: Arc<Bell>) -> io::Result<TcpSockets> {
-        let ready = Ready::new(bell);
+    fn start(listeners: Vec<Listener>, notifier: Arc<Notifier>) -> io::Result<TcpSockets> {
+        let ready = Ready::new(notifier);
         let mut listening = Vec::with_capacity(listeners.len());
         for (index, listener) in listeners.into_iter().enumerate() {
             let waker = ready.waker(Source::Listener(index));
-            // The first look is due.
+            // Poll the listener once, which registers its waker.
             waker.wake_by_ref();
             listening.push(Listening {
                 listener: TcpListener::from_std(listener.into_std())?,
@@ -176,7 +178,7 @@ impl TcpSockets {
             accepted: VecDeque::new(),
             unnamed: HashMap::new(),
             tokens: 0,
-            crowd: Crowd::default(),
+            backlog: AcceptBacklog::default(),
             lacks_descriptors: false,
         })
     }
@@ -211,18 +213,18 @@ impl TcpSockets {
             let refuses = !may_have(Want::Connection(others), &listening.listener);
             if refuses {
                 self.lacks_descriptors = true;
-                if !self.crowd.refuses() {
+                if !self.backlog.refuses() {
                     listening.pause = Some(Box::pin(sleep(ACCEPT_PAUSE)));
                     break;
                 }
             } else {
-                self.crowd.is_over();
+                self.backlog.is_over();
             }
             match listening.listener.poll_accept(&mut context) {
                 Poll::Pending => return,
-                Poll::Ready(Ok(_)) if refuses => self.crowd.refused(),
+                Poll::Ready(Ok(_)) if refuses => self.backlog.refused(),
                 Poll::Ready(Ok((stream, address))) => {
-                    // A connection that cannot be told this is slower, not wrong.
+                    // Without TCP_NODELAY, the connection is slower but still correct.
                     let _ = stream.set_nodelay(true);
                     self.tokens += 1;
                     self.unnamed.insert(self.tokens, stream);
@@ -239,7 +241,7 @@ impl TcpSockets {
                 }
             }
         }
-        // Either more may be there, or the pause must be begun.
+        // Poll again, either to accept more connections or to start the pause timer.
         waker.wake();
     }
 
@@ -372,7 +374,7 @@ impl Sockets for TcpSockets {
     }
 
     fn note(&mut self) -> Option<Note> {
-        self.crowd.note()
+        self.backlog.note()
     }
 
     fn lacks_descriptors(&mut self) -> bool {
@@ -394,12 +396,13 @@ impl Sockets for TcpSockets {
     }
 }
 
-/// An address for people. A listener on `[::]` sees clients of IPv4 as `::ffff:172.17.0.3`.
+/// Formats an address for display. A listener on `[::]` sees an IPv4 client as `::ffff:172.17.0.3`,
+/// which this converts back.
 fn shown(address: SocketAddr) -> String {
     SocketAddr::new(address.ip().to_canonical(), address.port()).to_string()
 }
 
-/// Errors of a connection that ended before it was accepted.
+/// Whether the error only means that a connection ended before it was accepted.
 fn peer_gave_up(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -409,7 +412,7 @@ fn peer_gave_up(error: &io::Error) -> bool {
     )
 }
 
-/// `None`: nothing is there.
+/// Reads from the socket. Returns `None` if no data is available.
 fn receive(
     stream: &TcpStream,
     arena: &mut Arena,
@@ -430,7 +433,7 @@ fn receive(
     match result {
         Ok(got) => {
             if got < asked && got > 0 {
-                forget(stream, Interest::READABLE);
+                clear_readiness(stream, Interest::READABLE);
             }
             if !own {
                 receiving.buf = into.split();
@@ -449,7 +452,7 @@ fn receive(
     }
 }
 
-/// Gives the call back when nothing can be taken.
+/// Attempts a send. Returns the call in `Err` if the socket accepts no bytes.
 fn try_send(
     stream: &TcpStream,
     files: &mut dyn Files,
@@ -478,7 +481,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_of_ipv4_are_shown_as_such() {
+    fn ipv4_mapped_addresses_are_shown_as_ipv4() {
         for (address, as_shown) in [
             ("[::ffff:172.17.0.3]:9", "172.17.0.3:9"),
             ("172.17.0.3:9", "172.17.0.3:9"),

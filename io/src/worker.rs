@@ -21,7 +21,7 @@ impl Worker {
     }
 
     /// Submits a task. If the thread is unavailable, runs the task on the calling thread.
-    pub(crate) fn hand(&mut self, task: Task) {
+    pub(crate) fn submit(&mut self, task: Task) {
         if self.running.is_none() {
             let (sender, tasks) = channel::<Task>();
             let thread = thread::Builder::new()
@@ -44,7 +44,7 @@ impl Drop for Worker {
     fn drop(&mut self) {
         if let Some((sender, thread)) = self.running.take() {
             drop(sender);
-            // A task that panicked has told its machine already.
+            // A job that panicked has already reported that to its machine.
             let _ = thread.join();
         }
     }

@@ -1,21 +1,22 @@
-//! The driver of `io/` under a scheduler that runs tasks in any order: whatever is ready may be next, so a machine is woken before, between and
-//! after its peers. Nodes stand still, die and lose their links meanwhile.
+//! Tests the `io` driver under madsim, which runs ready tasks in random order, while nodes pause,
+//! crash and lose their links.
 //!
-//! In: `cargo run` tries some seeds, `cargo run -- 1..5000` others. Out: a panic that names its seed. The callers and what replaces
-//! `io/src/stream.rs` are those of `io/turmoil`; what is tried is in [`order`].
-#![allow(dead_code, reason = "a part of io/ is used")]
+//! `cargo run` tries a few seeds, and `cargo run -- 1..5000` tries a range. A failure panics and
+//! prints its seed. The clients and the replacement for `io/src/stream.rs` come from `io/turmoil`,
+//! and the scenario is in [`order`].
+#![allow(dead_code, reason = "the test uses only part of io/")]
 
 #[cfg(not(madsim))]
-compile_error!("unset RUSTFLAGS: .cargo/config.toml of this folder has what madsim needs");
+compile_error!("unset RUSTFLAGS: it overrides the flags for madsim in .cargo/config.toml");
 
 #[path = "../../src/arena.rs"]
 mod arena;
-#[path = "../../src/bell.rs"]
-mod bell;
 #[path = "../../turmoil/src/caller.rs"]
 mod caller;
 #[path = "../../src/clock.rs"]
 mod clock;
+#[path = "../../src/notifier.rs"]
+mod notifier;
 
 #[path = "../../src/descriptors.rs"]
 mod descriptors;
@@ -23,6 +24,8 @@ mod descriptors;
 mod driver;
 #[path = "../../tests/io/echo.rs"]
 mod echo;
+#[path = "../../src/error_log.rs"]
+mod error_log;
 #[path = "../../src/files.rs"]
 mod files;
 #[path = "../../src/handle.rs"]
@@ -47,8 +50,6 @@ mod stream;
 mod system;
 #[path = "../../src/tcp.rs"]
 mod tcp;
-#[path = "../../src/trouble.rs"]
-mod trouble;
 #[path = "../../src/worker.rs"]
 mod worker;
 

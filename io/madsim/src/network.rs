@@ -1,4 +1,4 @@
-//! madsim's network, by the names that the other files use.
+//! Adapts madsim's network to the names that the shared files use.
 
 use std::io;
 use std::task::{Context, Poll};
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 pub(crate) use madsim::net::{TcpListener as Listener, TcpStream as Stream};
 
-/// Its streams take everything.
+/// Always ready, because madsim's streams have unbounded buffers.
 pub(crate) fn poll_writable(_: &Stream, _: &mut Context<'_>) -> Poll<io::Result<()>> {
     Poll::Ready(Ok(()))
 }
 
-/// Its streams cannot say that there is no more and still listen.
-pub(crate) async fn goodbye(_: Stream, _: Duration) -> io::Result<()> {
+/// Does nothing, because madsim's streams do not support a half-close.
+pub(crate) async fn half_close(_: Stream, _: Duration) -> io::Result<()> {
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! Callers speak with two machines of one node while links are clogged and the node stands still or dies: an answer is never that to something
-//! else, what was answered is stored, and once all is healed everybody is served.
+//! Clients call two echo servers while links are clogged and the servers pause or crash. Every
+//! response must match its request, every acknowledged request must be stored, and all clients must
+//! finish once the faults end.
 
 use std::time::Duration;
 
@@ -11,17 +12,17 @@ use madsim::time::{Instant, sleep};
 use ottla_machine::Rng;
 use ottla_media::Media;
 
-use crate::caller::{call, serve, stored, words};
+use crate::caller::{call, request, serve, stored};
 use crate::listen::Listener;
 use crate::memory::Memory;
 
 const SERVERS: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
 const CALLERS: u64 = 6;
 const CALLS: u64 = 60;
-/// How long things go wrong; then all is healed.
-const TROUBLE: Duration = Duration::from_secs(8);
+/// The duration of the faults.
+const FAULT_DURATION: Duration = Duration::from_secs(8);
 
-/// One run.
+/// Runs one seed.
 pub(crate) fn run(seed: u64) {
     let disks = SERVERS.map(|_| Memory::new(Media::volatile(64 << 20)));
     let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
@@ -30,8 +31,11 @@ pub(crate) fn run(seed: u64) {
     let stored = disks.map(|disk| stored(&disk));
     for who in 0..CALLERS {
         let disk = &stored[who as usize % SERVERS.len()];
-        let missing = (0..CALLS).find(|number| !disk.contains(&words(who, *number)));
-        assert_eq!(missing, None, "caller {who} was told that it is stored");
+        let missing = (0..CALLS).find(|number| !disk.contains(&request(who, *number)));
+        assert_eq!(
+            missing, None,
+            "a request acknowledged to client {who} is not stored"
+        );
     }
 }
 
@@ -68,16 +72,21 @@ async fn play(seed: u64, disks: [Memory; 2]) {
         .collect();
     let mut key = [0; 32];
     key[..8].copy_from_slice(&seed.to_le_bytes());
-    trouble(&mut Rng::new(key), &handle, &servers, &callers).await;
+    inject_faults(&mut Rng::new(key), &handle, &servers, &callers).await;
     for call in calls {
-        call.await.expect("a caller ends");
+        call.await.expect("the client finishes");
     }
 }
 
-/// One thing after the other goes wrong, or right again; in the end all is well.
-async fn trouble(rng: &mut Rng, handle: &Handle, servers: &[NodeHandle], callers: &[NodeHandle]) {
+/// Injects and heals random faults, and finally heals all of them.
+async fn inject_faults(
+    rng: &mut Rng,
+    handle: &Handle,
+    servers: &[NodeHandle],
+    callers: &[NodeHandle],
+) {
     let (net, began) = (NetSim::current(), Instant::now());
-    while began.elapsed() < TROUBLE {
+    while began.elapsed() < FAULT_DURATION {
         sleep(Duration::from_millis(rng.below(120))).await;
         let server = servers[rng.below(servers.len() as u64) as usize].id();
         let caller = callers[rng.below(CALLERS) as usize].id();
@@ -92,7 +101,7 @@ async fn trouble(rng: &mut Rng, handle: &Handle, servers: &[NodeHandle], callers
             9..=10 => handle.resume(server),
             _ => {
                 handle.kill(server);
-                // What it held is given back by and by.
+                // The killed node releases its resources asynchronously.
                 sleep(Duration::from_millis(100)).await;
                 handle.restart(server);
             }

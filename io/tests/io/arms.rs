@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_conformance::{Disk, DiskResult, ROOT};
 use ottla_driver::{CallDone, CallId, DriverCore, Errno, Fd, FileCall, Lane, Outcome, Syscall};
 use ottla_io::{
-    Bell, Files, Finished, Memory, MemoryFiles, Range, RealFiles, Recording, RecordingFiles,
+    Files, Finished, Memory, MemoryFiles, Notifier, Range, RealFiles, Recording, RecordingFiles,
     Threads,
 };
 use ottla_machine::{Dir, DiskOp, Effect, Owner, Rng, Switch};
@@ -78,7 +78,7 @@ pub fn late(capacity: u64, seed: u8) -> Kind {
         inner: inner.files,
         rng: Rng::new([seed; 32]),
         lanes: BTreeMap::new(),
-        bell: None,
+        notifier: None,
     };
     Kind {
         name: "late",
@@ -183,13 +183,13 @@ struct Late {
     rng: Rng,
     lanes: BTreeMap<(u8, u64), VecDeque<Waiting>>,
     /// Who is to look again, if anybody sleeps.
-    bell: Option<Arc<Bell>>,
+    notifier: Option<Arc<Notifier>>,
 }
 
 impl Late {
-    fn ring(&self) {
-        if let Some(bell) = &self.bell {
-            bell.ring();
+    fn notify(&self) {
+        if let Some(notifier) = &self.notifier {
+            notifier.notify();
         }
     }
 
@@ -240,8 +240,8 @@ impl Files for Late {
         self.inner.roots()
     }
 
-    fn wake_by(&mut self, bell: Arc<Bell>) {
-        self.bell = Some(bell);
+    fn wake_by(&mut self, notifier: Arc<Notifier>) {
+        self.notifier = Some(notifier);
     }
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
@@ -254,7 +254,7 @@ impl Files for Late {
         };
         let lane_calls = self.lanes.entry(order).or_default();
         lane_calls.push_back((id, lane, root, call));
-        self.ring();
+        self.notify();
         None
     }
 
@@ -271,7 +271,7 @@ impl Files for Late {
         }
         let done = self.make(id, lane, root, call);
         into.push((id, done));
-        self.ring();
+        self.notify();
     }
 
     fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno> {

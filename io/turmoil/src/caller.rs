@@ -1,5 +1,5 @@
-//! A client of the echo machine that does not trust the network: what is not answered in time it says again over a new connection. And the machine
-//! itself, as a process that may die: its disk stays.
+//! An echo client that resends unacknowledged requests on a new connection after a timeout, and an
+//! echo server whose disk survives a crash.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,68 +16,68 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use crate::clock::Clock;
-use crate::driver::{Driver, World};
+use crate::driver::{Driver, Resources};
 use crate::echo::{Ask, Echo, frame};
 use crate::files::Files;
 use crate::handle::{Handle, Shared};
 use crate::listen::Listener;
 use crate::memory::{Memory, MemoryFiles};
-use crate::network::{Stream, goodbye};
+use crate::network::{Stream, half_close};
 use crate::tcp::tcp;
 use crate::worker::Worker;
 
-/// How long a caller waits for a connection or an answer.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// How long a client waits for a connection or a response.
+const TIMEOUT: Duration = Duration::from_millis(300);
 
-/// What caller `who` says as number `number`: unlike anything else that is said, and of many lengths.
-pub(crate) fn words(who: u64, number: u64) -> Bytes {
+/// The request with this `number` of client `who`. Requests are unique and vary in length.
+pub(crate) fn request(who: u64, number: u64) -> Bytes {
     let text = format!("W{who}.{number};");
     let length = text.len() + (number * 577 % 5000) as usize;
     frame(&text.bytes().cycle().take(length).collect::<Vec<u8>>())
 }
 
-/// Says `count` things, some at a time, until each was answered; an answer is what was said, in its order. Then it says goodbye, and the machine
-/// closes its end, too.
+/// Sends `count` pipelined requests until each has been echoed in order. Then half-closes the
+/// connection and waits for the server to close its end.
 pub(crate) async fn call(who: u64, count: u64, server: &str) {
-    let mut answered = 0;
-    // Whatever goes wrong with a connection: what came over it was right.
-    while talk(who, count, server, &mut answered).await.is_err() {
+    let mut acked = 0;
+    // A connection may fail at any time; `talk` has checked every response that arrived.
+    while talk(who, count, server, &mut acked).await.is_err() {
         sleep(Duration::from_millis(20)).await;
     }
 }
 
-async fn talk(who: u64, count: u64, server: &str, answered: &mut u64) -> io::Result<()> {
-    let mut stream = timeout(PATIENCE, Stream::connect((server, 9))).await??;
-    while *answered < count {
-        let numbers = *answered..count.min(*answered + 1 + *answered % 4);
-        let said: Vec<Bytes> = numbers.map(|number| words(who, number)).collect();
-        for words in &said {
-            timeout(PATIENCE, stream.write_all(words)).await??;
+async fn talk(who: u64, count: u64, server: &str, acked: &mut u64) -> io::Result<()> {
+    let mut stream = timeout(TIMEOUT, Stream::connect((server, 9))).await??;
+    while *acked < count {
+        let numbers = *acked..count.min(*acked + 1 + *acked % 4);
+        let requests: Vec<Bytes> = numbers.map(|number| request(who, number)).collect();
+        for request in &requests {
+            timeout(TIMEOUT, stream.write_all(request)).await??;
         }
         stream.flush().await?;
-        for words in said {
-            let mut heard = vec![0; words.len()];
-            timeout(PATIENCE, stream.read_exact(&mut heard)).await??;
+        for request in requests {
+            let mut response = vec![0; request.len()];
+            timeout(TIMEOUT, stream.read_exact(&mut response)).await??;
             assert!(
-                heard == words,
-                "caller {who}: {answered} came back as something else"
+                response == request,
+                "client {who}: response {acked} does not match its request"
             );
-            *answered += 1;
+            *acked += 1;
         }
     }
-    goodbye(stream, PATIENCE).await
+    half_close(stream, TIMEOUT).await
 }
 
-/// The echo machine with its driver, until its process dies.
+/// Starts the echo machine and its driver.
 pub(crate) fn serve(memory: &Memory, listener: Listener) -> (Driver<Echo>, Handle<Echo>) {
     let shared = Arc::new(Shared::new());
-    let (replies, told) = channel();
+    let (replies, receiver) = channel();
     let (remains, remaining) = channel();
     let files = MemoryFiles::open(memory, vec![(Dir(0), String::new())]);
     let mut files = Box::new(files.expect("a directory"));
-    files.wake_by(shared.bell.clone());
-    let sockets = tcp(vec![listener])(shared.bell.clone());
-    let world = World {
+    files.wake_by(shared.notifier.clone());
+    let sockets = tcp(vec![listener])(shared.notifier.clone());
+    let resources = Resources {
         files,
         sockets: sockets.expect("a listener"),
         notes: Box::new(|_| {}),
@@ -87,12 +87,12 @@ pub(crate) fn serve(memory: &Memory, listener: Listener) -> (Driver<Echo>, Handl
         replies,
         remains,
     };
-    let handle = Handle::new(shared, told, remaining);
+    let handle = Handle::new(shared, receiver, remaining);
     assert!(handle.send(Ask::Start));
-    (Driver::new(Echo::default(), world), handle)
+    (Driver::new(Echo::default(), resources), handle)
 }
 
-/// What the machine has stored, frame by frame.
+/// The frames that the machine has stored.
 pub(crate) fn stored(memory: &Memory) -> BTreeSet<Bytes> {
     let mut media = memory.media();
     let file = media

@@ -1,23 +1,24 @@
-//! The driver of `io/` on a simulated network: connections that are cut, hang half-open and come back, hosts that are gone, in an order that a
-//! seed draws. Everything is compiled as it ships but `stream.rs` and `listen.rs`, which are the kernel's side there and turmoil's here.
+//! Tests the `io` driver on turmoil's simulated network, with partitions, half-open connections and
+//! host crashes in an order that a seed determines. All production code is used unchanged, except
+//! for `stream.rs` and `listen.rs`.
 //!
-//! In: `cargo run` tries some seeds, `cargo run -- 1..5000` others. Out: a panic that names its seed. What is tried is in [`cuts`].
-#![allow(dead_code, reason = "a part of io/ is used")]
+//! `cargo run` tries a few seeds, and `cargo run -- 1..5000` tries a range. A failure panics and
+//! prints its seed. The scenario is in [`partitions`].
+#![allow(dead_code, reason = "the test uses only part of io/")]
 
 #[path = "../../src/arena.rs"]
 mod arena;
-#[path = "../../src/bell.rs"]
-mod bell;
 mod caller;
 #[path = "../../src/clock.rs"]
 mod clock;
-mod cuts;
 #[path = "../../src/descriptors.rs"]
 mod descriptors;
 #[path = "../../src/driver.rs"]
 mod driver;
 #[path = "../../tests/io/echo.rs"]
 mod echo;
+#[path = "../../src/error_log.rs"]
+mod error_log;
 #[path = "../../src/files.rs"]
 mod files;
 #[path = "../../src/handle.rs"]
@@ -28,6 +29,9 @@ mod log_dir;
 #[path = "../../src/memory.rs"]
 mod memory;
 mod network;
+#[path = "../../src/notifier.rs"]
+mod notifier;
+mod partitions;
 #[path = "../../src/perform.rs"]
 mod perform;
 mod seeds;
@@ -38,11 +42,9 @@ mod stream;
 mod system;
 #[path = "../../src/tcp.rs"]
 mod tcp;
-#[path = "../../src/trouble.rs"]
-mod trouble;
 #[path = "../../src/worker.rs"]
 mod worker;
 
 fn main() {
-    seeds::run_each(cuts::run);
+    seeds::run_each(partitions::run);
 }

@@ -1,4 +1,4 @@
-//! turmoil's network, by the names that the other files use.
+//! Adapts turmoil's network to the names that the shared files use.
 
 use std::future::Future;
 use std::io;
@@ -10,16 +10,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 pub(crate) use turmoil::net::{TcpListener as Listener, TcpStream as Stream};
 
-/// Whether a write would be taken; if not, the waker is told when.
+/// Polls whether the stream accepts a write.
 pub(crate) fn poll_writable(stream: &Stream, context: &mut Context<'_>) -> Poll<io::Result<()>> {
     pin!(stream.writable()).as_mut().poll(context)
 }
 
-/// Says that there is no more, and hears that the other side closes, too.
-pub(crate) async fn goodbye(mut stream: Stream, patience: Duration) -> io::Result<()> {
+/// Half-closes the stream and waits for the peer to close its end.
+pub(crate) async fn half_close(mut stream: Stream, limit: Duration) -> io::Result<()> {
     stream.shutdown().await?;
-    match timeout(patience, stream.read(&mut [0])).await? {
-        Ok(count) => assert_eq!(count, 0, "there is more than was asked for"),
+    match timeout(limit, stream.read(&mut [0])).await? {
+        Ok(count) => assert_eq!(count, 0, "the server sent unexpected data"),
         Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionReset),
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! What `io/src/stream.rs` does with a kernel, done with a simulated network, which knows no readiness: what a stream has is taken out of it
-//! when somebody asks whether there is something, and kept for the read that follows.
+//! Replaces `io/src/stream.rs` on a simulated network, which has no readiness events. Polling for
+//! readiness reads from the stream instead, and buffers the bytes for the next read.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -21,13 +21,13 @@ use crate::files::{Files, Range};
 use crate::network::{Listener, Stream, poll_writable};
 use crate::perform::of_io;
 
-/// Less than most frames, so that sends are taken in parts.
+/// The maximum size of a send. It is smaller than most frames, which forces short sends.
 const PART: usize = 700;
 
 pub(crate) struct TcpStream {
     stream: RefCell<Stream>,
     read: RefCell<BytesMut>,
-    /// Nothing more comes: the end, or what broke.
+    /// The end of the stream or its error, once either has been seen.
     end: Cell<Option<Result<(), ErrorKind>>>,
 }
 
@@ -75,7 +75,7 @@ impl TcpStream {
     }
 
     pub(crate) fn try_read_buf(&self, into: &mut impl BufMut) -> io::Result<usize> {
-        // Whoever finds nothing asks for readiness next, with a waker that is heard.
+        // If no data is available, the caller polls for readiness again with a real waker.
         let _ = self.poll_read_ready(&mut Context::from_waker(Waker::noop()));
         let mut read = self.read.borrow_mut();
         if !read.is_empty() {
@@ -111,7 +111,7 @@ type Accepting = Pin<Box<dyn Future<Output = io::Result<(Stream, SocketAddr)>>>>
 pub(crate) struct TcpListener {
     listener: Rc<Listener>,
     accepting: RefCell<Option<Accepting>>,
-    /// Whoever looks for free descriptors wants to see an open one.
+    /// An open descriptor, which the check for free descriptors needs.
     any: File,
 }
 
@@ -157,10 +157,10 @@ pub(crate) fn quiet(_: &TcpStream) {}
 
 pub(crate) fn keep_alive(_: &TcpStream) {}
 
-/// There is no readiness to forget.
-pub(crate) fn forget(_: &TcpStream, _: Interest) {}
+/// Does nothing, because there is no readiness to clear.
+pub(crate) fn clear_readiness(_: &TcpStream, _: Interest) {}
 
-/// `None`: nothing can be taken.
+/// Sends the buffers. Returns `None` if the socket accepts no bytes.
 pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], _: bool) -> Option<Result<usize, Errno>> {
     let first = bufs.iter().find(|buf| buf.has_remaining())?;
     let part = &first[..first.len().min(PART)];
@@ -178,7 +178,7 @@ pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], _: bool) -> Option<Result
     Some(result.map_err(|error| of_io(&error)))
 }
 
-/// `None`: nothing can be taken.
+/// Sends a range of a file. Returns `None` if the socket accepts no bytes.
 pub(crate) fn send_range(
     stream: &TcpStream,
     files: &mut dyn Files,

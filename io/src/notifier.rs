@@ -14,32 +14,35 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Wakes one event loop.
 #[derive(Debug, Default)]
-pub struct Bell {
-    rung: AtomicBool,
+pub struct Notifier {
+    notified: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }
 
-impl Bell {
+impl Notifier {
     /// Wakes the loop. If it is running, it is polled again instead of sleeping.
-    pub fn ring(&self) {
-        if self.rung.swap(true, Ordering::AcqRel) {
+    pub fn notify(&self) {
+        if self.notified.swap(true, Ordering::AcqRel) {
             return;
         }
-        // Cloned out, so that waking never runs under the lock.
+        // Clone the waker, so that waking never runs under the lock.
         let waker = locked(&self.waker).clone();
         if let Some(waker) = waker {
             waker.wake();
         }
     }
 
-    /// Registers the loop's waker and re-arms the bell, so that a later ring wakes the loop again.
-    pub(crate) fn look(&self, waker: &Waker) {
-        let mut kept = locked(&self.waker);
-        if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
-            *kept = Some(waker.clone());
+    /// Registers the loop's waker and re-arms the notifier, so that the next notification wakes it.
+    pub(crate) fn register(&self, waker: &Waker) {
+        let mut registered = locked(&self.waker);
+        if !registered
+            .as_ref()
+            .is_some_and(|registered| registered.will_wake(waker))
+        {
+            *registered = Some(waker.clone());
         }
-        drop(kept);
-        self.rung.store(false, Ordering::Release);
+        drop(registered);
+        self.notified.store(false, Ordering::Release);
     }
 }
 
@@ -55,14 +58,14 @@ pub(crate) enum Source {
 #[derive(Debug)]
 pub(crate) struct Ready {
     list: Mutex<VecDeque<Arc<ReadyWaker>>>,
-    bell: Arc<Bell>,
+    notifier: Arc<Notifier>,
 }
 
 impl Ready {
-    pub(crate) fn new(bell: Arc<Bell>) -> Arc<Ready> {
+    pub(crate) fn new(notifier: Arc<Notifier>) -> Arc<Ready> {
         Arc::new(Ready {
             list: Mutex::new(VecDeque::new()),
-            bell,
+            notifier,
         })
     }
 
@@ -98,7 +101,7 @@ impl Wake for ReadyWaker {
         if !self.queued.swap(true, Ordering::AcqRel) {
             let ready = self.ready.clone();
             locked(&ready.list).push_back(self);
-            ready.bell.ring();
+            ready.notifier.notify();
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Callers speak with a machine while their connections are cut, held up and broken, and its host dies: an answer is never that to something else,
-//! what was answered is stored, and once all is healed everybody is served.
+//! Clients call an echo server while their links are partitioned or delayed and the server crashes.
+//! Every response must match its request, every acknowledged request must be stored, and all
+//! clients must finish once the faults end.
 
 use std::time::Duration;
 
@@ -8,23 +9,26 @@ use ottla_media::Media;
 use tokio::task::unconstrained;
 use turmoil::{Builder, Sim};
 
-use crate::caller::{call, serve, stored, words};
+use crate::caller::{call, request, serve, stored};
 use crate::listen::Listener;
 use crate::memory::Memory;
 
 const CALLERS: u64 = 4;
 const CALLS: u64 = 60;
-/// How long things go wrong; then all is healed.
-const TROUBLE: Duration = Duration::from_secs(8);
+/// The duration of the faults.
+const FAULT_DURATION: Duration = Duration::from_secs(8);
 
-/// One run.
+/// Runs one seed.
 pub(crate) fn run(seed: u64) {
     let memory = Memory::new(Media::volatile(64 << 20));
     play(seed, &memory);
     let stored = stored(&memory);
     for who in 0..CALLERS {
-        let missing = (0..CALLS).find(|number| !stored.contains(&words(who, *number)));
-        assert_eq!(missing, None, "caller {who} was told that it is stored");
+        let missing = (0..CALLS).find(|number| !stored.contains(&request(who, *number)));
+        assert_eq!(
+            missing, None,
+            "a request acknowledged to client {who} is not stored"
+        );
     }
 }
 
@@ -37,7 +41,7 @@ fn play(seed: u64, memory: &Memory) {
         .rng_seed(seed)
         .enable_random_order()
         .max_message_latency(Duration::from_millis(1 + rng.below(40)))
-        // Few segments on their way: senders have to wait.
+        // A small window makes senders wait.
         .tcp_capacity(4 + rng.below(60) as usize)
         .simulation_duration(Duration::from_secs(60));
     let mut sim = builder.build();
@@ -58,10 +62,10 @@ fn play(seed: u64, memory: &Memory) {
         });
     }
     let (mut healed, mut is_down) = (false, false);
-    while !sim.step().expect("everybody is served in time") {
-        if sim.elapsed() < TROUBLE {
+    while !sim.step().expect("all clients finish in time") {
+        if sim.elapsed() < FAULT_DURATION {
             if rng.below(60) == 0 {
-                trouble(&mut sim, &mut rng, &mut is_down);
+                inject_faults(&mut sim, &mut rng, &mut is_down);
             }
         } else if !healed {
             healed = true;
@@ -80,8 +84,8 @@ fn name(who: u64) -> String {
     format!("caller-{who}")
 }
 
-/// One more thing goes wrong, or right again.
-fn trouble(sim: &mut Sim<'_>, rng: &mut Rng, is_down: &mut bool) {
+/// Injects or heals one random fault.
+fn inject_faults(sim: &mut Sim<'_>, rng: &mut Rng, is_down: &mut bool) {
     let caller = name(rng.below(CALLERS));
     match rng.below(12) {
         0..=1 => sim.partition(caller, "server"),

@@ -1,13 +1,13 @@
 //! Combines concurrent syncs into one sync of the entire file system. Fifty small file writes, or
 //! fifty new directory entries, then cost one journal commit instead of fifty.
 //!
-//! - T1: syncs are combined only where one call is known to give the same guarantees as one call
-//!   per file; see [`system::can_sync_whole`].
-//! - T2: a failed combined sync says nothing about any one file, so each is then synced
+//! - Same guarantees: syncs are combined only where one call is known to give the same guarantees
+//!   as one call per file; see [`system::can_sync_whole`].
+//! - Fallback: a failed combined sync says nothing about any one file, so each is then synced
 //!   individually.
-//! - T3: syncs are combined only while that has recently been faster. A combined sync also waits
-//!   for the data of other writers on the file system. While it is slower, it is retried only once
-//!   in every [`REST`] opportunities.
+//! - Adaptive: syncs are combined only while that has recently been faster. A combined sync also
+//!   waits for the data of other writers on the file system. While it is slower, it is retried only
+//!   once in every [`BACKOFF`] opportunities.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -21,29 +21,29 @@ use crate::system;
 /// The minimum number of syncs to combine.
 const LEAST: usize = 4;
 /// The number of opportunities to skip after a combined sync proves slower.
-const REST: u32 = 64;
+const BACKOFF: u32 = 64;
 /// The smoothing factor of the latency averages: each sample has a weight of one eighth.
-const SLOWLY: u32 = 8;
+const SMOOTHING: u32 = 8;
 
 /// Chooses between combined and individual syncs for one log directory.
 #[derive(Debug)]
-pub(crate) struct Together {
+pub(crate) struct SyncCombiner {
     /// The log directory, if its file system supports combined syncs.
     root: Option<Arc<LogDir>>,
     /// The recent average latency of an individual sync.
-    alone: Duration,
+    individual: Duration,
     /// The recent average latency per file of a combined sync.
-    among: Duration,
-    rest: u32,
+    combined: Duration,
+    backoff: u32,
 }
 
-impl Together {
-    pub(crate) fn new(root: &Arc<LogDir>) -> Together {
-        Together {
+impl SyncCombiner {
+    pub(crate) fn new(root: &Arc<LogDir>) -> SyncCombiner {
+        SyncCombiner {
             root: system::can_sync_whole(root).then(|| root.clone()),
-            alone: Duration::ZERO,
-            among: Duration::ZERO,
-            rest: 0,
+            individual: Duration::ZERO,
+            combined: Duration::ZERO,
+            backoff: 0,
         }
     }
 
@@ -56,14 +56,14 @@ impl Together {
         if files < LEAST {
             return false;
         }
-        if self.among > self.alone && self.rest > 0 {
-            self.rest -= 1;
+        if self.combined > self.individual && self.backoff > 0 {
+            self.backoff -= 1;
             return false;
         }
-        self.rest = REST;
+        self.backoff = BACKOFF;
         let began = Instant::now();
         let done = system::sync_whole(root).is_ok();
-        learn(&mut self.among, began.elapsed() / files as u32);
+        update_average(&mut self.combined, began.elapsed() / files as u32);
         done
     }
 
@@ -71,11 +71,11 @@ impl Together {
     pub(crate) fn one(&mut self, file: &OwnedFd) -> Result<(), Os> {
         let began = Instant::now();
         let done = system::sync_file(file);
-        learn(&mut self.alone, began.elapsed());
+        update_average(&mut self.individual, began.elapsed());
         done
     }
 }
 
-fn learn(known: &mut Duration, seen: Duration) {
-    *known = (*known * (SLOWLY - 1) + seen) / SLOWLY;
+fn update_average(known: &mut Duration, seen: Duration) {
+    *known = (*known * (SMOOTHING - 1) + seen) / SMOOTHING;
 }
