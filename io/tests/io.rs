@@ -1,13 +1,13 @@
 //! Tests of the driver with a small machine, over real sockets and files.
 
 mod io {
-    mod arms;
+    mod backends;
     mod conformance;
     mod echo;
+    mod leaks;
     mod locks;
     mod machine;
     mod pipe;
     mod recording;
-    mod traces;
     mod wire;
 }

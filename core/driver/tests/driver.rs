@@ -1,4 +1,5 @@
-//! The driver core by transcripts: effects and answers in, calls and events out, as text.
+//! Transcript tests of the driver core: effects and call results go in, and calls and events come
+//! out.
 
 mod driver {
     mod conns;

@@ -1,4 +1,5 @@
-//! What a power cut leaves, against a model that remembers every state of a file: random lives, random fates.
+//! Power failures after random operations, compared with a model that records every state of a
+//! file.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ impl Rng {
     }
 }
 
-/// What the media holds of a sector after a failed sync, and the state in which it was written again.
+/// A sector's on-disk contents after a failed sync, and the state in which it was rewritten.
 struct Left {
     image: Sector,
     again: Option<usize>,
@@ -30,7 +31,7 @@ struct Left {
 /// Every state that the file was in.
 struct Model {
     states: Vec<Vec<u8>>,
-    /// The one that is durable.
+    /// The index of the durable state.
     base: usize,
     left: BTreeMap<u64, Left>,
 }
@@ -43,7 +44,7 @@ fn sector_of(bytes: &[u8], sector: u64) -> Sector {
     image
 }
 
-/// Where two files differ first, and their lengths.
+/// Describes the first difference between two files, and their lengths.
 fn differ(one: &[u8], other: &[u8]) -> (Option<usize>, usize, usize) {
     let mut pairs = one.iter().zip(other);
     let place = pairs.position(|(one, other)| one != other);
@@ -72,7 +73,7 @@ impl Model {
         (lens().min().expect("one"), lens().max().expect("one"))
     }
 
-    /// These bytes of the file are written or cut: `change` says how.
+    /// Applies `change`, which writes or truncates these bytes of the file.
     fn change(&mut self, from: usize, to: usize, change: impl FnOnce(&mut Vec<u8>)) {
         let mut state = self.now().to_vec();
         change(&mut state);
@@ -100,7 +101,7 @@ impl Model {
         self.change(len, end, |state| state.resize(len, 0));
     }
 
-    /// A sync that began in this state has ended.
+    /// Ends a sync that started in this state.
     fn synced(&mut self, began: usize) {
         self.base = began;
         self.left
@@ -112,7 +113,7 @@ impl Model {
         match self.left.get(&sector) {
             None => sector_of(base, sector),
             Some(Left { image, again: None }) => *image,
-            // Its page knew where the file ended.
+            // The page was zero beyond the file's length at that time.
             Some(Left { image, .. }) => {
                 let held = base.len().saturating_sub(sector as usize * WHOLE);
                 sector_of(&image[..held.min(WHOLE)], 0)
@@ -148,7 +149,7 @@ impl Model {
             .retain(|sector, left| left.again.is_none() && sector * SECTOR < len as u64);
     }
 
-    /// Whether a sector may be this after a cut in which it had that fate.
+    /// Whether these are possible contents of a sector after a power failure with this fate.
     fn allows(&self, sector: u64, fate: Fate, found: Sector) -> bool {
         let (old, new) = (self.old(sector), sector_of(self.now(), sector));
         let unsure = self.lengths().0.saturating_sub(sector * SECTOR);
@@ -176,7 +177,7 @@ impl Model {
         }
     }
 
-    /// A sector that nobody was asked about.
+    /// Checks a sector for which no fate was requested.
     fn allows_unasked(&self, sector: u64, found: Sector) -> bool {
         match self.left.get(&sector) {
             Some(Left { image, again: None }) => found == *image,
@@ -193,7 +194,7 @@ struct Life {
     media: Media,
     node: Node,
     model: Model,
-    /// Syncs under way, and the states in which they began; none when another has failed since.
+    /// The outstanding syncs and their starting states. A failed sync invalidates the others.
     syncs: Vec<(Covered, Option<usize>)>,
     ended: usize,
     rng: Rng,
@@ -220,7 +221,7 @@ impl Life {
 
     fn write(&mut self, at: usize) {
         let len = 1 + self.rng.below([40, 1500][self.rng.0 as usize % 2]) as usize;
-        // Never zeros: what a sector was before must be told from what it is.
+        // Never write zeros, so that a sector's old and new contents differ.
         let first = self.rng.below(200) as u8;
         let bytes: Vec<u8> = (0..len).map(|n| 1 + first + (n % 50) as u8).collect();
         if self.rng.below(6) > 0 {
@@ -230,7 +231,7 @@ impl Life {
             self.model.write(at, &bytes);
             return;
         }
-        // A write that is cut short.
+        // An interrupted write.
         let (rng, model) = (&mut self.rng, &mut self.model);
         let fate = |sector: u64| {
             let fate = fate(rng, 0, 0);
@@ -284,7 +285,7 @@ impl Life {
                 let drawn = self.rng.below(self.syncs.len() as u64) as usize;
                 let (covered, began) = self.syncs.remove(drawn);
                 self.media.sync_ends(self.node, covered).expect("open");
-                // One that began earlier and ends later covers nothing more.
+                // A sync that started earlier and ends later covers nothing more.
                 if let Some(began) = began.filter(|began| *began >= self.ended) {
                     self.ended = began;
                     self.model.synced(began);
@@ -323,7 +324,8 @@ impl Life {
         );
     }
 
-    /// A range that is called durable is the same in every state that may come back, and after this cut.
+    /// A range reported as durable must be the same in every state that a power failure can
+    /// restore.
     fn ask_durable(&mut self) -> Option<(usize, usize)> {
         let (least, most) = self.model.lengths();
         let from = self.rng.below(most + 1);
@@ -377,7 +379,7 @@ impl Life {
             let mut found = sector_of(&left, sector);
             let held = (expected - sector * SECTOR).min(SECTOR) as usize;
             let fate = asked.get(&sector).copied();
-            // What is beyond the end is not there to be looked at: it is taken from what it should be.
+            // Bytes beyond the end cannot be read, so take them from the expected contents.
             if held < WHOLE {
                 let full = match fate {
                     Some(Fate::New) => sector_of(self.model.now(), sector),
@@ -399,7 +401,7 @@ impl Life {
         let old = (0..base.div_ceil(SECTOR)).flat_map(|sector| self.model.old(sector));
         let old: Vec<u8> = old.take(base as usize).collect();
         assert!(image == old, "the image {:?}", differ(&image, &old));
-        // All that is left is durable.
+        // Everything that survived is durable.
         let again = self.media.durable_image();
         let again = again.read(node, 0, usize::MAX >> 1).expect("named");
         assert!(again == left, "left {:?}", differ(&again, &left));
@@ -422,7 +424,7 @@ fn fate(rng: &mut Rng, least: u64, most: u64) -> Fate {
 }
 
 #[test]
-fn a_power_cut_leaves_what_the_fates_say_of_every_life() {
+fn power_failure_applies_the_chosen_fates() {
     let (mut asked, mut earlier) = (0, 0);
     for seed in 0..2_500 {
         let mut life = Life::new(seed);

@@ -1,4 +1,4 @@
-//! The disk against what a disk may do: names, room, and what a power cut leaves.
+//! The in-memory disk: directory operations, capacity and power failures.
 
 use ottla_media::{Failed, Fate, Media, MediaError, Node, Opening, SECTOR, Unsynced};
 
@@ -37,7 +37,7 @@ fn writes_are_read_across_chunks_and_holes_are_zeros() {
 }
 
 #[test]
-fn names_move_and_open_files_outlive_them() {
+fn open_files_survive_rename_and_unlink() {
     let mut media = Media::new(1 << 20);
     media.make_dir("d").unwrap();
     let node = file(&mut media, "d/a", b"one");
@@ -54,7 +54,7 @@ fn names_move_and_open_files_outlive_them() {
 }
 
 #[test]
-fn a_full_disk_refuses_and_heals() {
+fn full_disk_rejects_writes_until_space_is_freed() {
     let mut media = Media::volatile(8192);
     let node = file(&mut media, "a", &[1; 4096]);
     media.allocate(node, 8192).unwrap();
@@ -71,7 +71,7 @@ fn a_full_disk_refuses_and_heals() {
 }
 
 #[test]
-fn a_power_cut_takes_what_no_sync_covered_in_any_subset() {
+fn power_failure_loses_any_subset_of_unsynced_data() {
     for pattern in 0..16u64 {
         let mut media = Media::new(1 << 20);
         let node = file(&mut media, "a", &[1; 512 * 2]);
@@ -99,7 +99,7 @@ fn a_power_cut_takes_what_no_sync_covered_in_any_subset() {
 }
 
 #[test]
-fn a_rename_survives_whole_and_only_when_its_directory_was_synced_for_sure() {
+fn rename_is_atomic_and_durable_only_after_directory_sync() {
     for survives in [false, true] {
         let mut media = Media::new(1 << 20);
         let old = file(&mut media, "state", b"old");
@@ -116,7 +116,7 @@ fn a_rename_survives_whole_and_only_when_its_directory_was_synced_for_sure() {
         assert_eq!(content(&synced, "state"), b"new");
         assert_eq!(synced.status("state.tmp"), Err(MediaError::NotFound));
 
-        // The creation of the temporary name survives in both; the rename as the case says.
+        // The temporary file's creation survives in both cases; only the rename varies.
         media.power_cut(|what| match what {
             Unsynced::Names(1..) if !survives => Fate::Old,
             _ => Fate::New,
@@ -131,7 +131,7 @@ fn a_rename_survives_whole_and_only_when_its_directory_was_synced_for_sure() {
 }
 
 #[test]
-fn a_sync_covers_what_was_there_when_it_began() {
+fn sync_covers_the_data_at_its_start() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[1; 1024]);
     media.sync_dir("").unwrap();
@@ -147,7 +147,7 @@ fn a_sync_covers_what_was_there_when_it_began() {
     media.sync_ends(node, second).unwrap();
     let covered = [[2; 512], [1; 512], [3; 512]].concat();
     assert_eq!(cut(&media), covered);
-    // One that began earlier and ends later takes nothing back.
+    // A sync that started earlier and ends later does not undo that.
     media.sync_ends(node, first).unwrap();
     assert_eq!(cut(&media), covered);
     media.sync(node).unwrap();
@@ -155,7 +155,7 @@ fn a_sync_covers_what_was_there_when_it_began() {
 }
 
 #[test]
-fn a_sync_of_names_covers_those_changed_before_it_began() {
+fn directory_sync_covers_changes_before_its_start() {
     let mut media = Media::new(1 << 20);
     file(&mut media, "a", b"a");
     let began = media.dir_sync_begins();
@@ -167,7 +167,7 @@ fn a_sync_of_names_covers_those_changed_before_it_began() {
 }
 
 #[test]
-fn what_a_failed_sync_left_is_gone_when_the_power_goes_though_later_syncs_succeed() {
+fn data_of_failed_sync_is_lost_even_after_later_syncs() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[1; 1024]);
     media.sync(node).unwrap();
@@ -183,7 +183,7 @@ fn what_a_failed_sync_left_is_gone_when_the_power_goes_though_later_syncs_succee
 }
 
 #[test]
-fn a_failed_sync_may_leave_the_cache_as_the_media_has_it() {
+fn failed_sync_may_revert_the_cache() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[1; 1000]);
     media.sync(node).unwrap();
@@ -199,7 +199,7 @@ fn a_failed_sync_may_leave_the_cache_as_the_media_has_it() {
 }
 
 #[test]
-fn what_was_written_over_before_any_sync_may_be_what_is_left() {
+fn overwritten_unsynced_version_may_survive() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[1; 1024]);
     media.sync(node).unwrap();
@@ -212,7 +212,7 @@ fn what_was_written_over_before_any_sync_may_be_what_is_left() {
         left.power_cut(|_| Fate::Earlier(nth));
         assert_eq!(content(&left, "a"), [[1; 512], [byte; 512]].concat());
     }
-    // So may what was cut away, and the length with it.
+    // Truncated data may survive too, along with its length.
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "b", &[]);
     media.sync_dir("").unwrap();
@@ -230,7 +230,7 @@ fn what_was_written_over_before_any_sync_may_be_what_is_left() {
 }
 
 #[test]
-fn zeros_and_stale_bytes_stand_only_where_the_length_may_have_come_before_the_data() {
+fn zeros_and_stale_data_appear_only_beyond_the_durable_length() {
     let fates = [Fate::Zero, Fate::Garbage(1), Fate::Garbage(2)];
     let lefts = fates.map(|fate| {
         let mut media = Media::new(1 << 20);
@@ -254,7 +254,7 @@ fn zeros_and_stale_bytes_stand_only_where_the_length_may_have_come_before_the_da
 }
 
 #[test]
-fn a_write_that_is_cut_short_leaves_any_of_its_sectors() {
+fn interrupted_write_leaves_any_of_its_sectors() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[1; 700]);
     let mut asked = Vec::new();
@@ -279,7 +279,7 @@ fn a_write_that_is_cut_short_leaves_any_of_its_sectors() {
 }
 
 #[test]
-fn a_power_cut_after_a_kill_takes_no_less() {
+fn power_failure_after_kill_still_loses_unsynced_data() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", b"never synced");
     media.kill();
@@ -289,7 +289,7 @@ fn a_power_cut_after_a_kill_takes_no_less() {
 }
 
 #[test]
-fn a_killed_process_loses_nothing_but_what_only_it_held() {
+fn kill_loses_only_unlinked_open_files() {
     let mut media = Media::new(8192);
     let node = file(&mut media, "a", b"never synced");
     let gone = file(&mut media, "b", b"unlinked");

@@ -1,9 +1,9 @@
-//! What becomes of names below a directory that is removed.
+//! Pending changes inside a directory that is removed or renamed.
 
 use ottla_media::{Media, Opening};
 
 #[test]
-fn a_directory_that_is_durably_gone_keeps_nothing_of_what_was_in_it() {
+fn durably_removed_directory_frees_its_contents() {
     let create = Opening {
         create: true,
         truncate: false,
@@ -35,7 +35,7 @@ fn a_directory_that_is_durably_gone_keeps_nothing_of_what_was_in_it() {
 }
 
 #[test]
-fn a_directory_that_is_renamed_keeps_what_is_pending_in_it() {
+fn renamed_directory_keeps_its_pending_changes() {
     let mut media = Media::new(1 << 20);
     media.make_dir("t").unwrap();
     media.make_dir("t/s").unwrap();

@@ -1,19 +1,20 @@
-//! What CONTRACT.md says, the same on every arm. Of disks: a driver core over real files, recorded files, a pure disk, and a pure disk whose calls
-//! are late, short, interrupted and out of order; and the whole driver over them. Of connections: the whole driver, over real sockets.
+//! Checks CONTRACT.md on every backend. The disk rules run on a driver core, and on the whole
+//! driver, over each file backend. The connection rules run on the whole driver over real sockets.
 
 use ottla_conformance::{
     DISK_CHECKS, DriverDisk, FULL_DISK_CHECKS, NETWORK_CHECKS, OUTBOUND_CHECKS, POWER_LOSS_CHECKS,
     SMALL_DISK_BYTES, run_disk_checks, run_network_checks,
 };
 
-use super::arms::{self, Arm, Kind};
+use super::backends::{self, Arm, Kind};
 use super::wire::Wire;
 
 const ROOM: u64 = 64 << 20;
 
-/// A driver core over each of these, every second with one descriptor; on many seeds over those that are late.
+/// A driver core over each backend, alternately with one descriptor. The late backend runs with
+/// many seeds.
 fn cores(mut kinds: Vec<Kind>, capacity: u64) -> Vec<(String, Arm)> {
-    kinds.extend((0..20).map(|seed| arms::late(capacity, seed)));
+    kinds.extend((0..20).map(|seed| backends::late(capacity, seed)));
     let numbered = kinds.into_iter().enumerate();
     numbered
         .map(|(number, kind)| {
@@ -32,10 +33,10 @@ fn cores(mut kinds: Vec<Kind>, capacity: u64) -> Vec<(String, Arm)> {
 /// The whole driver over each kind of files.
 fn wires() -> Vec<(String, Wire)> {
     let kinds = [
-        arms::real(),
-        arms::recording(),
-        arms::memory(ROOM),
-        arms::late(ROOM, 1),
+        backends::real(),
+        backends::recording(),
+        backends::memory(ROOM),
+        backends::late(ROOM, 1),
     ];
     kinds
         .map(|kind| (kind.name.to_owned(), Wire::new(kind)))
@@ -43,31 +44,35 @@ fn wires() -> Vec<(String, Wire)> {
 }
 
 #[test]
-fn every_arm_keeps_what_is_said_of_disks() {
+fn every_backend_follows_the_disk_contract() {
     run_disk_checks(DISK_CHECKS, || {
         cores(
-            vec![arms::recording(), arms::real(), arms::memory(ROOM)],
+            vec![
+                backends::recording(),
+                backends::real(),
+                backends::memory(ROOM),
+            ],
             ROOM,
         )
     });
 }
 
 #[test]
-fn every_disk_that_can_be_full_refuses_and_heals() {
+fn full_disk_rejects_writes_and_recovers() {
     run_disk_checks(FULL_DISK_CHECKS, || {
-        cores(vec![arms::memory(SMALL_DISK_BYTES)], SMALL_DISK_BYTES)
+        cores(vec![backends::memory(SMALL_DISK_BYTES)], SMALL_DISK_BYTES)
     });
 }
 
 #[test]
-fn every_disk_whose_power_can_be_cut_keeps_what_was_synced() {
+fn power_failure_preserves_synced_data() {
     run_disk_checks(POWER_LOSS_CHECKS, || {
-        cores(vec![arms::recording(), arms::memory(ROOM)], ROOM)
+        cores(vec![backends::recording(), backends::memory(ROOM)], ROOM)
     });
 }
 
 #[test]
-fn the_whole_driver_keeps_what_is_said_of_disks() {
+fn whole_driver_follows_the_disk_contract() {
     run_disk_checks(DISK_CHECKS, || {
         let wires = wires().into_iter();
         wires
@@ -77,11 +82,11 @@ fn the_whole_driver_keeps_what_is_said_of_disks() {
 }
 
 #[test]
-fn the_whole_driver_keeps_what_is_said_of_connections() {
+fn whole_driver_follows_the_connection_contract() {
     run_network_checks(NETWORK_CHECKS, wires);
 }
 
 #[test]
-fn the_whole_driver_connects() {
+fn whole_driver_opens_outbound_connections() {
     run_network_checks(OUTBOUND_CHECKS, wires);
 }

@@ -1,6 +1,10 @@
-//! A tiny machine that uses every effect. A frame is a 4-byte length and a body; the body's first byte is the verb:
-//! `W` append this frame to the file, sync, answer with it; `R` at(8) len(4): answer with that range of the file;
-//! `J` n(4): answer with the sum below n, computed by a job; `P` panic.
+//! A small machine that uses every effect. A frame is a four-byte length and a body, whose first
+//! byte selects the action:
+//!
+//! - `W`: append the frame to the file, sync it, and echo it.
+//! - `R` at(8) len(4): respond with that range of the file.
+//! - `J` n(4): respond with the sum of the numbers below n, computed by a job.
+//! - `P`: panic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +21,7 @@ const OWNER: Owner = Owner {
     generation: 0,
 };
 
-/// Frames longer than this are not taken.
+/// The maximum frame size.
 const LONGEST: usize = 64 << 20;
 
 #[derive(Debug)]

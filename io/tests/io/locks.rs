@@ -10,9 +10,9 @@ use tempfile::TempDir;
 
 const CHILD: &str = "OTTLA_IO_LOCK";
 
-/// The other process: locks, says so, and holds on until its input ends.
+/// The child process: takes the lock, reports that, and holds it until its input ends.
 #[test]
-fn another_process_is_named() {
+fn lock_error_names_the_holding_process() {
     if let Some(dir) = std::env::var_os(CHILD) {
         let _held = lock(dir.as_ref()).expect("the lock");
         println!("locked");
@@ -30,7 +30,10 @@ fn another_process_is_named() {
         panic!("not refused");
     };
     assert_eq!(by.pid, Some(child.id()));
-    assert!(by.command.contains("another_process_is_named"), "{by:?}");
+    assert!(
+        by.command.contains("lock_error_names_the_holding_process"),
+        "{by:?}"
+    );
     drop(child.stdin.take());
     assert!(child.wait().expect("its end").success());
     assert_eq!(held(dir.path()).expect("a file"), None);
@@ -46,11 +49,11 @@ fn a_killed_process_leaves_no_lock() {
     lock(dir.path()).expect("free again");
 }
 
-/// Its words are kept open: it says more when it ends.
+/// Keeps the child's output open, because the child writes more when it exits.
 fn holder(dir: &TempDir) -> (Child, BufReader<ChildStdout>) {
     let mut child = Command::new(std::env::current_exe().expect("this program"))
         .args([
-            "io::locks::another_process_is_named",
+            "io::locks::lock_error_names_the_holding_process",
             "--exact",
             "--nocapture",
         ])
@@ -83,7 +86,7 @@ fn this_process_cannot_lock_twice() {
 }
 
 #[test]
-fn a_lock_file_that_was_taken_away_does_not_count() {
+fn removed_lock_file_does_not_block_a_new_lock() {
     let dir = TempDir::new().expect("a directory");
     let _old = lock(dir.path()).expect("the lock");
     std::fs::remove_file(dir.path().join(".lock")).expect("removed");
@@ -92,7 +95,7 @@ fn a_lock_file_that_was_taken_away_does_not_count() {
 }
 
 #[test]
-fn a_lock_without_words_is_still_refused() {
+fn empty_lock_file_is_still_held() {
     let dir = TempDir::new().expect("a directory");
     let _held = lock(dir.path()).expect("the lock");
     let file = File::options().write(true).open(dir.path().join(".lock"));
@@ -101,7 +104,7 @@ fn a_lock_without_words_is_still_refused() {
 }
 
 #[test]
-fn listeners_take_both_families_and_used_ports_are_refused() {
+fn listeners_bind_both_families_and_reject_used_ports() {
     for address in ["127.0.0.1:0", "[::1]:0", "localhost:0"] {
         let listener = bind(address).expect("a port");
         let at = listener.address();

@@ -1,4 +1,4 @@
-//! One machine, or two, on one host: what the conformance suite does not say of a driver.
+//! Driver behavior that the conformance suite does not cover, with one or two machines on a host.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::echo::{Ask, Echo, Tell, frame};
 
-/// Long enough for any machine, short enough to end a test that hangs.
+/// A timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub struct Served {
@@ -60,7 +60,7 @@ pub fn answer(stream: &mut TcpStream) -> Vec<u8> {
     body
 }
 
-/// The other side has closed, which is not the same as saying nothing; what it had begun to say does not matter.
+/// Checks that the peer has closed the connection, ignoring any data that it sent first.
 fn assert_ended(stream: &mut TcpStream) {
     match stream.read_to_end(&mut Vec::new()) {
         Ok(_) => {}
@@ -103,7 +103,7 @@ fn frames_are_written_synced_echoed_and_sent_back_from_the_file() {
 }
 
 #[test]
-fn a_machine_in_memory_finds_its_bytes_again() {
+fn in_memory_data_survives_a_restart() {
     let memory = Memory::new(Media::volatile(64 << 20));
     let files = || {
         let files = MemoryFiles::open(&memory, vec![(Dir(0), String::new())]);
@@ -123,7 +123,7 @@ fn a_machine_in_memory_finds_its_bytes_again() {
 }
 
 #[test]
-fn ranges_that_are_not_in_memory_are_sent_too() {
+fn uncached_ranges_are_sent() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("echo");
     let bytes: Vec<u8> = (0..5 << 20).map(|n| (n % 253) as u8).collect();
@@ -132,7 +132,7 @@ fn ranges_that_are_not_in_memory_are_sent_too() {
     let served = serve(&host, "m0", &dir);
     let file = std::fs::File::open(&path).expect("opened");
     file.sync_all().expect("synced");
-    // Advice may be ignored; then this is a range like any other.
+    // The kernel may ignore the advice, in which case the range is cached.
     fadvise(&file, 0, None, Advice::DontNeed).expect("advised");
     let mut stream = client(served.address);
     stream.write_all(&range(1, (5 << 20) - 1)).expect("sent");
@@ -140,7 +140,7 @@ fn ranges_that_are_not_in_memory_are_sent_too() {
 }
 
 #[test]
-fn jobs_come_back() {
+fn job_results_are_delivered() {
     let dir = TempDir::new().expect("a directory");
     let host = Host::start("test").expect("a host");
     let served = serve(&host, "m0", &dir);
@@ -150,7 +150,7 @@ fn jobs_come_back() {
 }
 
 #[test]
-fn a_panic_takes_one_machine_and_tells_its_owner() {
+fn panic_stops_only_its_machine_and_notifies_the_owner() {
     let (one, two) = (TempDir::new().expect("one"), TempDir::new().expect("two"));
     let host = Host::start("test").expect("a host");
     let (bad, good) = (serve(&host, "m0", &one), serve(&host, "m1", &two));
@@ -168,7 +168,7 @@ fn a_panic_takes_one_machine_and_tells_its_owner() {
 }
 
 #[test]
-fn a_job_that_panics_is_the_machines_panic() {
+fn panic_in_a_job_stops_its_machine() {
     let dir = TempDir::new().expect("a directory");
     let host = Host::start("test").expect("a host");
     let served = serve(&host, "m0", &dir);
@@ -182,7 +182,7 @@ fn a_job_that_panics_is_the_machines_panic() {
 }
 
 #[test]
-fn deadlines_come_without_events() {
+fn deadlines_fire_without_events() {
     let dir = TempDir::new().expect("a directory");
     let host = Host::start("test").expect("a host");
     let served = serve(&host, "m0", &dir);

@@ -1,4 +1,5 @@
-//! Sockets that are none: one connection whose bytes are there already and whose answers go into a channel. A driver takes any kind.
+//! A fake socket backend with one connection, whose input is preloaded and whose output goes to a
+//! channel. It shows that the driver works with any backend.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,15 +19,15 @@ use super::echo::{Ask, Echo, Tell, frame};
 use super::machine::{range, told};
 
 struct Pipe {
-    /// The peer, until the machine has taken it in.
+    /// The peer, until the machine has accepted it.
     caller: Option<Accepted>,
-    /// Nobody is taken in before.
+    /// No connection is accepted before this is set.
     is_open: Arc<AtomicBool>,
     said: Bytes,
     heard: Sender<Bytes>,
 }
 
-/// A peer that has said this already, and what it hears.
+/// Creates a peer with this input, and the channel for its output.
 fn pipe(said: Bytes, is_open: Arc<AtomicBool>) -> (OpenSockets, Receiver<Bytes>) {
     let (heard, hears) = channel();
     let caller = Some(Accepted {
@@ -54,7 +55,7 @@ impl Pipe {
 impl Sockets for Pipe {
     fn submit(&mut self, _: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone> {
         match call {
-            // Who has said everything is silent, not gone.
+            // Once its input is exhausted, the peer stays connected.
             NetCall::Recv { .. } if self.said.is_empty() => None,
             NetCall::Recv { mut buf, room, .. } => {
                 let len = room.min(self.said.len());
@@ -100,7 +101,7 @@ impl Sockets for Pipe {
 }
 
 #[test]
-fn a_machine_is_served_by_sockets_of_another_kind() {
+fn machine_runs_on_a_custom_socket_backend() {
     let memory = Memory::new(Media::volatile(1 << 20));
     let files = MemoryFiles::open(&memory, vec![(Dir(0), String::new())]).expect("a directory");
     let (wrote, read) = (frame(b"Wover no network"), range(4, 16));

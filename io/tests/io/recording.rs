@@ -1,4 +1,5 @@
-//! What the recording knows beside what every disk keeps (see `conformance`): what was there before, and the same bytes as the real files.
+//! The recording backend, beyond the conformance suite: existing files, and agreement with real
+//! files.
 
 use std::fs;
 
@@ -6,10 +7,10 @@ use ottla_conformance::{Disk, ROOT, open, sync, write};
 use ottla_machine::{DiskOp, Mode};
 use tempfile::TempDir;
 
-use super::arms::{Arm, recording_in};
+use super::backends::{Arm, recording_in};
 
 #[test]
-fn what_was_there_is_durable_and_what_is_synced_is_what_real_files_hold() {
+fn existing_files_are_durable_and_synced_data_matches_real_files() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("new");
     fs::write(dir.path().join("old"), b"was there").expect("written");

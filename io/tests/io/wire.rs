@@ -1,5 +1,5 @@
-//! The whole driver under the conformance suite: a host with a machine that does what it is asked to and says what it is told, real
-//! sockets on 127.0.0.1, and peers that dial them. A peer never waits: it says and hears what its kernel lets it.
+//! Runs the whole driver under the conformance suite. A machine performs the effects that the suite
+//! requests and reports its events, over real sockets on 127.0.0.1. The peers never block.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -15,15 +15,16 @@ use ottla_machine::{Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Time
 use rustix::net::{AddressFamily, SocketType, connect, getsockname, socket, sockopt};
 use tempfile::TempDir;
 
-use super::arms::Kind;
+use super::backends::Kind;
 
-/// Long enough for anything, short enough to end a test that hangs.
+/// A timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a peer's kernel keeps for it: little, so that one that does not listen is noticed soon.
+/// A peer's socket buffer size. It is small, so that a peer that stops reading causes backpressure
+/// soon.
 const EAR: usize = 32 << 10;
 
-/// Does what it is asked to; says what it was told when a turn is settled.
+/// Performs the requested effects, and reports its events at the end of each turn.
 #[derive(Default)]
 pub struct Puppet {
     told: Vec<TestEvent>,
@@ -54,7 +55,7 @@ impl Machine for Puppet {
     fn inspect(&self, _: &mut dyn Inspect) {}
 }
 
-/// What a peer does when all it has to say is said.
+/// What a peer does after it has sent all of its data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Then {
     Stays,
@@ -63,7 +64,7 @@ enum Then {
 }
 
 struct Caller {
-    /// `None` when it is gone.
+    /// `None` once the peer has disconnected.
     stream: Option<TcpStream>,
     address: SocketAddr,
     to_say: VecDeque<Bytes>,
@@ -89,7 +90,7 @@ impl Caller {
         }
     }
 
-    /// Says what can be said; whether that was anything.
+    /// Sends as much as possible, and returns whether anything was sent.
     fn speak(&mut self) -> bool {
         let Some(stream) = &mut self.stream else {
             return false;
@@ -104,7 +105,7 @@ impl Caller {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     return self.to_say.len() < before;
                 }
-                // Nobody hears it.
+                // The connection is closed, so drop the data.
                 Err(_) => self.to_say.clear(),
             }
         }
@@ -112,14 +113,14 @@ impl Caller {
             Then::Stays => {}
             Then::Leaves => self.stream = None,
             Then::Finishes => {
-                // Whoever is reset has finished, too.
+                // A connection that was reset is finished too.
                 let _ = stream.shutdown(Shutdown::Write);
             }
         }
         before > 0
     }
 
-    /// Hears what there is.
+    /// Reads the available data.
     fn hear(&mut self, number: usize) -> Option<Observation> {
         let stream = self.stream.as_mut()?;
         if self.ended || !self.listens || self.then == Then::Leaves {
@@ -140,15 +141,15 @@ impl Caller {
     }
 }
 
-/// A host with one machine, and those who dial it.
+/// A host with one machine, and its peers.
 pub struct Wire {
-    // Ends before its host does.
+    // Declared first, so that it is dropped before its host.
     handle: Handle<Puppet>,
     _host: Host,
     addresses: [SocketAddr; 2],
     callers: Vec<Caller>,
     news: VecDeque<Observation>,
-    /// Sockets that keep a port from others.
+    /// Sockets that reserve ports.
     taken: Vec<OwnedFd>,
     _dir: Option<TempDir>,
 }
@@ -174,7 +175,7 @@ impl Wire {
         }
     }
 
-    /// Takes in what the machine says, waiting so long for the first word.
+    /// Collects the machine's messages, waiting up to the given time for the first.
     fn listen(&mut self, mut patience: Duration) {
         loop {
             match self.handle.replies().recv_timeout(patience) {
@@ -242,7 +243,7 @@ impl Network for Wire {
     }
 
     fn send_buffer_bound(&self) -> usize {
-        // The kernel keeps twice what was asked for, and perhaps a packet more.
+        // The kernel doubles the requested size, and may buffer one more packet.
         largest("w") + 2 * EAR + (1 << 20)
     }
 
@@ -251,7 +252,7 @@ impl Network for Wire {
     }
 
     fn closed_endpoint(&mut self) -> Endpoint {
-        // Bound, so that nobody else gets the port; but it does not listen.
+        // Bind without listening, so that no other socket gets the port.
         let taken = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         rustix::net::bind(&taken, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
         let address = getsockname(&taken).expect("an address");
@@ -264,7 +265,7 @@ impl Network for Wire {
     }
 }
 
-/// What the kernel keeps for a sender (`w`) or a receiver (`r`) at most.
+/// The kernel's maximum send (`w`) or receive (`r`) buffer size.
 fn largest(of: &str) -> usize {
     let path = format!("/proc/sys/net/ipv4/tcp_{of}mem");
     let sizes = std::fs::read_to_string(path).expect("the kernel's sizes");

@@ -25,7 +25,7 @@ fn play_with_file(rest: &str) {
 }
 
 #[test]
-fn input_is_delivered_when_enough_is_there() {
+fn input_is_delivered_once_the_minimum_has_arrived() {
     play_accepted(
         "
         > receive c2 4 10
@@ -36,7 +36,7 @@ fn input_is_delivered_when_enough_is_there() {
         < 3 recv c2 [ab] room 8
         = 3 got cdef
         ! received c2 abcdef
-        -- Nothing is read that was not asked for.
+        -- Nothing is read without a Receive.
         turn
         > receive c2 4 10
         < 4 recv c2 [] room 10
@@ -49,7 +49,7 @@ fn input_is_delivered_when_enough_is_there() {
 }
 
 #[test]
-fn what_is_carried_comes_first() {
+fn carried_bytes_are_delivered_first() {
     play_accepted(
         "
         > receive c2 6 10 abc
@@ -63,7 +63,7 @@ fn what_is_carried_comes_first() {
 }
 
 #[test]
-fn a_large_frame_is_read_into_a_buffer_of_its_own() {
+fn large_frame_is_read_into_its_own_buffer() {
     play_accepted(
         "
         > receive c2 200000 200000 abcd
@@ -157,7 +157,7 @@ fn a_range_that_cannot_be_read_closes_the_connection() {
 }
 
 #[test]
-fn a_queued_range_stays_readable_after_close_and_removal() {
+fn queued_range_stays_readable_after_close_and_removal() {
     play_with_file(
         "
         > send c2 f1@0+20
@@ -180,7 +180,7 @@ fn a_queued_range_stays_readable_after_close_and_removal() {
 }
 
 #[test]
-fn closing_now_drops_the_queue_before_anything_later() {
+fn immediate_close_drops_queued_output_first() {
     play_with_file(
         "
         > send c2 ab f1@0+20
@@ -191,7 +191,7 @@ fn closing_now_drops_the_queue_before_anything_later() {
         > truncate f1 0 #2
         < 4 closeconn c2
         < 5 ftruncate p0 0
-        -- Late answers change nothing.
+        -- Late results are ignored.
         = 2 took 2
         = 4 ok
         ! closed c2 Requested
@@ -207,7 +207,7 @@ fn closing_now_drops_the_queue_before_anything_later() {
 }
 
 #[test]
-fn draining_sends_what_is_queued_and_reads_no_more() {
+fn draining_sends_queued_output_and_stops_reading() {
     play_accepted(
         "
         > receive c2 1 9
@@ -251,7 +251,7 @@ fn a_broken_connection_is_closed_once() {
 }
 
 #[test]
-fn outgoing_connections_open_or_say_why_not() {
+fn outbound_connection_opens_or_reports_its_error() {
     play(
         "
         > connect c1 host
@@ -280,7 +280,7 @@ fn outgoing_connections_open_or_say_why_not() {
 }
 
 #[test]
-fn what_is_queued_before_a_connection_is_there_is_drained_when_it_is() {
+fn output_queued_while_connecting_is_drained_after_connect() {
     play(
         "
         > connect c1 host
@@ -296,7 +296,7 @@ fn what_is_queued_before_a_connection_is_there_is_drained_when_it_is() {
         < 3 closeconn c1
         = 3 ok
         ! closed c1 Requested
-        -- Nobody is there: nothing is sent.
+        -- The connection is refused, so nothing is sent.
         > connect c3 host
         < 4 connect c3 host
         > send c3 hello

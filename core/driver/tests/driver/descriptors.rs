@@ -5,7 +5,7 @@ use ottla_machine::{Dir, Switch};
 
 use super::script::play_with;
 
-/// With one descriptor, after `f1` and `f2` were opened at places 0 and 1: the second took it.
+/// A core with one descriptor, after opening `f1` in slot 0 and `f2` in slot 1. `f2` holds it.
 const TWO: &str = "
     > mkdir d0/p d7 #1
     < 1 mkdirat /p
@@ -30,19 +30,19 @@ fn play_two(rest: &str) {
 }
 
 #[test]
-fn a_file_without_a_descriptor_is_opened_before_it_is_used() {
+fn file_without_descriptor_is_reopened_before_use() {
     play_two(
         "
         > read f1 @0 2 #4 +
         > write f1 @9 x #5
         < 5 openat p0 /p/a Write again
-        -- A driver that has none is asked until it has one.
+        -- The reopen is retried until a descriptor is available.
         = 5 emfile
         < 6 openat p0 /p/a Write again
         = 6 opened 9 77
         < 7 bulk pread p0 @0 2 after 0
         < 8 pwritev p0 @9 x
-        -- The other one was used longer ago.
+        -- The other file is the least recently used.
         < 9 close p1
         = 7 read ab
         ! #4 read ab
@@ -53,7 +53,7 @@ fn a_file_without_a_descriptor_is_opened_before_it_is_used() {
 }
 
 #[test]
-fn what_was_written_is_synced_before_the_descriptor_goes() {
+fn writes_are_synced_before_descriptor_is_released() {
     play_two(
         "
         > write f2 @0 x #4
@@ -67,7 +67,7 @@ fn what_was_written_is_synced_before_the_descriptor_goes() {
         < 8 bulk fdatasync p1
         = 7 read ab
         ! #5 read ab
-        -- A sync that failed is told to whoever asks for the next one.
+        -- A failed background sync is reported by the next sync.
         = 8 eio
         > sync f2 #6
         < 9 flush fdatasync p1
@@ -78,7 +78,7 @@ fn what_was_written_is_synced_before_the_descriptor_goes() {
 }
 
 #[test]
-fn a_sync_of_what_is_synced_and_a_close_need_no_descriptor() {
+fn redundant_sync_and_close_need_no_descriptor() {
     play_two(
         "
         > sync f1 #4
@@ -90,7 +90,7 @@ fn a_sync_of_what_is_synced_and_a_close_need_no_descriptor() {
 }
 
 #[test]
-fn a_file_gets_its_descriptor_before_its_name_goes_and_keeps_it() {
+fn file_pins_its_descriptor_before_it_is_unlinked() {
     play_two(
         "
         > remove d7/a #4
@@ -118,7 +118,7 @@ fn a_file_gets_its_descriptor_before_its_name_goes_and_keeps_it() {
 }
 
 #[test]
-fn so_it_does_before_its_directory_goes() {
+fn file_pins_its_descriptor_before_its_directory_is_removed() {
     play_two(
         "
         > remove d0/p #4
@@ -130,7 +130,7 @@ fn so_it_does_before_its_directory_goes() {
 }
 
 #[test]
-fn a_file_is_found_under_its_new_name_and_in_its_renamed_directory() {
+fn file_is_reopened_after_it_and_its_directory_are_renamed() {
     play_two(
         "
         > rename d7/b d7/c #4
@@ -157,7 +157,7 @@ fn a_file_is_found_under_its_new_name_and_in_its_renamed_directory() {
 }
 
 #[test]
-fn a_range_is_sent_from_a_file_that_had_none() {
+fn range_is_sent_from_file_without_descriptor() {
     play_two(
         "
         accept
@@ -182,7 +182,7 @@ fn a_range_is_sent_from_a_file_that_had_none() {
 }
 
 #[test]
-fn a_file_that_somebody_took_away_fails_whoever_needs_it() {
+fn operations_on_externally_removed_file_fail() {
     play_two(
         "
         > read f1 @0 2 #4

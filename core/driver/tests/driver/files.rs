@@ -2,7 +2,7 @@
 
 use super::script::play;
 
-/// File `f1` opened at place 0.
+/// A core with the file `f1` open in slot 0.
 const OPENED: &str = "
     > open f1 d0/a create #1
     < 1 openat p0 /a Create
@@ -31,7 +31,7 @@ fn short_and_interrupted_writes_are_resumed() {
 }
 
 #[test]
-fn adjacent_waiting_writes_become_one_and_each_is_answered() {
+fn adjacent_writes_are_merged_and_each_completes() {
     play_opened(
         "
         > write f1 @0 ab #2 +
@@ -53,7 +53,7 @@ fn adjacent_waiting_writes_become_one_and_each_is_answered() {
 }
 
 #[test]
-fn a_full_disk_fails_exactly_the_write_that_met_it() {
+fn full_disk_fails_only_the_write_that_hit_it() {
     play_opened(
         "
         > write f1 @0 ab #2 +
@@ -73,7 +73,7 @@ fn a_full_disk_fails_exactly_the_write_that_met_it() {
 }
 
 #[test]
-fn writes_and_truncations_are_under_way_one_at_a_time_in_order() {
+fn writes_and_truncations_run_one_at_a_time_in_order() {
     play_opened(
         "
         > write f1 @0 abcd #2
@@ -95,19 +95,19 @@ fn writes_and_truncations_are_under_way_one_at_a_time_in_order() {
 }
 
 #[test]
-fn a_sync_waits_for_the_writes_before_it_and_holds_back_none_after_it() {
+fn sync_waits_for_earlier_writes_and_does_not_delay_later_ones() {
     play_opened(
         "
         > write f1 @0 ab #2
         < 2 pwritev p0 @0 ab
         > sync f1 #3
-        -- Not yet: the write before it is under way.
+        -- The sync waits for the earlier write.
         > write f1 @2 cd #4
         = 2 wrote 2
         < 3 pwritev p0 @2 cd
         < 4 flush fdatasync p0
         ! #2 done
-        -- The later write goes on, and ends, while the sync is under way.
+        -- The later write completes while the sync is in flight.
         = 3 wrote 2
         ! #4 done
         = 4 ok
@@ -117,18 +117,18 @@ fn a_sync_waits_for_the_writes_before_it_and_holds_back_none_after_it() {
 }
 
 #[test]
-fn a_sync_that_nobody_waits_for_is_made_aside() {
+fn background_sync_runs_on_the_bulk_lane() {
     play_opened(
         "
         > sync-aside f1 #2
         < 2 bulk fdatasync p0
         > sync-aside f1 #3
         > sync f1 #4
-        -- One that somebody waits for takes the other along.
+        -- A foreground sync also covers the background one.
         = 2 ok
         < 3 flush fdatasync p0
         ! #2 done
-        -- Where it was interrupted it goes on.
+        -- An interrupted sync is retried on the same lane.
         = 3 eintr
         < 4 flush fdatasync p0
         = 4 ok
@@ -139,7 +139,7 @@ fn a_sync_that_nobody_waits_for_is_made_aside() {
 }
 
 #[test]
-fn overlapping_syncs_are_answered_by_a_flush_that_began_after_them() {
+fn overlapping_syncs_complete_with_a_flush_that_started_after_them() {
     play_opened(
         "
         > write f1 @0 ab #2
@@ -166,7 +166,7 @@ fn overlapping_syncs_are_answered_by_a_flush_that_began_after_them() {
 }
 
 #[test]
-fn a_failed_sync_breaks_exactly_the_syncs_it_covered() {
+fn failed_flush_fails_exactly_the_syncs_it_covered() {
     play_opened(
         "
         > sync f1 #2 +
@@ -186,7 +186,7 @@ fn a_failed_sync_breaks_exactly_the_syncs_it_covered() {
 }
 
 #[test]
-fn a_sync_that_finds_no_room_is_damage() {
+fn sync_on_full_disk_reports_broken() {
     play_opened(
         "
         > sync f1 #2
@@ -198,7 +198,7 @@ fn a_sync_that_finds_no_room_is_damage() {
 }
 
 #[test]
-fn room_is_asked_for_once_and_syncs_wait_for_it() {
+fn space_is_allocated_once_and_syncs_wait_for_it() {
     play_opened(
         "
         > allocate f1 100 #2
@@ -236,7 +236,7 @@ fn room_is_asked_for_once_and_syncs_wait_for_it() {
 }
 
 #[test]
-fn room_that_is_there_already_holds_back_no_sync() {
+fn satisfied_allocation_does_not_delay_a_sync() {
     play_opened(
         "
         > write f1 @0 abcd #2
@@ -269,7 +269,7 @@ fn a_queued_range_is_not_overwritten() {
 
 #[test]
 #[should_panic(expected = "pinned ranges")]
-fn a_queued_range_is_not_cut_off() {
+fn queued_range_is_not_truncated() {
     play_opened(
         "
         accept
@@ -312,7 +312,7 @@ fn reads_are_resumed_until_the_end() {
 }
 
 #[test]
-fn closing_waits_for_what_is_under_way_and_the_identity_is_gone_at_once() {
+fn close_waits_for_outstanding_calls_but_releases_the_handle_immediately() {
     play_opened(
         "
         > write f1 @0 ab #2
@@ -338,7 +338,7 @@ fn closing_waits_for_what_is_under_way_and_the_identity_is_gone_at_once() {
 }
 
 #[test]
-fn every_operation_on_an_unknown_file_is_answered_gone() {
+fn operations_on_unknown_file_fail_with_gone() {
     play(
         "
         > write f9 @0 ab #1

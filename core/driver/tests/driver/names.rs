@@ -1,4 +1,4 @@
-//! Transcripts of names: opening, renaming, removing.
+//! Transcripts of directory operations: opening, renaming and removing.
 
 use super::script::play;
 
@@ -10,7 +10,7 @@ const MADE: &str = "
 ";
 
 #[test]
-fn opening_answers_what_went_wrong() {
+fn open_reports_its_fault() {
     play(
         "
         > open f1 d0/a read #1
@@ -64,7 +64,7 @@ fn directories_are_made_listed_synced_and_measured() {
 }
 
 #[test]
-fn there_is_no_room_for_a_directory_where_a_file_is() {
+fn directory_cannot_be_created_over_a_file() {
     play(
         "
         > mkdir d0/t d7 #1
@@ -78,7 +78,7 @@ fn there_is_no_room_for_a_directory_where_a_file_is() {
 }
 
 #[test]
-fn identities_follow_a_renamed_directory() {
+fn handles_follow_a_renamed_directory() {
     play(&format!(
         "{MADE}
         > open f1 d7/a create #2
@@ -97,7 +97,7 @@ fn identities_follow_a_renamed_directory() {
         < 5 pwritev p0 @0 ab
         = 5 wrote 2
         ! #5 done
-        -- The old name may be made again; the two do not mix.
+        -- The old name can be reused for a different directory.
         > mkdir d0/t d8 #6
         < 6 mkdirat /t
         = 6 ok
@@ -118,7 +118,7 @@ fn a_rename_waits_for_calls_below_the_directory_and_later_ones_wait_for_it() {
         < 2 flush fsyncdir /t
         > rename d0/t d0/u #3
         > list d7 #4
-        -- What does not lead through it goes on.
+        -- Operations on other paths continue.
         > space d0 #5
         < 3 bulk statfs /
         = 3 ok
@@ -152,7 +152,7 @@ fn a_failed_rename_changes_no_path() {
 }
 
 #[test]
-fn a_rename_that_waited_for_nothing_lets_the_directory_go() {
+fn abandoned_rename_releases_its_directory() {
     play(&format!(
         "{MADE}
         > mkdir d0/v d8 #2
@@ -176,7 +176,7 @@ fn a_rename_that_waited_for_nothing_lets_the_directory_go() {
 }
 
 #[test]
-fn removing_what_is_not_there_is_done() {
+fn removing_a_missing_file_succeeds() {
     play(
         "
         > remove d0/a #1
@@ -188,7 +188,7 @@ fn removing_what_is_not_there_is_done() {
 }
 
 #[test]
-fn a_large_file_loses_its_name_first_and_then_its_bytes_by_slices() {
+fn large_file_is_unlinked_and_then_truncated_in_slices() {
     play(
         "
         > remove d0/a #1
@@ -214,7 +214,7 @@ fn a_large_file_loses_its_name_first_and_then_its_bytes_by_slices() {
 }
 
 #[test]
-fn a_full_disk_gets_what_is_left_of_a_removed_file_at_once() {
+fn full_disk_frees_a_removed_file_immediately() {
     play(&format!(
         "{MADE}
         > remove d0/a #2
@@ -240,7 +240,7 @@ fn a_full_disk_gets_what_is_left_of_a_removed_file_at_once() {
 }
 
 #[test]
-fn only_so_many_files_lose_their_bytes_at_a_time() {
+fn concurrent_truncations_are_limited() {
     let mut script = MADE.to_owned();
     let mut call = 1;
     for file in 0..16 {
@@ -262,7 +262,7 @@ fn only_so_many_files_lose_their_bytes_at_a_time() {
         ! #{op} done"
         );
     }
-    // The next one waits, and holds up nobody: its directory may have another name by then.
+    // The next removal waits without blocking other operations, so its directory may be renamed.
     play(&format!(
         "{script}
         > remove d7/a #18
@@ -283,7 +283,7 @@ fn only_so_many_files_lose_their_bytes_at_a_time() {
 }
 
 #[test]
-fn a_large_file_that_has_lost_its_name_already_keeps_its_bytes() {
+fn already_unlinked_large_file_is_not_truncated() {
     play(
         "
         > remove d0/a #1
@@ -301,7 +301,7 @@ fn a_large_file_that_has_lost_its_name_already_keeps_its_bytes() {
 }
 
 #[test]
-fn a_large_file_whose_name_may_come_back_keeps_its_bytes() {
+fn large_file_is_not_truncated_unless_its_unlink_is_durable() {
     play(&format!(
         "{MADE}
         > remove d7/a #2
@@ -321,7 +321,7 @@ fn a_large_file_whose_name_may_come_back_keeps_its_bytes() {
 }
 
 #[test]
-fn a_file_that_is_open_keeps_its_bytes_until_it_is_closed() {
+fn open_file_keeps_its_data_until_closed() {
     play(
         "
         > open f1 d0/a write #1
@@ -355,7 +355,7 @@ fn a_file_that_is_open_keeps_its_bytes_until_it_is_closed() {
 }
 
 #[test]
-fn a_directory_is_removed_with_all_that_is_in_it() {
+fn directory_is_removed_recursively() {
     play(&format!(
         "{MADE}
         > remove d0/t #2
@@ -371,7 +371,7 @@ fn a_directory_is_removed_with_all_that_is_in_it() {
         = 6 file 99999999 9
         < 7 bulk openat p0 /t/s/b Write
         = 7 emfile
-        -- Then it is not shortened, that is all.
+        -- The file is then unlinked without being truncated.
         < 8 bulk unlinkat /t/s/b
         = 8 ok
         < 9 bulk listdir /t/s
@@ -390,7 +390,7 @@ fn a_directory_is_removed_with_all_that_is_in_it() {
 }
 
 #[test]
-fn a_removal_that_fails_gives_its_descriptor_back() {
+fn failed_removal_releases_its_descriptor() {
     play(
         "
         > remove d0/a #1

@@ -1,5 +1,6 @@
-//! A transcript is lines. What goes in: `> effect`, `= number answer`, `accept`, `turn`. What must come out right
-//! after: `< number call` and `! event`. Calls are numbered as they come; `#n` names an operation.
+//! Runs transcripts. The input lines are `> effect`, `= number result`, `accept` and `turn`. Each
+//! is followed by its expected output: `< number call` and `! event`. Calls are numbered in order,
+//! and `#n` names an operation.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use ottla_machine::{
     Mode, Name, NoJob, Op, Owner, Part, Parts, Switch, Want,
 };
 
-/// Only its effects matter.
+/// A machine that exists only to give the effects a type.
 struct Nobody;
 
 impl Machine for Nobody {
@@ -38,12 +39,12 @@ impl Machine for Nobody {
     fn inspect(&self, _: &mut dyn ottla_machine::Inspect) {}
 }
 
-/// Plays a transcript and compares what comes out.
+/// Plays a transcript and checks its output.
 pub fn play(script: &str) {
     play_with(DriverCore::new([Dir(0)], Switch::default()), script);
 }
 
-/// The same with this driver core.
+/// Like `play`, with the given driver core.
 pub fn play_with(core: DriverCore, script: &str) {
     let mut player = Player {
         core,
@@ -79,7 +80,7 @@ impl Player {
             Some((">", effect)) => {
                 let effect: Effect<Nobody> = effect_of(effect);
                 assert!(self.core.take(effect).is_none());
-                // What is held together by a plus is taken before any call is made.
+                // Effects joined by a plus are all accepted before any call is made.
                 if line.ends_with(" +") {
                     return;
                 }
@@ -298,7 +299,7 @@ fn done_of(call: Syscall, what: &str) -> CallDone {
         Syscall::File(_, _, FileCall::StatFs { .. }) => CallDone::Space(Ok((10, 20))),
         Syscall::Net(NetCall::Recv { mut buf, .. }) => {
             let bytes = words.get(1).copied().unwrap_or_default();
-            // As a driver does that has a chunk of its own.
+            // Imitate a driver that substitutes its own chunk.
             let mut chunk = BytesMut::with_capacity(64);
             chunk.extend_from_slice(&buf);
             chunk.extend_from_slice(bytes.as_bytes());

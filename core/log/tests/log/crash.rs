@@ -1,5 +1,5 @@
-//! Crashes: at every operation, with everything un-synced lost in any subset, the log comes back with all that was
-//! flushed, in order, and nothing that was never appended.
+//! Crashes the log at every operation and loses any subset of the unsynced data. Recovery must
+//! return all flushed records in order, and nothing that was never appended.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
 use ottla_record::{Batch, Batches};
 use ottla_testdisk::Disk;
 
-use crate::world::{World, drop_file, empty, idempotent, plain, put};
+use crate::harness::{World, drop_file, empty, idempotent, plain, put};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -18,7 +18,7 @@ fn config() -> LogConfig {
     }
 }
 
-/// Every third log is compacted: then holes between segments are allowed, and none may come of a crash.
+/// Every third log is compacted. It may then have gaps between segments, but not from a crash.
 fn config_of(seed: u64) -> LogConfig {
     LogConfig {
         compact: seed.is_multiple_of(3),
@@ -26,21 +26,22 @@ fn config_of(seed: u64) -> LogConfig {
     }
 }
 
-/// One life of a log: random appends until `ops` operations were performed. Answers what was appended, by offset.
+/// One run of a log, with random appends until `ops` operations have been performed.
 struct Life {
     world: World,
-    /// Every batch ever appended at an offset: an undone or lost one may be followed by another.
+    /// Every batch ever appended at each offset. An undone or lost batch may be replaced by
+    /// another.
     appended: BTreeMap<i64, Vec<Vec<u8>>>,
-    /// What the log holds.
+    /// The batches that are in the log.
     there: BTreeMap<i64, Vec<u8>>,
     sequences: [i32; 3],
-    /// The sequences before each append, to go back to when it is undone.
+    /// The sequence numbers before each append, to restore if it is undone.
     before: Vec<(Offset, [i32; 3])>,
     recovery_point: Offset,
 }
 
 impl Life {
-    /// `false`: the disk is not believed any more, and the life ends.
+    /// Returns `false` if the disk has failed, which ends the run.
     fn turn(&mut self) -> bool {
         let world = &mut self.world;
         if world.rng.below(12) == 0 {
@@ -78,7 +79,7 @@ impl Life {
         world.settle();
         for _ in 0..world.rng.below(5) {
             if world.broken.is_some() {
-                // Its owner would have taken it offline.
+                // The owner would have taken the log offline.
                 break;
             }
             world.perform();
@@ -105,7 +106,7 @@ impl Life {
     }
 }
 
-/// What must hold of a recovered log, given what was flushed before.
+/// Checks a recovered log against the offset that was flushed before the crash.
 fn check_recovered(
     world: &mut World,
     appended: &BTreeMap<i64, Vec<Vec<u8>>>,
@@ -143,7 +144,7 @@ fn check_recovered(
         }
     }
     assert_eq!(world.log.assigned(), Offset(next));
-    // The last batch of each producer is known: it is answered, not appended again.
+    // Each producer's last batch is recognized as a duplicate.
     for (id, (sequence, count, base)) in last {
         let twin = idempotent(id, 0, sequence, count as usize);
         let answer = world.append(twin, 99).expect("known");
@@ -161,7 +162,7 @@ fn check_recovered(
     );
 }
 
-/// The process dies, or the power goes.
+/// Simulates a process crash or a power failure.
 fn ended(disk: Disk, rng: &mut Rng) -> Disk {
     if rng.below(4) == 0 {
         disk.killed()
@@ -206,7 +207,7 @@ fn crashed(seed: u64, lives: u32) {
         recovery_point = point;
         let begun = world.disk.names("").len() + world.disk.names("t-0").len();
         disk = ended(world.disk, &mut rng);
-        // A crash during the recovery of the crash changes nothing.
+        // A second crash during recovery changes nothing.
         start = Start::Recover {
             from: recovery_point,
             log_start: Offset(0),
@@ -236,7 +237,7 @@ fn crashed(seed: u64, lives: u32) {
         world.run();
         assert_eq!(world.log.flushed(), world.log.written());
         recovery_point = world.log.recovery_point();
-        // Producers go on where the log does.
+        // Producers resume from the recovered log's state.
         sequences = [0; 3];
         for (_, bytes) in world.contents() {
             let header = *Batch::parse(&bytes).expect("a batch").header();
@@ -272,14 +273,14 @@ fn crashed(seed: u64, lives: u32) {
 }
 
 #[test]
-fn what_was_flushed_survives_every_crash() {
+fn flushed_records_survive_every_crash() {
     for seed in 0..150 {
         crashed(seed, 5);
     }
 }
 
 #[test]
-fn a_torn_last_batch_is_cut_off_at_every_byte() {
+fn batch_torn_at_any_byte_is_truncated() {
     let mut world = World::new(config());
     for i in 0..3 {
         world
@@ -305,7 +306,7 @@ fn a_torn_last_batch_is_cut_off_at_every_byte() {
             let mut disk = disk.clone();
             put(&mut disk, path, tail);
             let mut world = World::opened(disk, config(), start, 1);
-            // Zeros in place of zeros make it whole.
+            // The batch is intact if the lost bytes were zeros anyway.
             let found = world.contents();
             assert!(
                 found == contents[..2] || tail.starts_with(&whole),
@@ -320,7 +321,7 @@ fn a_torn_last_batch_is_cut_off_at_every_byte() {
 }
 
 #[test]
-fn what_recovery_cut_off_does_not_come_back_behind_what_was_flushed_since() {
+fn truncated_data_does_not_reappear_after_later_flushes() {
     let config = || LogConfig {
         segment_bytes: plain(1, 60, 0).len() as u64 * 2,
         ..config()
@@ -341,7 +342,7 @@ fn what_recovery_cut_off_does_not_come_back_behind_what_was_flushed_since() {
     for seed in 0..20 {
         let mut rng = Rng::new([6; 32]).child(seed);
         let mut world = World::opened(disk.clone(), config(), recover(2), seed + 2);
-        // The next batch begins a segment: the one that was cut is not written to again.
+        // The next batch starts a new segment, so the truncated one is not written again.
         world.append(plain(1, 60, 999_000), 0).expect("appended");
         world.run();
         assert_eq!(world.log.recovery_point(), Offset(3));
@@ -352,7 +353,7 @@ fn what_recovery_cut_off_does_not_come_back_behind_what_was_flushed_since() {
 }
 
 #[test]
-fn a_bad_batch_ends_the_log_and_removes_later_segments() {
+fn invalid_batch_ends_the_log_and_removes_later_segments() {
     let mut world = World::new(config());
     for i in 0..30 {
         world
@@ -386,19 +387,19 @@ fn a_bad_batch_ends_the_log_and_removes_later_segments() {
         logs.iter()
             .all(|name| !name.ends_with(".log") || name.as_str() <= &path[4..])
     );
-    // What lies below the recovery point was durable: it is not cut off in silence.
+    // Data below the recovery point was durable, so it must not be truncated silently.
     let mut world = World::over(disk.clone(), config(), recover(base + 2), 1);
     world.run();
     assert_eq!(world.log.phase(), LogPhase::Corrupt);
-    // A bad batch in a segment that is not read is not met.
+    // An invalid batch goes unnoticed in a segment that recovery does not read.
     let after: i64 = base + contents.len() as i64 / 3;
     let world = World::opened(disk, config(), recover(after), 1);
     assert_eq!(world.log.assigned(), Offset(30));
 }
 
-/// No checksum covers a batch's offset: one that went up makes those behind it look as if they did not belong there.
+/// The CRC does not cover the base offset. If that increases, later batches look out of order.
 #[test]
-fn a_batch_whose_offset_was_harmed_does_not_cost_those_behind_it() {
+fn corrupt_base_offset_does_not_lose_later_batches() {
     let settings = LogConfig::default();
     let mut world = World::new(settings.clone());
     for i in 0..9 {
@@ -432,7 +433,7 @@ fn a_batch_whose_offset_was_harmed_does_not_cost_those_behind_it() {
             world.events
         );
         assert_eq!(world.disk.bytes(path).as_deref(), Some(&bytes[..]));
-        // The cure that was named.
+        // Apply the remedy from the error message.
         let mut cured = world.disk.killed();
         put(&mut cured, path, &whole);
         let mut world = World::opened(cured, settings.clone(), recover, 1);
@@ -440,9 +441,9 @@ fn a_batch_whose_offset_was_harmed_does_not_cost_those_behind_it() {
     }
 }
 
-/// What recovery writes again may be refused although the Sync behind it is done: that Sync made nothing of it durable.
+/// Recovery's rewrite can fail while the sync after it succeeds, leaving the data not durable.
 #[test]
-fn a_log_does_not_open_before_what_it_wrote_again_is_written() {
+fn log_does_not_open_until_its_tail_is_rewritten() {
     let mut opened_before = 0;
     for seed in 1..200 {
         let mut world = World::new(config());
@@ -482,7 +483,7 @@ fn a_log_does_not_open_before_what_it_wrote_again_is_written() {
 }
 
 #[test]
-fn damage_after_a_clean_stop_is_refused_and_not_written_behind() {
+fn corruption_after_clean_shutdown_keeps_the_log_closed() {
     let mut world = World::new(LogConfig::default());
     for i in 0..3 {
         world
@@ -509,7 +510,7 @@ fn damage_after_a_clean_stop_is_refused_and_not_written_behind() {
         Some(&bytes[..]),
         "left as it is"
     );
-    // But for its removal.
+    // The log can still be removed.
     world.log.remove(&mut world.fx);
     world.run();
     assert_eq!(world.log.phase(), LogPhase::Closed);
@@ -523,7 +524,7 @@ fn damage_after_a_clean_stop_is_refused_and_not_written_behind() {
     assert_eq!(world.log.assigned(), Offset(2));
 }
 
-/// Changes bytes of a file, and perhaps cuts it.
+/// Changes bytes of a file, and optionally truncates it.
 fn scramble(disk: &mut Disk, path: &str, rng: &mut Rng) {
     let mut bytes = disk.bytes(path).expect("there").to_vec();
     for _ in 0..rng.below(4) {
@@ -539,7 +540,7 @@ fn scramble(disk: &mut Disk, path: &str, rng: &mut Rng) {
 }
 
 #[test]
-fn after_a_clean_stop_wrong_files_beside_the_segments_lose_nothing() {
+fn corrupt_auxiliary_files_lose_nothing_after_clean_shutdown() {
     for seed in 0..300u64 {
         let mut rng = Rng::new([4; 32]).child(seed);
         let mut world = World::new(config());
@@ -570,7 +571,7 @@ fn after_a_clean_stop_wrong_files_beside_the_segments_lose_nothing() {
         world.append(plain(1, 5, 999_000), 77).expect("goes on");
         let mut world = world.restarted();
         assert_eq!(world.contents().len(), contents.len() + 1);
-        // With a damaged segment it opens without it being met, or refuses; it does not fall over.
+        // With a corrupt segment, the log either opens or reports corruption, but never panics.
         for name in names.iter().filter(|name| name.ends_with(".log")) {
             scramble(&mut disk, &format!("t-0/{name}"), &mut rng);
         }
@@ -584,7 +585,7 @@ fn after_a_clean_stop_wrong_files_beside_the_segments_lose_nothing() {
 }
 
 #[test]
-fn recovery_from_arbitrary_bytes_ends_with_a_log() {
+fn recovery_from_arbitrary_bytes_terminates() {
     let mut damaged = 0;
     for seed in 0..300u64 {
         let mut rng = Rng::new([3; 32]).child(seed);
@@ -608,7 +609,7 @@ fn recovery_from_arbitrary_bytes_ends_with_a_log() {
         };
         let mut world = World::over(disk, config(), start, seed + 2);
         world.run();
-        // One number that is damaged in whole batches is told, not cut off.
+        // A corrupt offset in otherwise valid batches is reported, not truncated.
         if let Some(LogEvent::Corrupt(why)) = world.events.last() {
             assert!(why.contains("write the correct offset"), "{why}");
             damaged += 1;
@@ -625,7 +626,7 @@ fn recovery_from_arbitrary_bytes_ends_with_a_log() {
 }
 
 #[test]
-fn a_batch_below_the_start_of_a_compacted_log_does_not_cost_the_epochs_behind_it() {
+fn batch_below_start_of_compacted_log_preserves_later_epochs() {
     let config = LogConfig {
         compact: true,
         ..LogConfig::default()
@@ -639,7 +640,8 @@ fn a_batch_below_the_start_of_a_compacted_log_does_not_cost_the_epochs_behind_it
     world.run();
     world.log.set_high_watermark(Offset(4));
     let mut disk = world.disk.killed();
-    // Retention has passed the first two, and forgotten their epoch; a compaction would leave out the third.
+    // Retention has passed the first two batches and dropped their epoch. A compaction would remove
+    // the third.
     let path = "t-0/00000000000000000000.log";
     let bytes = disk.bytes(path).expect("there");
     let batches: Vec<_> = Batches::new(&bytes)
@@ -667,7 +669,7 @@ fn a_batch_below_the_start_of_a_compacted_log_does_not_cost_the_epochs_behind_it
 }
 
 #[test]
-fn a_missing_end_that_had_been_durable_is_refused() {
+fn missing_durable_tail_is_reported_as_corruption() {
     for lost in [true, false] {
         let mut world = World::new(config());
         for i in 0..30 {
@@ -709,7 +711,7 @@ fn a_missing_end_that_had_been_durable_is_refused() {
         world.run();
         let told = world.events.last();
         assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("up to offset 30")));
-        // Who says that it may be cut has what is left.
+        // With a lower recovery point, the log opens with the remaining records.
         let recover = Start::Recover {
             from: Offset(0),
             log_start: Offset(0),
@@ -721,12 +723,12 @@ fn a_missing_end_that_had_been_durable_is_refused() {
 }
 
 #[test]
-fn a_deletion_outlives_what_it_deleted() {
+fn log_start_offset_survives_loss_of_the_deleted_records() {
     let mut world = World::new(config());
     world.append(plain(1, 60, 5), 0).expect("appended");
     world.run();
     let mut disk = world.disk.killed();
-    // It was answered, and then the power took what no sync had covered.
+    // The deletion was acknowledged, and then a power failure lost the unsynced records.
     put(&mut disk, "t-0/00000000000000000000.log", b"");
     let log_start = Offset(1);
     let recover = Start::Recover {

@@ -1,12 +1,12 @@
-//! The scan: batches of every size through chunks of one size.
+//! The segment cursor, with batches of every size and chunks of a fixed size.
 
 use bytes::Bytes;
 use ottla_log::{Scan, Scanned};
 use ottla_machine::{File, Rng, Switch};
 
-use crate::world::plain;
+use crate::harness::plain;
 
-/// Feeds a scan as a disk would and collects what it hands out.
+/// Feeds a scan from a buffer and collects its output.
 fn scanned(bytes: &[u8], at: u64) -> (Vec<Bytes>, Scanned) {
     let mut scan = Scan::new(File(1), at, bytes.len() as u64, Switch::default());
     let mut batches = Vec::new();
@@ -40,7 +40,7 @@ fn scanned(bytes: &[u8], at: u64) -> (Vec<Bytes>, Scanned) {
 }
 
 #[test]
-fn every_batch_comes_whole_however_large() {
+fn batches_of_any_size_are_returned_complete() {
     let mut rng = Rng::new([1; 32]);
     for _ in 0..20 {
         let mut bytes = Vec::new();
@@ -59,7 +59,7 @@ fn every_batch_comes_whole_however_large() {
 }
 
 #[test]
-fn what_is_torn_is_found_where_it_lies() {
+fn torn_batch_is_reported_at_its_position() {
     let first = plain(2, 50, 0);
     let second = plain(1, 300_000, 0);
     let whole = [&first[..], &second[..]].concat();

@@ -1,5 +1,5 @@
-//! Data directories that Apache Kafka 4.3.1 left, after a clean stop and after a kill: what we find in them is what
-//! Kafka's own tools printed, and what we write is what Kafka had written.
+//! Opens data directories that Apache Kafka 4.3.1 left after a clean shutdown and after a kill. The
+//! contents must match the output of Kafka's tools, and rebuilt files must match Kafka's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use ottla_machine::Offset;
 use ottla_record::Batch;
 use ottla_testdisk::{Disk, Files, expected, recorded};
 
-use crate::world::{World, empty, put};
+use crate::harness::{World, empty, put};
 
 /// `topic:partition:offset` lines.
 fn offsets(which: &str, file: &str) -> BTreeMap<String, i64> {
@@ -41,7 +41,8 @@ fn disk_of(files: &Files, dir: &str) -> Disk {
 
 fn config(dir: &str) -> LogConfig {
     LogConfig {
-        // The broker's setting was 256, the topic `rolled` has its own, the metadata log the default.
+        // The broker's setting was 256. The topic `rolled` overrides it, and the metadata log uses
+        // the default.
         index_interval_bytes: match dir {
             "__cluster_metadata-0" => 4096,
             "rolled-0" => 128,
@@ -86,7 +87,7 @@ fn open(files: &Files, which: &str, dir: &str) -> World {
     world
 }
 
-/// The offsets of records that are no control records, without those of aborted transactions when `committed`.
+/// The offsets of the data records. If `committed` is set, aborted records are excluded.
 fn record_offsets(world: &mut World, committed: bool) -> Vec<i64> {
     let (start, end) = (world.log.start_offset(), world.log.written());
     let aborted = world.log.aborted(start, end);
@@ -120,7 +121,7 @@ fn record_offsets(world: &mut World, committed: bool) -> Vec<i64> {
     offsets
 }
 
-/// Offsets by partition, of a file that a console consumer printed.
+/// Parses a console consumer's output into offsets by partition.
 fn printed(which: &str, topic: &str, isolation: &str) -> BTreeMap<String, Vec<i64>> {
     let mut offsets: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     for line in expected(which, &format!("{topic}.{isolation}.txt")).lines() {
@@ -141,7 +142,7 @@ fn printed(which: &str, topic: &str, isolation: &str) -> BTreeMap<String, Vec<i6
 }
 
 #[test]
-fn ends_and_starts_are_those_kafka_printed() {
+fn start_and_end_offsets_match_kafka() {
     for which in ["clean", "crashed"] {
         let files = recorded(which);
         let (latest, earliest) = (offsets(which, "latest.txt"), offsets(which, "earliest.txt"));
@@ -163,7 +164,7 @@ fn ends_and_starts_are_those_kafka_printed() {
 }
 
 #[test]
-fn records_are_those_kafka_printed_under_both_isolation_levels() {
+fn records_match_kafka_under_both_isolation_levels() {
     for which in ["clean", "crashed"] {
         let files = recorded(which);
         let mut seen = 0;
@@ -183,7 +184,7 @@ fn records_are_those_kafka_printed_under_both_isolation_levels() {
 }
 
 #[test]
-fn times_find_the_records_that_kafka_printed() {
+fn lookups_by_time_match_kafka() {
     let files = recorded("crashed");
     let text = expected("crashed", "rolled.read_uncommitted.txt");
     let mut world = open(&files, "crashed", "rolled-0");
@@ -227,7 +228,7 @@ fn times_find_the_records_that_kafka_printed() {
     assert_eq!((found.0.0, found.1), *naive);
 }
 
-/// Kafka's files of one kind, and ours of the same directory after a recovery from nothing but segments and a stop.
+/// Kafka's files of one kind, and the files that Ottla rebuilds from the segments alone.
 fn compare(suffix: &str) -> usize {
     let files = recorded("clean");
     let mut compared = 0;
@@ -260,15 +261,15 @@ fn compare(suffix: &str) -> usize {
 }
 
 #[test]
-fn rebuilt_indexes_are_kafkas_byte_for_byte() {
+fn rebuilt_indexes_match_kafka_byte_for_byte() {
     assert!(compare(".index") > 10);
     assert!(compare(".timeindex") > 10);
     assert!(compare(".txnindex") > 0);
 }
 
 #[test]
-fn producers_found_in_the_segments_are_those_of_kafkas_snapshots() {
-    // Kafka keeps the last entry of a producer; ours have its older batches before it.
+fn rebuilt_producer_state_matches_kafka_snapshots() {
+    // Kafka stores one entry per producer. Ottla stores its older batches before that entry.
     let entries = |bytes: &[u8]| -> BTreeMap<Vec<u8>, Vec<u8>> {
         let each = bytes[10..].chunks(46);
         each.map(|entry| (entry[..8].to_vec(), entry.to_vec()))

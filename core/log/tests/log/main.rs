@@ -1,11 +1,11 @@
-//! One log over a disk that may do everything the contract allows.
+//! Tests of one log on a disk that may do anything that the driver contract allows.
 
-mod world;
+mod harness;
 
-mod compacting;
+mod compaction;
 mod crash;
 mod cursor;
-mod following;
+mod follower;
 mod golden;
 mod orphans;
 mod reading;

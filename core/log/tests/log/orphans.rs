@@ -1,12 +1,12 @@
-//! What a crash of Kafka, or of ours, leaves lying around in a partition's directory.
+//! The files that a crash of Kafka or Ottla leaves in a partition directory.
 
 use ottla_log::{LogConfig, LogPhase, Start};
 use ottla_machine::{Offset, Rng};
 use ottla_record::{ABORT, COMMIT};
 use ottla_testdisk::Disk;
 
-use crate::compacting::{marker, transactional};
-use crate::world::{World, drop_file, empty, plain, put};
+use crate::compaction::{marker, transactional};
+use crate::harness::{World, drop_file, empty, plain, put};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -36,7 +36,7 @@ fn filled() -> (Disk, Vec<(i64, Vec<u8>)>) {
 }
 
 #[test]
-fn what_was_given_up_is_removed_and_strangers_stay() {
+fn abandoned_files_are_removed_and_unknown_files_stay() {
     let (mut disk, contents) = filled();
     let junk = [
         "00000000000000000000.log.deleted",
@@ -76,10 +76,10 @@ fn what_was_given_up_is_removed_and_strangers_stay() {
 }
 
 #[test]
-fn indexes_of_a_segment_that_is_gone_do_not_keep_the_log_shut() {
+fn orphaned_indexes_do_not_prevent_opening() {
     let (mut disk, contents) = filled();
     let left = ["index", "timeindex", "txnindex"].map(|suffix| format!("t-0/{:020}.{suffix}", 0));
-    // A power cut may take a segment's name away and leave its indexes.
+    // A power failure may lose a segment's directory entry but keep its indexes.
     drop_file(&mut disk, &format!("t-0/{:020}.log", 0));
     for path in &left {
         put(&mut disk, path, &[1; 24]);
@@ -91,7 +91,7 @@ fn indexes_of_a_segment_that_is_gone_do_not_keep_the_log_shut() {
     }
 }
 
-/// A compacted segment 0 that takes the place of 0, 3 and 6: of their nine batches every third is left.
+/// A compacted segment 0 that replaces segments 0, 3 and 6, and retains every third batch.
 fn compacted(contents: &[(i64, Vec<u8>)]) -> (Vec<u8>, Vec<(i64, Vec<u8>)>) {
     let kept: Vec<_> = contents
         .iter()
@@ -107,10 +107,10 @@ fn compacted(contents: &[(i64, Vec<u8>)]) -> (Vec<u8>, Vec<(i64, Vec<u8>)>) {
 }
 
 #[test]
-fn a_compacted_segment_is_put_in_place_when_its_sources_have_begun_to_go() {
+fn swap_is_completed_once_a_source_has_been_removed() {
     let (disk, contents) = filled();
     let (swap, kept) = compacted(&contents);
-    // Kafka takes the old ones away oldest first.
+    // Kafka removes the old segments oldest first.
     for gone in 0..=3 {
         let mut disk = disk.clone();
         put(&mut disk, "t-0/00000000000000000000.log.swap", &swap);
@@ -123,7 +123,7 @@ fn a_compacted_segment_is_put_in_place_when_its_sources_have_begun_to_go() {
         let expected = if gone == 0 { &contents } else { &kept };
         let mut rng = Rng::new([2; 32]).child(gone as u64);
         for steps in 0..40 {
-            // And if the opening is cut short, the next one finds the same.
+            // If recovery is interrupted, the next one has the same result.
             let mut world = World::over(disk.clone(), config(), RECOVER, steps + 2);
             for _ in 0..steps {
                 world.settle();
@@ -137,7 +137,7 @@ fn a_compacted_segment_is_put_in_place_when_its_sources_have_begun_to_go() {
 }
 
 #[test]
-fn a_swap_beside_an_unfinished_cleaning_is_given_up() {
+fn swap_beside_unfinished_cleaned_file_is_discarded() {
     let (mut disk, contents) = filled();
     let (swap, _) = compacted(&contents);
     put(
@@ -163,11 +163,11 @@ const CLEAN: Start = Start::Clean {
     end: Offset(0),
 };
 
-/// Where an offset no longer fits the old segment's index.
+/// Kafka splits a segment whose offsets overflow its index.
 const FAR: i64 = 3_000_000_000;
 
 #[test]
-fn a_segment_that_kafka_was_splitting_is_replaced_by_its_parts() {
+fn segment_that_kafka_was_splitting_is_replaced_by_its_parts() {
     let parts = [
         transactional(1, 0, 0, &["a"]),
         transactional(1, 1, FAR, &["b"]),
@@ -175,7 +175,7 @@ fn a_segment_that_kafka_was_splitting_is_replaced_by_its_parts() {
     let active = transactional(1, 2, FAR + 9, &["c"]);
     let old = "t-0/00000000000000000000.log";
     let swaps = [0, FAR].map(|base| format!("t-0/{base:020}.log.swap"));
-    // All of the parts are there; the old one is going; the first part has its name.
+    // Three stages: all parts exist, the old segment is being removed, the first part is renamed.
     for stage in 0..3 {
         let mut disk = empty();
         put(&mut disk, "t-0/partition.metadata", METADATA);
@@ -212,7 +212,7 @@ fn a_segment_that_kafka_was_splitting_is_replaced_by_its_parts() {
 }
 
 #[test]
-fn parts_of_a_split_that_are_not_all_there_are_given_up_before_what_says_so() {
+fn incomplete_split_removes_swap_files_before_cleaned_files() {
     let (disk, contents) = filled();
     let cut = contents[0].1.len();
     let old = disk.bytes("t-0/00000000000000000000.log").expect("there");
@@ -234,7 +234,7 @@ fn parts_of_a_split_that_are_not_all_there_are_given_up_before_what_says_so() {
     }
 }
 
-/// A sealed segment with one aborted transaction, and no index of it yet.
+/// A sealed segment with one aborted transaction and no transaction index yet.
 fn with_an_abort() -> Disk {
     let sealed = [
         transactional(2, 0, 0, &["a"]),
@@ -251,7 +251,7 @@ fn with_an_abort() -> Disk {
 }
 
 #[test]
-fn an_index_of_aborted_transactions_that_was_still_to_be_named_is_believed() {
+fn swapped_transaction_index_is_adopted() {
     let from_batches = World::opened(with_an_abort(), LogConfig::default(), RECOVER_ALL, 1);
     let mut disk = from_batches.disk.killed();
     let index = "t-0/00000000000000000000.txnindex";
@@ -289,9 +289,9 @@ fn transaction_index_too_large_to_load_is_rebuilt_not_ignored() {
     assert_eq!(world.log.aborted(Offset(0), Offset(5)), [(2, 0)]);
 }
 
-/// The recovery point was saved before the roll, and is where the new segment begins.
+/// The recovery point was saved before the roll and equals the new segment's base offset.
 #[test]
-fn a_crash_after_a_roll_forgets_no_aborted_transaction() {
+fn crash_after_roll_loses_no_aborted_transaction() {
     let mut disk = empty();
     put(&mut disk, "t-0/partition.metadata", METADATA);
     let segment = [transactional(2, 0, 0, &["a"]), marker(2, 1, ABORT)].concat();
@@ -315,7 +315,7 @@ fn a_crash_after_a_roll_forgets_no_aborted_transaction() {
         }
         let left = world.disk.killed();
         rolled += usize::from(left.bytes("t-0/00000000000000000002.log").is_some());
-        // The first start may know of it by the records; the next one reads only the index.
+        // The first startup may find the abort in the records, but the second reads only the index.
         let world = World::opened(left, config(), saved, 2).restarted();
         let aborted = world.log.aborted(Offset(0), Offset(2));
         assert_eq!(aborted, [(2, 0)], "{steps} steps");
@@ -324,7 +324,7 @@ fn a_crash_after_a_roll_forgets_no_aborted_transaction() {
 }
 
 #[test]
-fn a_torn_index_of_aborted_transactions_is_made_anew_from_the_records() {
+fn torn_transaction_index_is_rebuilt_from_the_records() {
     let mut world = World::opened(with_an_abort(), LogConfig::default(), RECOVER_ALL, 1);
     world.stop();
     let disk = world.disk.killed();
@@ -339,7 +339,7 @@ fn a_torn_index_of_aborted_transactions_is_made_anew_from_the_records() {
         assert_eq!(world.log.written(), Offset(5));
         world.stop();
         assert_eq!(world.disk.bytes(index).as_deref(), Some(&whole[..]));
-        // What is read for it had been durable: damage is no end of the log.
+        // The scanned data was durable, so corruption in it must not truncate the log.
         let segment = "t-0/00000000000000000000.log";
         let mut records = disk.bytes(segment).expect("there").to_vec();
         records[80] ^= 1;

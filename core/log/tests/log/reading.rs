@@ -1,13 +1,13 @@
-//! Reading: from memory and from files, at every offset, with every limit.
+//! Reads from memory and from files, at every offset and with every size limit.
 
 use ottla_log::limits::{PLACE_BYTES, WARM_SEGMENTS};
 use ottla_log::{Absent, LogConfig};
 use ottla_machine::{Offset, Part};
 use ottla_record::{Batch, Batches};
 
-use crate::world::{World, drop_file, plain, put};
+use crate::harness::{World, drop_file, plain, put};
 
-/// A log of many segments, its batches, and the newest of them in memory.
+/// A log with many segments and its batches. The newest batches are cached.
 fn filled(turns: i64) -> (World, Vec<(i64, Vec<u8>)>) {
     let config = LogConfig {
         segment_bytes: 3_000,
@@ -80,7 +80,7 @@ fn every_offset_with_tiny_limits_from_memory_and_from_files() {
 }
 
 #[test]
-fn the_newest_batches_cost_no_read() {
+fn newest_batches_need_no_disk_read() {
     let (world, model) = filled(30);
     let last = model.last().expect("batches").0;
     let slice = world
@@ -98,7 +98,8 @@ fn the_newest_batches_cost_no_read() {
         .log
         .read(&world.blocks, Offset(0), world.log.written(), 1 << 20, true)
         .expect("in memory");
-    // Small batches of one write are one piece: ten turns, and a piece more where a segment begins within one.
+    // The small batches of one write form one part: ten turns, plus one part for each roll in a
+    // turn.
     let logs = world.disk.names("t-0");
     let logs = logs.iter().filter(|name| name.ends_with(".log")).count();
     assert!(
@@ -109,7 +110,7 @@ fn the_newest_batches_cost_no_read() {
 }
 
 #[test]
-fn a_segment_without_indexes_or_with_wrong_ones_reads_the_same() {
+fn reads_are_correct_with_missing_or_corrupt_indexes() {
     let (mut world, model) = filled(40);
     world.stop();
     let mut disk = world.disk.killed();
@@ -143,7 +144,7 @@ fn a_segment_without_indexes_or_with_wrong_ones_reads_the_same() {
 }
 
 #[test]
-fn small_batches_and_those_that_pin_much_are_copied_and_large_ones_stay_on_the_disk() {
+fn small_and_pinning_batches_are_copied_and_large_ones_are_not_cached() {
     use ottla_log::{Origin, Prepared};
     let mut world = World::new(LogConfig::default());
     let origin = Origin::Client {
@@ -205,7 +206,7 @@ fn large(count: i64) -> (World, Vec<(i64, Vec<u8>)>) {
 }
 
 #[test]
-fn large_batches_are_whole_ranges_of_their_file_and_cost_no_read() {
+fn large_batches_are_returned_as_file_ranges_without_a_read() {
     let (world, model) = large(7);
     let size = model[0].1.len();
     for (at, (base, _)) in model.iter().enumerate() {
@@ -219,7 +220,7 @@ fn large_batches_are_whole_ranges_of_their_file_and_cost_no_read() {
                 true,
             )
             .expect("remembered");
-        // Two of them are in each segment: from the second on a range ends with its file.
+        // Each segment has two batches, so a range from the second one ends with its file.
         let whole = 2.min(model.len() - at);
         assert_eq!(slice.parts.len(), whole * size);
         let pieces = slice.parts.0.len();
@@ -230,9 +231,9 @@ fn large_batches_are_whole_ranges_of_their_file_and_cost_no_read() {
 }
 
 #[test]
-fn a_remembered_place_in_a_file_that_was_closed_is_found_again() {
+fn cached_position_in_closed_file_falls_back_to_the_index() {
     let (mut world, model) = large(2 * WARM_SEGMENTS.most() as i64 + 20);
-    // More segments than stay open, forwards and backwards.
+    // Read more segments than can stay open, forwards and backwards.
     for (base, bytes) in model.iter().chain(model.iter().rev()) {
         let end = world.log.written().0;
         let read = world.read(*base, end, bytes.len()).expect("in range");
@@ -242,7 +243,7 @@ fn a_remembered_place_in_a_file_that_was_closed_is_found_again() {
 }
 
 #[test]
-fn a_range_found_by_the_index_ends_with_a_whole_batch() {
+fn indexed_range_ends_at_a_batch_boundary() {
     let mut world = World::new(LogConfig::default());
     for turn in 0..9 {
         let batch = plain(3, 6_700, 999_000 + turn);
@@ -250,7 +251,7 @@ fn a_range_found_by_the_index_ends_with_a_whole_batch() {
         world.run();
     }
     let size = plain(3, 6_700, 0).len();
-    // Nothing is remembered in the next life.
+    // The cache is empty after a restart.
     let mut world = world.restarted();
     let end = world.log.written().0;
     for max in [size * 2, size * 3 - 1, size * 3] {

@@ -1,12 +1,12 @@
-//! What is given up while it is under way: no file stays open, and nothing comes late.
+//! Interrupted operations leave no file open and produce no late events.
 
 use ottla_log::{Deletions, LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{DiskOp, Fault, Offset};
 use ottla_record::{ABORT, COMMIT};
 use ottla_testdisk::Disk;
 
-use crate::compacting::{marker, transactional};
-use crate::world::{World, drop_file, empty, now_at, plain, put};
+use crate::compaction::{marker, transactional};
+use crate::harness::{World, drop_file, empty, now_at, plain, put};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -38,7 +38,7 @@ fn stopped() -> Disk {
     world.disk.killed()
 }
 
-/// Closes what was let go, as an owner does when no reader is left.
+/// Closes the released files, as an owner does when no reader is left.
 fn close(world: &mut World) {
     for event in std::mem::take(&mut world.events) {
         if let LogEvent::FileToClose(file) = event {
@@ -47,7 +47,7 @@ fn close(world: &mut World) {
     }
 }
 
-/// A little happens, the log is removed, and all is over.
+/// Runs a few operations, removes the log, and checks that nothing is left.
 fn removed(mut world: World, steps: u64) -> usize {
     for _ in 0..steps {
         world.settle();
@@ -62,7 +62,7 @@ fn removed(mut world: World, steps: u64) -> usize {
 }
 
 #[test]
-fn a_log_that_is_removed_while_it_opens_leaves_no_file_open() {
+fn removal_while_opening_leaves_no_file_open() {
     for disk in [stopped(), {
         let mut disk = stopped();
         drop_file(&mut disk, "t-0/00000000000000000009.index");
@@ -77,7 +77,7 @@ fn a_log_that_is_removed_while_it_opens_leaves_no_file_open() {
 }
 
 #[test]
-fn a_log_that_is_removed_while_segments_are_warmed_leaves_no_file_open() {
+fn removal_while_warming_leaves_no_file_open() {
     let mut without_index = stopped();
     drop_file(&mut without_index, "t-0/00000000000000000003.index");
     for disk in [stopped(), without_index] {
@@ -86,7 +86,7 @@ fn a_log_that_is_removed_while_segments_are_warmed_leaves_no_file_open() {
             for base in [0, 3, 6] {
                 world.log.warm(Offset(base), &mut world.fx);
             }
-            // One that is open and whose index does not fit.
+            // Also warm an open segment whose index is wrong.
             world.log.warm(Offset(9), &mut world.fx);
             assert_eq!(removed(world, steps), 0, "after {steps} steps");
         }
@@ -94,7 +94,7 @@ fn a_log_that_is_removed_while_segments_are_warmed_leaves_no_file_open() {
 }
 
 #[test]
-fn a_log_that_is_removed_while_it_rolls_or_is_compacted_leaves_no_file_open() {
+fn removal_while_rolling_or_compacting_leaves_no_file_open() {
     for steps in 0..120 {
         let config = LogConfig {
             compact: true,
@@ -113,7 +113,7 @@ fn a_log_that_is_removed_while_it_rolls_or_is_compacted_leaves_no_file_open() {
     }
 }
 
-/// A crash left a torn batch, a segment behind a hole, and what a compaction had begun.
+/// A crash left a torn batch, a segment after a gap, and an unfinished compaction.
 fn crashed() -> Disk {
     let mut disk = stopped();
     let path = "t-0/00000000000000000006.log";
@@ -125,7 +125,7 @@ fn crashed() -> Disk {
 }
 
 #[test]
-fn an_opening_that_finds_no_room_ends_whole_and_can_be_tried_again() {
+fn opening_on_full_disk_fails_cleanly_and_can_be_retried() {
     let wanted = World::opened(crashed(), config(), RECOVER, 1).contents();
     assert_eq!(wanted.len(), 8);
     let (mut full, mut at) = (0, 0);
@@ -155,7 +155,7 @@ fn an_opening_that_finds_no_room_ends_whole_and_can_be_tried_again() {
 }
 
 #[test]
-fn aborted_transactions_that_found_no_room_are_written_later() {
+fn transaction_index_is_retried_after_full_disk() {
     let sealed = [
         transactional(1, 0, 0, &["a"]),
         transactional(2, 0, 1, &["a"]),
@@ -163,7 +163,7 @@ fn aborted_transactions_that_found_no_room_are_written_later() {
         marker(1, 3, COMMIT),
     ];
     let index = "t-0/00000000000000000000.txnindex";
-    let (mut refused, mut at) = (0, 0);
+    let (mut rejected, mut at) = (0, 0);
     loop {
         let mut disk = empty();
         put(
@@ -190,7 +190,7 @@ fn aborted_transactions_that_found_no_room_are_written_later() {
             continue;
         }
         if world.disk.bytes(index).is_none() {
-            refused += 1;
+            rejected += 1;
             let point = world.log.recovery_point();
             assert_eq!(point, Offset(0), "a restart would not look at the segment");
         }
@@ -199,11 +199,11 @@ fn aborted_transactions_that_found_no_room_are_written_later() {
         assert_eq!(world.disk.bytes(index).map(|bytes| bytes.len()), Some(34));
         assert_eq!(world.log.recovery_point(), Offset(5));
     }
-    assert!(refused > 1, "{refused}");
+    assert!(rejected > 1, "{rejected}");
 }
 
 #[test]
-fn a_removal_that_finds_no_room_is_tried_again() {
+fn removal_is_retried_after_full_disk() {
     for at in 0..3 {
         let mut world = World::opened(stopped(), config(), CLEAN, 1);
         world.log.remove(&mut world.fx);

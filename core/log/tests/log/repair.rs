@@ -1,11 +1,11 @@
-//! Batches that lead nowhere.
+//! Repair of corrupt batch headers during recovery.
 
 use ottla_log::{LogConfig, LogPhase, Start};
 use ottla_machine::{Level, Offset};
 use ottla_record::{Batch, Builder, BuilderSettings};
 use ottla_testdisk::Disk;
 
-use crate::world::{World, plain, put};
+use crate::harness::{World, plain, put};
 
 const FILE: &str = "t-0/00000000000000000000.log";
 
@@ -20,7 +20,7 @@ const KILLED: Start = Start::Recover {
     show: false,
 };
 
-/// All of it lies above the recovery point.
+/// Recovers with the entire log above the recovery point.
 const NEVER_CHECKPOINTED: Start = Start::Recover {
     from: Offset(0),
     log_start: Offset(0),
@@ -29,7 +29,7 @@ const NEVER_CHECKPOINTED: Start = Start::Recover {
 
 type Batches = Vec<(i64, Vec<u8>)>;
 
-/// Batches of two records each, one of which has a whole batch as its value.
+/// Batches of two records each. One record's value is itself a valid batch.
 fn filled() -> (Disk, Batches) {
     let mut world = World::new(LogConfig::default());
     let mut nesting = Builder::new(BuilderSettings::default());
@@ -49,7 +49,7 @@ fn filled() -> (Disk, Batches) {
     (world.disk.killed(), contents)
 }
 
-/// Where the second batch begins and ends.
+/// The byte range of the second batch.
 fn second(contents: &Batches) -> (usize, usize) {
     let first = contents[0].1.len();
     (first, first + contents[1].1.len())
@@ -61,7 +61,7 @@ fn notes(world: &World, level: Level) -> usize {
 }
 
 #[test]
-fn a_flipped_bit_in_a_length_or_magic_is_put_right() {
+fn flipped_bit_in_length_or_magic_is_repaired() {
     let (intact, contents) = filled();
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
@@ -88,7 +88,7 @@ fn a_flipped_bit_in_a_length_or_magic_is_put_right() {
 }
 
 #[test]
-fn a_flipped_bit_in_an_offset_costs_at_most_its_batch() {
+fn flipped_bit_in_offset_loses_at_most_its_batch() {
     let (intact, contents) = filled();
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
@@ -106,7 +106,8 @@ fn a_flipped_bit_in_an_offset_costs_at_most_its_batch() {
                 bytes[batch..batch + 8].copy_from_slice(&claimed.to_be_bytes());
                 put(&mut disk, FILE, &bytes);
                 let mut world = World::opened(disk, config(), start, 7);
-                // Behind the last batch nothing tells of a later offset: a compaction may have left a hole.
+                // A higher offset in the last batch is undetectable, because compaction may have
+                // left a gap.
                 let alone = damaged == 2 && claimed > right;
                 for (nth, (offset, bytes)) in contents.iter().enumerate() {
                     if nth == damaged && alone {
@@ -124,12 +125,12 @@ fn a_flipped_bit_in_an_offset_costs_at_most_its_batch() {
 }
 
 #[test]
-fn an_old_batch_that_went_astray_is_not_believed() {
+fn misplaced_old_batch_is_not_accepted() {
     let (intact, contents) = filled();
     let (_, to) = second(&contents);
     let mut disk = intact.clone();
     let mut bytes = intact.bytes(FILE).expect("there").to_vec();
-    // The first batch where the last one was, and what is left of that.
+    // Overwrite the start of the last batch with the first one.
     let first = &contents[0].1;
     bytes.resize(bytes.len().max(to + first.len()), 7);
     bytes[to..to + first.len()].copy_from_slice(first);
@@ -148,9 +149,9 @@ fn an_old_batch_that_went_astray_is_not_believed() {
     }
 }
 
-/// Every third byte of it begins what may be a batch of two megabytes: to validate them all would take minutes.
+/// Every third byte starts a candidate batch of two megabytes. Validating all would take minutes.
 #[test]
-fn a_torn_batch_that_is_full_of_headers_holds_nobody_up() {
+fn repair_of_batch_full_of_false_headers_is_bounded() {
     let (intact, contents) = filled();
     let (_, to) = second(&contents);
     let mut disk = intact.clone();
@@ -162,7 +163,7 @@ fn a_torn_batch_that_is_full_of_headers_holds_nobody_up() {
 }
 
 #[test]
-fn what_is_too_short_for_a_batch_is_left_as_it_is() {
+fn data_too_short_for_a_batch_is_not_repaired() {
     let (intact, contents) = filled();
     let (_, to) = second(&contents);
     for left in [1, 8, 20, 60] {
@@ -181,12 +182,12 @@ fn what_is_too_short_for_a_batch_is_left_as_it_is() {
 }
 
 #[test]
-fn a_log_that_keeps_damage_loses_what_is_damaged_and_nothing_behind_it() {
+fn log_that_keeps_corrupt_batches_loses_only_those() {
     let (intact, contents) = filled();
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
     for start in [CLEAN, KILLED] {
-        // Of the first alone, of the first two, of the last, of the end of one and the beginning of the next.
+        // Corrupt the first batch, the first two, the last, and the boundary between two.
         for (damaged, lost) in [
             (0..from, 0..1),
             (0..from + 8, 0..2),
@@ -210,7 +211,7 @@ fn a_log_that_keeps_damage_loses_what_is_damaged_and_nothing_behind_it() {
                 assert_eq!(batch.crc_is_right(), !lost.contains(&nth), "{damaged:?}");
                 assert!(!batch.crc_is_right() || read == *bytes);
             }
-            // Any other log is left as it is.
+            // A log without that setting is left unchanged.
             let mut world = World::over(disk, LogConfig::default(), start, 5);
             world.run();
             assert_eq!(world.log.phase(), LogPhase::Corrupt);

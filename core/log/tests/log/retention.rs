@@ -1,16 +1,16 @@
-//! Retention, deletion of records, stopping, removing.
+//! Retention, DeleteRecords, shutdown and removal.
 
 use ottla_log::{LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
 
-use crate::world::{World, empty, idempotent, now_at, plain, put};
+use crate::harness::{World, empty, idempotent, now_at, plain, put};
 
 const CLEAN: Start = Start::Clean {
     log_start: Offset(0),
     end: Offset(0),
 };
 
-/// Ten batches of one record, three to a segment, each a second newer; all below the high watermark.
+/// Ten committed batches of one record, three per segment, with timestamps one second apart.
 fn filled(config: LogConfig) -> World {
     filled_with(10, config)
 }
@@ -46,12 +46,12 @@ fn retained(world: &mut World) {
 }
 
 #[test]
-fn segments_go_when_all_their_records_are_too_old() {
+fn segment_is_deleted_when_all_its_records_expire() {
     let mut world = filled(LogConfig {
         retention_ms: 5_000,
         ..LogConfig::default()
     });
-    // The first segment's newest record is of 992,000.
+    // The first segment's newest timestamp is 992,000.
     world.now = now_at(997_000);
     retained(&mut world);
     assert_eq!(segments(&world).len(), 4);
@@ -67,7 +67,7 @@ fn segments_go_when_all_their_records_are_too_old() {
             .any(|name| name.starts_with("00000000000000000000.")),
         "{names:?}"
     );
-    // Everything is too old: the last segment is rolled and goes too.
+    // All records have expired, so the active segment is rolled and deleted too.
     world.now = now_at(2_000_000);
     retained(&mut world);
     retained(&mut world);
@@ -83,9 +83,10 @@ fn segments_go_when_all_their_records_are_too_old() {
     );
 }
 
-/// Apache Kafka asks the file; here its age counts from when it was first met as it is.
+/// Kafka uses the file's modification time. Ottla uses the time it first saw the segment at its
+/// size.
 #[test]
-fn records_without_a_timestamp_are_as_old_as_their_segment() {
+fn records_without_timestamps_use_the_segment_age() {
     for restarts in [false, true] {
         let mut world = World::new(LogConfig {
             retention_ms: 5_000,
@@ -107,16 +108,16 @@ fn records_without_a_timestamp_are_as_old_as_their_segment() {
             retained(&mut world);
         }
         world.now = now_at(world.now.wall.0 + 5_001);
-        // It may have to be read first, and is rolled.
+        // The segment may have to be read and rolled first.
         (0..4).for_each(|_| retained(&mut world));
         assert_eq!(world.log.start_offset(), Offset(2), "{restarts}");
     }
 }
 
-/// The recovery point that was written last may be old: then a hole that retention left would look like one of the crash. And a
-/// segment that is there again has the epoch that it had.
+/// With an old recovery point, a gap left by retention would look like one left by the crash. Also,
+/// a segment that reappears must still have its leader epoch.
 #[test]
-fn a_crash_among_removals_does_not_cost_what_is_kept() {
+fn crash_during_deletion_loses_no_retained_segment() {
     for seed in 0..300u64 {
         let mut world = filled(LogConfig {
             retention_ms: 5_000,
@@ -150,9 +151,9 @@ fn a_crash_among_removals_does_not_cost_what_is_kept() {
     }
 }
 
-/// Whose batches lay in what retention took is known after a crash, too, even if there was no room for a snapshot when it was due.
+/// The producers of deleted segments survive a crash, even if a full disk delayed their snapshot.
 #[test]
-fn a_producer_whose_batches_went_is_remembered_after_a_crash() {
+fn producer_of_deleted_batches_survives_a_crash() {
     let mut waited = 0;
     for nth in 0..40u64 {
         let config = LogConfig {
@@ -162,7 +163,7 @@ fn a_producer_whose_batches_went_is_remembered_after_a_crash() {
         };
         let mut world = World::new(config.clone());
         world.disk.write_fails = Some((nth, Fault::Full));
-        // What was undone for want of room is sent again.
+        // Resend the batches that the full disk undid.
         let mut send = |id: i64, count: i32| {
             let from = world.log.assigned().0;
             for _ in 0..20 {
@@ -194,7 +195,7 @@ fn a_producer_whose_batches_went_is_remembered_after_a_crash() {
     assert!(waited > 0, "no snapshot was without room");
 }
 
-/// The first segment has the batches of producer 7, the others those of producer 8; all is committed.
+/// A committed log with producer 7 in the first segment and producer 8 in the others.
 fn two_producers(config: LogConfig) -> World {
     let mut world = World::new(config);
     for (id, count) in [(7, 2), (8, 8)] {
@@ -209,9 +210,9 @@ fn two_producers(config: LogConfig) -> World {
     world
 }
 
-/// A crash may have cost the snapshot of the first segment that is left; a later one knows whose batches lay before it.
+/// A crash may lose the first remaining segment's snapshot. A later one has the earlier producers.
 #[test]
-fn a_later_snapshot_tells_whose_batches_are_gone() {
+fn later_snapshot_restores_producers_of_deleted_segments() {
     let config = LogConfig {
         segment_bytes: idempotent(7, 0, 0, 1).len() as u64 * 2,
         retention_bytes: idempotent(7, 0, 0, 1).len() as i64 * 5,
@@ -240,7 +241,7 @@ fn a_later_snapshot_tells_whose_batches_are_gone() {
     }
 }
 
-/// Retention goes on for some turns, in any order, and then the power goes: what the next start finds.
+/// Runs retention for some turns in random order, cuts the power, and reopens the log.
 fn cut_while_retaining(mut world: World, seed: u64) -> World {
     let mut rng = Rng::new([seed as u8; 32]).child(seed);
     world.shuffled = true;
@@ -264,9 +265,9 @@ fn cut_while_retaining(mut world: World, seed: u64) -> World {
     World::opened(disk, config, start, seed)
 }
 
-/// A crash brings segments back that were being removed, and with them what was known before them.
+/// A crash can restore segments that were being removed, so their snapshots must survive too.
 #[test]
-fn a_crash_among_removals_does_not_make_it_forget_producers() {
+fn crash_during_deletion_loses_no_producer() {
     for seed in 0..1000u64 {
         let config = LogConfig {
             segment_bytes: idempotent(7, 0, 0, 1).len() as u64 * 2,
@@ -280,9 +281,9 @@ fn a_crash_among_removals_does_not_make_it_forget_producers() {
     }
 }
 
-/// Where everything goes, the name of the new segment says which offsets had been given.
+/// If all records are deleted, the new segment's name records which offsets were assigned.
 #[test]
-fn a_crash_while_all_goes_gives_no_offset_twice() {
+fn crash_while_deleting_all_segments_reuses_no_offset() {
     for seed in 0..2000u64 {
         let config = LogConfig {
             retention_ms: 5_000,
@@ -296,7 +297,7 @@ fn a_crash_while_all_goes_gives_no_offset_twice() {
 }
 
 #[test]
-fn a_time_index_alone_does_not_delete_a_segment() {
+fn time_index_alone_does_not_cause_deletion() {
     let config = || LogConfig {
         retention_ms: 50_000,
         ..LogConfig::default()
@@ -304,7 +305,7 @@ fn a_time_index_alone_does_not_delete_a_segment() {
     let mut world = filled(config());
     world.stop();
     let mut disk = world.disk.killed();
-    // The newest timestamp of the second segment becomes one of 1970.
+    // Set the second segment's newest timestamp to one in 1970.
     let path = "t-0/00000000000000000003.timeindex";
     let mut bytes = disk.bytes(path).expect("there").to_vec();
     let last = bytes.len() - 12;
@@ -320,7 +321,7 @@ fn a_time_index_alone_does_not_delete_a_segment() {
         retained(&mut world);
         assert_eq!(world.log.start_offset(), Offset(3));
     }
-    // One pass is enough for all that are too old.
+    // One pass deletes all expired segments.
     world.now = now_at(1_048_001);
     retained(&mut world);
     assert_eq!(world.log.start_offset(), Offset(9));
@@ -328,7 +329,7 @@ fn a_time_index_alone_does_not_delete_a_segment() {
 }
 
 #[test]
-fn segments_go_when_the_log_is_too_large_but_not_above_the_high_watermark() {
+fn size_retention_stops_at_the_high_watermark() {
     let mut world = filled(LogConfig {
         retention_ms: -1,
         retention_bytes: plain(1, 100, 0).len() as i64 * 3,
@@ -339,13 +340,13 @@ fn segments_go_when_the_log_is_too_large_but_not_above_the_high_watermark() {
     assert_eq!(segments(&world).len(), 3);
     world.log.set_high_watermark(Offset(10));
     retained(&mut world);
-    // What is left is at least as large as what is kept.
+    // The remaining log is at least as large as `retention.bytes`.
     assert_eq!(segments(&world).len(), 2);
     assert_eq!(world.log.start_offset(), Offset(6));
 }
 
 #[test]
-fn what_is_only_compacted_is_never_deleted() {
+fn compact_only_log_is_never_deleted() {
     let mut world = filled(LogConfig {
         retention_ms: 1,
         retention_bytes: 1,
@@ -359,7 +360,7 @@ fn what_is_only_compacted_is_never_deleted() {
 }
 
 #[test]
-fn deleted_records_are_out_of_range_and_their_segments_go() {
+fn deleted_records_are_out_of_range_and_their_segments_are_removed() {
     let mut world = filled(LogConfig {
         retention_ms: -1,
         ..LogConfig::default()
@@ -376,7 +377,7 @@ fn deleted_records_are_out_of_range_and_their_segments_go() {
     retained(&mut world);
     assert_eq!(segments(&world).len(), 3);
     assert_eq!(world.log.start_offset(), Offset(4));
-    // The checkpoint says 4, the first segment begins at 3.
+    // The checkpoint has offset 4, and the first segment starts at 3.
     world.stop();
     let config = LogConfig::clone(&world.config);
     let start = Start::Clean {
@@ -389,7 +390,7 @@ fn deleted_records_are_out_of_range_and_their_segments_go() {
 }
 
 #[test]
-fn a_deletion_that_no_checkpoint_tells_of_costs_no_epoch() {
+fn uncheckpointed_deletion_loses_no_epoch() {
     let mut world = filled(LogConfig {
         retention_ms: -1,
         ..LogConfig::default()
@@ -398,7 +399,7 @@ fn a_deletion_that_no_checkpoint_tells_of_costs_no_epoch() {
     world.log.advance_start(Offset(4));
     retained(&mut world);
     assert_eq!(segments(&world).len(), 3);
-    // It dies before log-start-offset-checkpoint is written: the log begins with its first segment.
+    // Crash before log-start-offset-checkpoint is written, so the log starts at its first segment.
     let config = LogConfig::clone(&world.config);
     let end = world.log.written();
     let start = Start::Recover {
@@ -412,7 +413,7 @@ fn a_deletion_that_no_checkpoint_tells_of_costs_no_epoch() {
 }
 
 #[test]
-fn a_start_beyond_the_end_gives_no_offset_twice() {
+fn start_offset_beyond_the_end_reuses_no_offset() {
     let mut world = filled(LogConfig::default());
     world.stop();
     let config = LogConfig::clone(&world.config);
@@ -436,12 +437,12 @@ fn a_start_beyond_the_end_gives_no_offset_twice() {
 }
 
 #[test]
-fn silent_producers_are_forgotten() {
+fn inactive_producers_expire() {
     let mut world = World::new(LogConfig {
         producer_id_expiration_ms: 10_000,
         ..LogConfig::default()
     });
-    // More than are looked at in one settle.
+    // More producers than one `settle` checks.
     for id in 0..3_000 {
         world.append(idempotent(id, 0, 0, 1), 0).expect("appended");
     }
@@ -455,7 +456,7 @@ fn silent_producers_are_forgotten() {
 }
 
 #[test]
-fn an_untouched_log_costs_nothing_at_a_clean_stop() {
+fn unmodified_log_writes_nothing_at_clean_shutdown() {
     let mut world = filled(LogConfig::default()).restarted();
     let names = world.disk.names("t-0");
     let before = world.writes.len();
@@ -464,14 +465,14 @@ fn an_untouched_log_costs_nothing_at_a_clean_stop() {
     assert_eq!(world.writes.len(), before);
     assert_eq!(world.performed, performed);
     assert_eq!(world.disk.names("t-0"), names);
-    // One that was never written to has not even a directory.
+    // A log that was never written has no directory.
     let mut world = World::new(LogConfig::default());
     world.stop();
     assert!(world.disk.names("t-0").is_empty());
 }
 
 #[test]
-fn a_clean_stop_takes_in_what_was_appended_before() {
+fn clean_shutdown_writes_pending_appends() {
     for seed in 1..30 {
         let mut world = World::over(empty(), LogConfig::default(), Start::Absent, seed);
         for i in 0..5 {
@@ -489,7 +490,7 @@ fn a_clean_stop_takes_in_what_was_appended_before() {
 }
 
 #[test]
-fn a_stop_without_room_for_its_files_is_no_clean_stop() {
+fn shutdown_on_full_disk_is_not_clean() {
     let mut world = filled(LogConfig::default());
     world.disk.media.resize(0);
     world.log.stop(world.now, &mut world.fx);
@@ -499,7 +500,7 @@ fn a_stop_without_room_for_its_files_is_no_clean_stop() {
 }
 
 #[test]
-fn a_stop_that_finds_no_descriptor_for_a_file_is_clean_a_second_later() {
+fn shutdown_without_descriptors_succeeds_on_retry() {
     let mut waited = 0;
     for nth in 0..8 {
         let mut world = filled(LogConfig::default());
@@ -517,7 +518,7 @@ fn a_stop_that_finds_no_descriptor_for_a_file_is_clean_a_second_later() {
 }
 
 #[test]
-fn a_removed_log_leaves_nothing_at_any_time_of_its_life() {
+fn removal_at_any_time_leaves_no_files() {
     for steps in 0..60 {
         let mut world = World::over(
             empty(),
@@ -547,7 +548,7 @@ fn a_removed_log_leaves_nothing_at_any_time_of_its_life() {
 }
 
 #[test]
-fn a_log_that_is_being_opened_can_be_stopped_and_removed() {
+fn opening_log_can_be_stopped_and_removed() {
     let mut world = filled(LogConfig::default());
     world.stop();
     let disk = world.disk.killed();
@@ -572,7 +573,7 @@ fn a_log_that_is_being_opened_can_be_stopped_and_removed() {
 }
 
 #[test]
-fn an_epoch_is_written_down_with_its_first_record() {
+fn epoch_is_checkpointed_with_its_first_record() {
     let mut world = filled(LogConfig::default());
     world.stop();
     let disk = world.disk.killed();

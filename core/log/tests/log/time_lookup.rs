@@ -1,19 +1,20 @@
-//! Questions by time, against a model that looks at every record.
+//! Lookups by time, compared with a model that scans every record.
 
 use ottla_log::{LogConfig, Origin, Start};
 use ottla_machine::{LeaderEpoch, Offset, Rng};
 use ottla_record::{Builder, BuilderSettings, Compression, crc32c};
 
-use crate::world::{World, now_at, plain, put};
+use crate::harness::{World, now_at, plain, put};
 
-/// What some clients write into a header, whatever the records say.
+/// The maximum timestamp that some clients write, regardless of the records.
 fn set_newest(batch: &mut [u8], timestamp: i64) {
     batch[35..43].copy_from_slice(&timestamp.to_be_bytes());
     let crc = crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Records as (offset, timestamp), in a log of many small segments, some batches packed, some cut off at the start, every third log with wrong headers.
+/// A log of many small segments, and the offset and timestamp of each record. Some batches are
+/// compressed, and every third log has wrong headers.
 fn drawn(seed: u64) -> (World, Vec<(i64, i64)>) {
     let config = LogConfig {
         segment_bytes: 900,
@@ -56,7 +57,7 @@ fn drawn(seed: u64) -> (World, Vec<(i64, i64)>) {
     world.run();
     let end = world.log.written();
     world.log.set_high_watermark(end);
-    // Every other log has lost records at its front.
+    // Delete the first records of every other log.
     let start = Offset(rng.below(end.0 as u64) as i64 / 2 * (seed as i64 % 2));
     world.log.advance_start(start);
     world.log.check();
@@ -101,7 +102,7 @@ fn check_times(world: &mut World, records: &[(i64, i64)]) {
 }
 
 #[test]
-fn the_first_record_at_or_after_a_time_is_the_one_a_look_at_all_would_find() {
+fn lookup_by_time_matches_a_full_scan() {
     for seed in 0..24 {
         let (mut world, records) = drawn(seed);
         check_times(&mut world, &records);
@@ -110,9 +111,9 @@ fn the_first_record_at_or_after_a_time_is_the_one_a_look_at_all_would_find() {
     }
 }
 
-/// A broker that believes headers stored them as they came.
+/// A broker that trusts headers stored such batches unchanged.
 #[test]
-fn a_batch_that_was_stored_without_a_newest_time_is_as_old_as_its_first_record() {
+fn batch_stored_without_max_timestamp_uses_its_first_record() {
     let mut world = World::new(LogConfig::default());
     let mut builder = Builder::new(BuilderSettings {
         compression: Compression::Gzip,
@@ -141,7 +142,7 @@ fn a_batch_that_was_stored_without_a_newest_time_is_as_old_as_its_first_record()
 }
 
 #[test]
-fn an_empty_log_has_no_times() {
+fn empty_log_has_no_timestamps() {
     let mut world = World::new(LogConfig::default());
     world.run();
     let found = world.ask(|log, blocks| log.offset_for_timestamp(blocks, 0, Offset(0)));
@@ -152,7 +153,7 @@ fn an_empty_log_has_no_times() {
     );
 }
 
-/// Records of these times, started again over what was done to the first segment's time index.
+/// Writes records with these timestamps, modifies the first segment's time index, and reopens.
 fn with_first_index(times: &[i64], segment_bytes: u64, spoil: impl Fn(&mut Vec<u8>)) -> World {
     let small = LogConfig {
         segment_bytes,
@@ -182,7 +183,7 @@ fn with_first_index(times: &[i64], segment_bytes: u64, spoil: impl Fn(&mut Vec<u
 }
 
 #[test]
-fn a_segment_whose_time_index_was_cut_to_nothing_is_found_by_time() {
+fn lookup_works_with_an_empty_time_index() {
     let mut world = with_first_index(&[5, 9, 7], 200, Vec::clear);
     let end = world.log.written();
     let found = world.ask(|log, blocks| log.offset_for_timestamp(blocks, 4, end));
@@ -191,7 +192,7 @@ fn a_segment_whose_time_index_was_cut_to_nothing_is_found_by_time() {
 }
 
 #[test]
-fn a_segment_whose_time_index_lost_its_end_is_found_by_time() {
+fn lookup_works_with_a_truncated_time_index() {
     let mut world = with_first_index(&[5, 6, 9, 7], 600, |index| index.truncate(12));
     let end = world.log.written();
     let found = world.ask(|log, blocks| log.offset_for_timestamp(blocks, 8, end));
@@ -200,7 +201,7 @@ fn a_segment_whose_time_index_lost_its_end_is_found_by_time() {
 }
 
 #[test]
-fn a_time_that_an_index_alone_speaks_of_is_not_the_newest() {
+fn timestamp_found_only_in_the_index_is_not_the_maximum() {
     // A flipped bit, far in the future.
     let mut world = with_first_index(&[5, 9, 7], 200, |index| index[2] ^= 1);
     let end = world.log.written();

@@ -1,11 +1,11 @@
-//! Transactions in one log: what readers of committed records may see, and what a full disk or a crash leaves of a marker.
+//! Transactions in one log: the last stable offset, and markers under a full disk or a crash.
 
 use bytes::Bytes;
 use ottla_log::{EndTransaction, LogConfig, LogPhase, RejectionKind, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset, ProducerId};
 use ottla_record::{Builder, BuilderSettings};
 
-use crate::world::{World, plain};
+use crate::harness::{World, plain};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
@@ -46,7 +46,7 @@ impl World {
         ended.map(|it| it.base).map_err(|why| why.kind)
     }
 
-    /// Everything is written and promised.
+    /// Writes all appends and advances the high watermark past them.
     fn commit(&mut self) {
         self.run();
         self.log.set_high_watermark(self.log.written());
@@ -58,7 +58,7 @@ impl World {
 }
 
 #[test]
-fn a_transaction_holds_up_readers_until_its_marker_is_promised() {
+fn transaction_holds_back_readers_until_its_marker_is_committed() {
     let mut world = World::new(LogConfig::default());
     world.append(plain(2, 10, 1), 0).expect("a batch");
     let first = world.transact(7, 0, 0);
@@ -81,7 +81,7 @@ fn a_transaction_holds_up_readers_until_its_marker_is_promised() {
 }
 
 #[test]
-fn a_marker_that_comes_late_ends_no_other_transaction() {
+fn late_marker_does_not_end_the_next_transaction() {
     let mut world = World::new(LogConfig::default());
     world.transact(7, 0, 0);
     let fenced = Err(RejectionKind::InvalidProducerEpoch);
@@ -111,7 +111,7 @@ fn a_marker_that_comes_late_ends_no_other_transaction() {
 }
 
 #[test]
-fn an_end_that_was_undone_has_never_been() {
+fn undone_marker_leaves_the_transaction_open() {
     let mut world = World::new(LogConfig::default());
     world.transact(7, 0, 0);
     world.commit();
@@ -128,7 +128,7 @@ fn an_end_that_was_undone_has_never_been() {
 }
 
 #[test]
-fn a_crash_finds_open_and_aborted_transactions_again() {
+fn recovery_restores_open_and_aborted_transactions() {
     let mut world = World::new(LogConfig::default());
     world.transact(7, 0, 0);
     world.transact(8, 0, 0);

@@ -1,11 +1,11 @@
-//! What a client may append, and which refusal everything else gets.
+//! Validation of produced batches, and the error for each kind of invalid batch.
 
 use bytes::Bytes;
 use ottla_log::{AppendRejection, LogConfig, LogProduct, Origin, Prepared, RejectionKind};
 use ottla_machine::{Job, LeaderEpoch};
 use ottla_record::{Batch, Builder, BuilderSettings, Compression, TimestampType, crc32c};
 
-use crate::world::{World, plain};
+use crate::harness::{World, plain};
 
 fn built(settings: BuilderSettings, records: &[(i64, Option<&[u8]>)]) -> Vec<u8> {
     let mut builder = Builder::new(settings);
@@ -26,7 +26,7 @@ fn sealed(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     batch
 }
 
-/// Through `prepare`, and the job when there is one.
+/// Validates through `prepare`, and runs the job if there is one.
 fn validated(
     config: LogConfig,
     records: Vec<u8>,
@@ -56,12 +56,12 @@ fn validated(
     Ok(bytes)
 }
 
-fn refused(config: LogConfig, records: Vec<u8>) -> RejectionKind {
+fn rejected(config: LogConfig, records: Vec<u8>) -> RejectionKind {
     validated(config, records, false).expect_err("refused").kind
 }
 
 #[test]
-fn what_comes_is_what_is_stored_but_for_sixteen_bytes() {
+fn batch_is_stored_unchanged_except_for_its_first_16_bytes() {
     for compression in Compression::ALL {
         let batch = one(BuilderSettings {
             compression,
@@ -70,14 +70,14 @@ fn what_comes_is_what_is_stored_but_for_sixteen_bytes() {
         let stored = validated(LogConfig::default(), batch.clone(), false).expect("accepted");
         assert_eq!(stored[16..], batch[16..]);
         assert_eq!(stored[12..16], [0, 0, 0, 4]);
-        // An attribute bit nobody has defined stays.
+        // An undefined attribute bit is preserved.
         let odd = sealed(batch, 21, &[1, compression.bits() as u8]);
         assert!(validated(LogConfig::default(), odd, false).is_ok());
     }
 }
 
 #[test]
-fn each_fault_has_its_refusal() {
+fn each_invalid_batch_gets_its_error() {
     use RejectionKind::{Corrupt, InvalidRecord, TooLarge, UnknownCodec};
     let plain = || one(BuilderSettings::default());
     let two = || [plain(), plain()].concat();
@@ -123,14 +123,14 @@ fn each_fault_has_its_refusal() {
         ),
     ];
     for (what, records, kind) in cases {
-        assert_eq!(refused(LogConfig::default(), records), kind, "{what}");
+        assert_eq!(rejected(LogConfig::default(), records), kind, "{what}");
     }
     let small = LogConfig {
         max_message_bytes: 70,
         ..LogConfig::default()
     };
-    assert_eq!(refused(small, plain()), TooLarge);
-    // Recovery would take it for junk, whatever the topic allows.
+    assert_eq!(rejected(small, plain()), TooLarge);
+    // Recovery would reject a batch of this size, whatever the topic allows.
     let any = LogConfig {
         max_message_bytes: usize::MAX,
         segment_bytes: u64::MAX,
@@ -140,16 +140,16 @@ fn each_fault_has_its_refusal() {
     let len = huge.len() as i32 - 12;
     huge[..61].copy_from_slice(&plain()[..61]);
     huge[8..12].copy_from_slice(&len.to_be_bytes());
-    assert_eq!(refused(any, huge), TooLarge);
+    assert_eq!(rejected(any, huge), TooLarge);
     let tiny = LogConfig {
         segment_bytes: 70,
         ..LogConfig::default()
     };
-    assert_eq!(refused(tiny, plain()), RejectionKind::LargerThanSegment);
+    assert_eq!(rejected(tiny, plain()), RejectionKind::LargerThanSegment);
 }
 
 #[test]
-fn what_is_stored_must_fit_into_a_segment_not_what_came() {
+fn segment_size_limit_applies_to_the_stored_batch() {
     let config = |compression| LogConfig {
         segment_bytes: 500,
         compression: Some((compression, None)),
@@ -164,8 +164,8 @@ fn what_is_stored_must_fit_into_a_segment_not_what_came() {
     };
     let (plain, packed) = (Compression::None, Compression::Gzip);
     assert!(validated(config(packed), long(plain), false).is_ok());
-    let refused = refused(config(plain), long(packed));
-    assert_eq!(refused, RejectionKind::LargerThanSegment);
+    let rejected = rejected(config(plain), long(packed));
+    assert_eq!(rejected, RejectionKind::LargerThanSegment);
 }
 
 #[test]
@@ -179,20 +179,20 @@ fn a_transactional_batch_needs_a_transactional_id() {
             ..BuilderSettings::default()
         })
     };
-    let refusal = validated(LogConfig::default(), batch(), false);
-    let refusal = refusal.expect_err("nobody answers for it");
-    assert_eq!(refusal.kind, RejectionKind::NoTransactionalId);
+    let rejection = validated(LogConfig::default(), batch(), false);
+    let rejection = rejection.expect_err("nobody answers for it");
+    assert_eq!(rejection.kind, RejectionKind::NoTransactionalId);
     assert!(validated(LogConfig::default(), batch(), true).is_ok());
 }
 
 #[test]
-fn timestamps_outside_the_topics_bounds_name_their_records() {
+fn timestamps_out_of_range_are_reported_per_record() {
     let config = LogConfig {
         timestamp_before_max_ms: 10_000,
         timestamp_after_max_ms: 5_000,
         ..LogConfig::default()
     };
-    // It is 1,000,000 now.
+    // The current time is 1,000,000.
     let batch = built(
         BuilderSettings::default(),
         &[
@@ -203,11 +203,11 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
             (-1, None),
         ],
     );
-    let refusal = validated(config.clone(), batch, false).expect_err("refused");
-    assert_eq!(refusal.kind, RejectionKind::InvalidTimestamp);
-    let records: Vec<i32> = refusal.record_errors.iter().map(|(at, _)| *at).collect();
+    let rejection = validated(config.clone(), batch, false).expect_err("refused");
+    assert_eq!(rejection.kind, RejectionKind::InvalidTimestamp);
+    let records: Vec<i32> = rejection.record_errors.iter().map(|(at, _)| *at).collect();
     assert_eq!(records, [0, 3]);
-    assert!(refusal.record_errors.iter().all(|(_, why)| why.is_some()));
+    assert!(rejection.record_errors.iter().all(|(_, why)| why.is_some()));
     let unknown = built(BuilderSettings::default(), &[(-1, None), (999_000, None)]);
     assert!(validated(config.clone(), unknown, false).is_ok());
     let between = built(
@@ -219,12 +219,12 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
         compression: Compression::Zstd,
         ..BuilderSettings::default()
     };
-    // The header says the first and the newest, and the oldest lies between.
+    // The header has the first and the largest timestamp, and the smallest is between them.
     let hidden = built(zstd, &[(999_000, None), (989_999, None), (999_000, None)]);
-    let refusal = validated(config.clone(), hidden, false).expect_err("refused");
-    assert_eq!(refusal.kind, RejectionKind::InvalidTimestamp);
-    assert_eq!(refusal.record_errors[0].0, 1);
-    // So does what a header claims of the newest: its records are read.
+    let rejection = validated(config.clone(), hidden, false).expect_err("refused");
+    assert_eq!(rejection.kind, RejectionKind::InvalidTimestamp);
+    assert_eq!(rejection.record_errors[0].0, 1);
+    // An out-of-range maximum in the header also causes the records to be read.
     let shallow = LogConfig {
         timestamp_before_max_ms: i64::MAX,
         ..config.clone()
@@ -232,19 +232,19 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
     let late = built(zstd, &[(999_000, None), (1_005_001, None)]);
     for claimed in [1_005_001i64, -1, 900_000] {
         let late = sealed(late.clone(), 35, &claimed.to_be_bytes());
-        let refusal = validated(shallow.clone(), late, false).expect_err("refused");
-        assert_eq!(refusal.kind, RejectionKind::InvalidTimestamp);
-        assert_eq!(refusal.record_errors[0].0, 1, "claimed: {claimed}");
+        let rejection = validated(shallow.clone(), late, false).expect_err("refused");
+        assert_eq!(rejection.kind, RejectionKind::InvalidTimestamp);
+        assert_eq!(rejection.record_errors[0].0, 1, "claimed: {claimed}");
     }
     let fair = built(zstd, &[(999_000, None)]);
     let fair = sealed(fair, 35, &9_000_000i64.to_be_bytes());
     assert!(validated(shallow, fair, false).is_ok());
     let packed = built(zstd, &[(1_005_001, None)]);
     assert_eq!(
-        refused(config.clone(), packed.clone()),
+        rejected(config.clone(), packed.clone()),
         RejectionKind::InvalidTimestamp
     );
-    // A topic that keeps append times takes any.
+    // A topic with LogAppendTime accepts any timestamp.
     let config = LogConfig {
         append_time: true,
         ..config
@@ -256,7 +256,7 @@ fn timestamps_outside_the_topics_bounds_name_their_records() {
 }
 
 #[test]
-fn a_compacted_topic_wants_keys_also_of_packed_records() {
+fn compacted_topic_requires_keys_in_compressed_batches_too() {
     let config = LogConfig {
         compact: true,
         ..LogConfig::default()
@@ -267,16 +267,16 @@ fn a_compacted_topic_wants_keys_also_of_packed_records() {
             ..BuilderSettings::default()
         };
         let batch = built(settings, &[(999_000, Some(b"a")), (999_000, None)]);
-        let refusal = validated(config.clone(), batch, false).expect_err("refused");
-        assert_eq!(refusal.kind, RejectionKind::InvalidRecord);
-        assert_eq!(refusal.record_errors[0].0, 1);
+        let rejection = validated(config.clone(), batch, false).expect_err("refused");
+        assert_eq!(rejection.kind, RejectionKind::InvalidRecord);
+        assert_eq!(rejection.record_errors[0].0, 1);
         let batch = built(settings, &[(999_000, Some(b"a"))]);
         assert!(validated(config.clone(), batch, false).is_ok());
     }
 }
 
 #[test]
-fn a_packed_batch_that_lies_is_believed_by_its_header_unless_told_otherwise() {
+fn compressed_header_is_trusted_unless_validation_is_strict() {
     let packed = built(
         BuilderSettings {
             compression: Compression::Gzip,
@@ -290,12 +290,12 @@ fn a_packed_batch_that_lies_is_believed_by_its_header_unless_told_otherwise() {
         strict_validation: true,
         ..LogConfig::default()
     };
-    assert_eq!(refused(strict, lying), RejectionKind::InvalidRecord);
+    assert_eq!(rejected(strict, lying), RejectionKind::InvalidRecord);
 }
 
 #[test]
-fn stray_bits_and_wrong_newest_timestamps_are_mended() {
-    // The timestamp-type bit is the broker's, not the producer's.
+fn timestamp_type_and_max_timestamp_are_corrected() {
+    // Only the broker may set the timestamp type bit.
     let stray = sealed(one(BuilderSettings::default()), 22, &[8]);
     let stored = validated(LogConfig::default(), stray, false).expect("accepted");
     let batch = Batch::parse(&stored).expect("a batch");
@@ -312,9 +312,10 @@ fn stray_bits_and_wrong_newest_timestamps_are_mended() {
     assert_eq!(batch.header().max_timestamp, 999_000);
 }
 
-/// Sarama before 2025 wrote -1; KafkaJS leaves out the records that were given no time, and takes the clock's for them.
+/// Sarama before 2025 wrote -1. KafkaJS ignores records without an explicit timestamp when it
+/// computes the maximum, although it gives them the current time.
 #[test]
-fn a_packed_batch_whose_header_names_no_or_an_old_time_is_stored_with_that_of_its_records() {
+fn missing_or_old_max_timestamp_is_computed_from_compressed_records() {
     for compression in Compression::ALL {
         let settings = BuilderSettings {
             compression,
@@ -336,7 +337,7 @@ fn a_packed_batch_whose_header_names_no_or_an_old_time_is_stored_with_that_of_it
 }
 
 #[test]
-fn a_packed_batch_without_a_time_that_nobody_unpacks_counts_as_of_now() {
+fn oversized_compressed_batch_without_timestamp_gets_the_current_time() {
     let mut builder = Builder::new(BuilderSettings {
         compression: Compression::Gzip,
         ..BuilderSettings::default()
@@ -349,7 +350,7 @@ fn a_packed_batch_without_a_time_that_nobody_unpacks_counts_as_of_now() {
 }
 
 #[test]
-fn a_topic_with_a_codec_of_its_own_packs_again() {
+fn batch_is_recompressed_with_the_topic_codec() {
     let config = LogConfig {
         compression: Some((Compression::Lz4, None)),
         ..LogConfig::default()
@@ -369,7 +370,7 @@ fn a_topic_with_a_codec_of_its_own_packs_again() {
 }
 
 #[test]
-fn nothing_a_client_sends_breaks_the_judge() {
+fn validation_never_panics_on_client_input() {
     let batch = plain(3, 40, 999_000).to_vec();
     for at in 0..batch.len() {
         for value in [0, 1, 0x7f, 0x80, 0xff] {

@@ -1,19 +1,19 @@
-//! Appending, writing, flushing; rolls; full disks.
+//! Appending, writing and flushing, including segment rolls and full disks.
 
 use ottla_log::{LogConfig, LogEvent, LogPhase, RejectionKind};
 use ottla_machine::{DiskOp, Fault, LeaderEpoch, Offset};
 
-use crate::world::{World, idempotent, plain};
+use crate::harness::{World, idempotent, plain};
 
 #[test]
-fn room_that_comes_late_is_not_the_next_segments() {
+fn late_allocation_does_not_apply_to_the_next_segment() {
     let batch = plain(1, 10 << 10, 999_000);
     let mut world = World::new(LogConfig {
         segment_bytes: 12 << 10,
         ..LogConfig::default()
     });
     world.append(batch.clone(), 0).expect("appended");
-    // Until the first write is out, and room for the next ones is asked for beside it.
+    // Run until the first write and the background allocation have been issued.
     let ahead = loop {
         world.settle();
         let allocates = |(_, op): &_| matches!(op, DiskOp::Allocate { .. });
@@ -40,7 +40,7 @@ fn room_that_comes_late_is_not_the_next_segments() {
 }
 
 #[test]
-fn a_turn_of_appends_is_one_write_behind_a_durable_directory() {
+fn appends_of_one_turn_become_one_write_after_the_directory_is_durable() {
     let mut world = World::new(LogConfig::default());
     world.settle();
     assert_eq!(world.events, vec![LogEvent::Opened]);
@@ -85,7 +85,7 @@ fn a_turn_of_appends_is_one_write_behind_a_durable_directory() {
 }
 
 #[test]
-fn tiny_segments_roll_and_are_indexed_as_kafka_does() {
+fn tiny_segments_are_rolled_and_indexed_like_kafka() {
     let batch = plain(1, 100, 999_000).len() as u64;
     let config = LogConfig {
         segment_bytes: batch * 3,
@@ -102,7 +102,7 @@ fn tiny_segments_roll_and_are_indexed_as_kafka_does() {
     let names = world.disk.names("t-0");
     let logs: Vec<_> = names.iter().filter(|name| name.ends_with(".log")).collect();
     assert_eq!(logs.len(), 3, "{names:?}");
-    // The first batch has no entry; the last offset of each other, and where it starts.
+    // The first batch has no entry. Each other entry has a batch's last offset and its position.
     let mut index = Vec::new();
     let mut times = Vec::new();
     for (offset, position) in [(1u32, batch), (2, batch * 2)] {
@@ -132,7 +132,7 @@ fn tiny_segments_roll_and_are_indexed_as_kafka_does() {
 }
 
 #[test]
-fn time_rolls_a_segment_at_the_next_append() {
+fn segment_ms_rolls_at_the_next_append() {
     let config = LogConfig {
         segment_ms: 1000,
         segment_jitter_ms: 100,
@@ -153,10 +153,10 @@ fn time_rolls_a_segment_at_the_next_append() {
 }
 
 #[test]
-fn a_full_disk_undoes_exactly_what_was_not_written_and_heals() {
+fn full_disk_undoes_only_unwritten_appends_and_recovers() {
     for seed in 1..60 {
         let mut world = World::over(
-            crate::world::empty(),
+            crate::harness::empty(),
             LogConfig {
                 segment_bytes: 5_000,
                 ..LogConfig::default()
@@ -177,7 +177,7 @@ fn a_full_disk_undoes_exactly_what_was_not_written_and_heals() {
                         assert!(!appended.duplicate);
                         next += 9;
                     }
-                    Err(refusal) => panic!("{refusal:?}"),
+                    Err(rejection) => panic!("{rejection:?}"),
                 }
             }
             world.events.clear();
@@ -192,7 +192,8 @@ fn a_full_disk_undoes_exactly_what_was_not_written_and_heals() {
                 );
                 if let LogEvent::Undone { from } = event {
                     undone += 1;
-                    // What the producer sent is forgotten: the same sequence is new again.
+                    // The undone batch left no producer state, so its sequence number is accepted
+                    // again.
                     next = from.0 as i32;
                     assert_eq!(world.log.assigned(), *from);
                 }
@@ -218,14 +219,14 @@ fn a_full_disk_undoes_exactly_what_was_not_written_and_heals() {
                 3
             };
         }
-        // And the same is found after a clean stop.
+        // The state is the same after a clean shutdown.
         let mut world = world.restarted();
         assert_eq!(world.contents(), contents);
     }
 }
 
 #[test]
-fn a_write_that_finds_the_disk_full_leaves_nothing_behind() {
+fn write_that_hits_a_full_disk_leaves_no_data() {
     let mut world = World::new(LogConfig::default());
     world.append(plain(1, 10, 999_000), 0).expect("appended");
     world.run();
@@ -253,13 +254,13 @@ fn a_broken_disk_takes_the_log_offline() {
         world.events.last(),
         Some(LogEvent::Offline(Fault::Broken, _))
     ));
-    let refused = world.append(plain(1, 10, 999_000), 0).expect_err("offline");
-    assert_eq!(refused.kind, RejectionKind::Storage);
+    let rejected = world.append(plain(1, 10, 999_000), 0).expect_err("offline");
+    assert_eq!(rejected.kind, RejectionKind::Storage);
     assert_eq!(world.log.deadline(), None);
 }
 
 #[test]
-fn room_is_set_aside_in_steps_and_given_back_at_a_clean_stop() {
+fn space_is_preallocated_in_steps_and_released_at_clean_shutdown() {
     let mut world = World::new(LogConfig::default());
     world.append(plain(1, 10, 999_000), 0).expect("appended");
     let mut granted = Vec::new();
@@ -279,7 +280,7 @@ fn room_is_set_aside_in_steps_and_given_back_at_a_clean_stop() {
 }
 
 #[test]
-fn a_duplicate_is_answered_with_the_offsets_it_had() {
+fn duplicate_returns_its_original_offsets() {
     let mut world = World::new(LogConfig::default());
     let first = world.append(idempotent(1, 0, 0, 3), 0).expect("new");
     let twin = world.append(idempotent(1, 0, 0, 3), 0).expect("known");

@@ -1,4 +1,4 @@
-//! Everything that was recorded between Apache Kafka 4.3.1 and its clients, read and written again.
+//! Decodes and re-encodes all recorded exchanges between Apache Kafka 4.3.1 and its clients.
 
 use crate::recode::{Recoded, recode};
 use crate::unhex;
@@ -8,7 +8,7 @@ use ottla_protocol::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The APIs that have a version which came with Apache Kafka 4.4.
+/// The APIs that gained a version in Apache Kafka 4.4.
 const NEWER_VERSION: [ApiKey; 5] = [
     ApiKey::ApiVersions,
     ApiKey::TxnOffsetCommit,
@@ -17,7 +17,7 @@ const NEWER_VERSION: [ApiKey; 5] = [
     ApiKey::StreamsGroupDescribe,
 ];
 
-/// The APIs of which no exchange was recorded; the last two came with Apache Kafka 4.4.
+/// The APIs without a recorded exchange. The last two are new in Apache Kafka 4.4.
 const NOT_RECORDED: [ApiKey; 16] = [
     ApiKey::AddOffsetsToTxn,
     ApiKey::AlterConfigs,
@@ -37,7 +37,7 @@ const NOT_RECORDED: [ApiKey; 16] = [
     ApiKey::UnregisterController,
 ];
 
-/// A recorded request with its response, whole frames without the length.
+/// A recorded request and its response, as complete frames without the length prefix.
 pub struct Exchange {
     pub key: i16,
     pub version: i16,
@@ -45,7 +45,7 @@ pub struct Exchange {
     pub response: Vec<u8>,
 }
 
-/// All of them.
+/// Loads all recorded exchanges.
 pub fn recorded() -> Vec<Exchange> {
     let text = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl");
     let exchange = |line: &str| {
@@ -74,7 +74,7 @@ fn body(name: &str, version: i16, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// A frame must be the recorded bytes behind their length.
+/// Checks that a frame consists of the length prefix and the recorded bytes.
 fn same(frame: Frame, recorded: &[u8], what: &str) {
     assert!(frame.holes.is_empty());
     assert_eq!(
@@ -86,7 +86,7 @@ fn same(frame: Frame, recorded: &[u8], what: &str) {
 }
 
 #[test]
-fn every_recorded_exchange_there_and_back() {
+fn every_recorded_exchange_round_trips() {
     let mut seen: BTreeMap<ApiKey, BTreeMap<i16, usize>> = BTreeMap::new();
     for exchange in recorded() {
         let Some(key) = ApiKey::from_i16(exchange.key) else {
@@ -148,7 +148,7 @@ fn every_recorded_exchange_there_and_back() {
 }
 
 #[test]
-fn versions_are_those_that_kafka_advertises() {
+fn versions_match_those_that_kafka_advertises() {
     let (mut compared, mut newer) = (0, BTreeSet::new());
     for exchange in recorded()
         .into_iter()
@@ -163,7 +163,8 @@ fn versions_are_those_that_kafka_advertises() {
         });
         for (key, ours, kafkas) in advertised {
             compared += 1;
-            // Produce is advertised from 0 for old clients, and refused below 3.
+            // Kafka advertises Produce from version 0 for old clients, but rejects versions below
+            // 3.
             let expected = if key == ApiKey::Produce {
                 3..=*kafkas.end()
             } else {

@@ -1,4 +1,5 @@
-//! Bytes made to hurt: no panic, every cut is noticed, and memory stays within a constant times the bytes.
+//! Malformed input causes no panic, truncation is always detected, and memory use stays
+//! proportional to the input size.
 
 use crate::recode::{Recoded, recode};
 use crate::samples::each;
@@ -6,14 +7,14 @@ use crate::specs;
 use ottla_protocol::{Reader, RequestHeader};
 use std::collections::BTreeMap;
 
-/// The most memory that a message may take for each of its bytes: an element is larger in memory than on the
-/// wire, by most where it is a struct of empty strings and empty arrays.
+/// The maximum memory per input byte. An element is larger in memory than on the wire, most of all
+/// if it is a struct of empty strings and arrays.
 const MEMORY_PER_BYTE: u64 = 32;
 
-/// What decoding may take besides: a first small allocation of each vector.
+/// The additional memory allowed for the first small allocation of each vector.
 const MEMORY_BESIDES: u64 = 1_024;
 
-/// Decodes, and holds the memory against the bytes.
+/// Decodes a message and checks its memory use against its size.
 fn bounded(name: &str, version: i16, bytes: &[u8], worst: &mut u64) -> bool {
     let mut refused = false;
     let memory = allocation_counter::measure(|| {
@@ -31,7 +32,7 @@ fn bounded(name: &str, version: i16, bytes: &[u8], worst: &mut u64) -> bool {
 }
 
 #[test]
-fn every_cut_is_noticed() {
+fn every_truncation_is_detected() {
     let mut cuts = 0;
     each(2, |name, version, number, _, bytes| {
         for end in 0..bytes.len() {
@@ -48,7 +49,7 @@ fn every_cut_is_noticed() {
 }
 
 #[test]
-fn counts_that_lie_cost_nothing() {
+fn oversized_counts_allocate_nothing() {
     let compact: [&[u8]; 2] = [
         &[0xff, 0xff, 0xff, 0xff, 0x0f],
         &[0xff, 0xff, 0xff, 0xff, 0x07],
@@ -85,7 +86,7 @@ fn counts_that_lie_cost_nothing() {
 
 #[test]
 fn many_small_elements_stay_within_the_bound() {
-    // After any beginning of a sample, a count that the rest can just hold, and a rest of the smallest elements.
+    // After each prefix of a sample, add the largest possible count and that many minimal elements.
     let (mut tried, mut worst) = (0, 0);
     each(2, |name, version, _, bytes, _| {
         for at in 0..bytes.len().min(64) {
@@ -105,7 +106,7 @@ fn many_small_elements_stay_within_the_bound() {
 }
 
 #[test]
-fn noise_is_refused_or_read_but_never_hurts() {
+fn random_input_never_panics() {
     let mut state = 0x1234_5678_9abc_def0u64;
     let mut draw = move || {
         state ^= state << 13;
@@ -131,7 +132,7 @@ fn noise_is_refused_or_read_but_never_hurts() {
 }
 
 #[test]
-fn headers_of_noise() {
+fn random_headers_never_panic() {
     for length in 0..64 {
         for byte in 0..=255u8 {
             let _ = RequestHeader::read(&mut Reader::new(&vec![byte; length]));

@@ -1,4 +1,5 @@
-//! What the KafkaJS project captured, read and written again, when the captures lie beside the repository.
+//! Decodes and re-encodes the KafkaJS project's captures, if they are present beside the
+//! repository.
 
 use crate::recode::{Recoded, recode};
 use crate::schemas::json_files;
@@ -7,7 +8,7 @@ use ottla_generator::workspace;
 use serde_json::Value;
 use std::path::Path;
 
-/// A capture of a broker that broke the protocol: the last field is missing.
+/// A capture from a broker that violated the protocol by omitting the last field.
 const BROKEN: [&str; 1] = ["v1_response_missing_throttle_time"];
 
 /// A captured body: the message, its version, its bytes.
@@ -31,7 +32,7 @@ fn capture(path: &Path) -> Option<(String, i16, Vec<u8>)> {
 }
 
 #[test]
-fn every_capture_there_and_back() {
+fn every_capture_round_trips() {
     let folder = workspace().join("../shared/vectors/kafkajs/requests");
     if !folder.is_dir() {
         println!("NOT COMPARED: the captures of KafkaJS are not beside the repository");
@@ -52,7 +53,7 @@ fn every_capture_there_and_back() {
         let broken = BROKEN
             .iter()
             .any(|stem| path.ends_with(format!("{stem}.json")));
-        // In a flexible version they begin where the header's tagged fields do, of which there are none.
+        // In a flexible version, a capture starts with the header's empty tagged fields.
         let bytes = match bytes.as_slice() {
             [0, body @ ..] if spec.flexible.contains(version) => body,
             whole => whole,

@@ -5,7 +5,7 @@ use ottla_generator::Kind;
 use ottla_protocol::ApiKey;
 
 #[test]
-fn every_key_is_that_of_a_spec() {
+fn every_api_key_has_a_spec() {
     let specs = specs();
     for kind in [Kind::Request, Kind::Response] {
         let mut said: Vec<(i16, &str, i16)> = specs

@@ -1,15 +1,15 @@
-//! Every message in every version: what is read from a sample and written again is the sample.
+//! Decoding and re-encoding a sample gives the same bytes, for every message and version.
 
 use crate::recode::{Recoded, recode};
 use crate::specs;
 use ottla_generator::{Coverage, Sampler};
 use ottla_protocol::DecodeError;
 
-/// Enough that every field of every message is seen in every way that its spec allows.
+/// Enough samples to cover every variant of every field that the specs allow.
 const SAMPLES: u64 = 40;
 
-/// Calls `check` with the name, version and number of every sample, and the sample without and with strange
-/// tagged fields.
+/// Calls `check` with each sample's name, version and number, and with its bytes both without and
+/// with unknown tagged fields.
 pub fn each(samples: u64, mut check: impl FnMut(&str, i16, u64, &[u8], &[u8])) -> Coverage {
     let mut coverage = Coverage::default();
     for message in &specs() {
@@ -35,7 +35,7 @@ fn written(name: &str, version: i16, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn every_message_and_version_there_and_back() {
+fn every_message_and_version_round_trips() {
     let mut count = 0;
     let coverage = each(SAMPLES, |name, version, number, plain, strange| {
         count += 1;
@@ -66,7 +66,7 @@ fn every_message_and_version_there_and_back() {
 }
 
 #[test]
-fn a_version_beyond_the_last_is_refused() {
+fn version_beyond_the_latest_is_rejected() {
     for message in &specs() {
         for version in [
             message.coded().first - 1,

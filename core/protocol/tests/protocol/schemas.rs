@@ -1,4 +1,4 @@
-//! The specs against Kafka's own schemas, field by field, when those lie beside the repository.
+//! Compares the specs with Kafka's own schemas, if those are present beside the repository.
 //!
 //! The schemas are those of Kafka 4.4.
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// JSON as the standard has it: without comments, and without a comma before a closing bracket.
+/// Converts to standard JSON by removing comments and trailing commas.
 fn strict(text: &str) -> String {
     let (mut out, mut quoted) = (String::new(), false);
     let mut letters = text.chars().peekable();
@@ -52,7 +52,7 @@ fn versions(value: &Value, name: &str) -> Versions {
     })
 }
 
-/// A default that is not what the type has anyway.
+/// The field's default, if it differs from the type's own.
 fn default(value: &Value) -> Option<String> {
     let default = match &value["default"] {
         Value::Null => return None,
@@ -112,12 +112,12 @@ fn fields(value: &Value, structs: &mut BTreeMap<String, Vec<Field>>) -> Vec<Fiel
         .collect()
 }
 
-/// Whether the folder of a file is called so.
+/// Whether the file's directory has this name.
 fn in_folder(path: &Path, name: &str) -> bool {
     path.parent().is_some_and(|folder| folder.ends_with(name))
 }
 
-/// A schema as a message, its structs in the order of their names.
+/// Converts a schema to a message whose structs are sorted by name.
 fn schema(path: &Path) -> Option<Message> {
     let file = std::fs::read_to_string(path).expect("a schema");
     let value = serde_json::Deserializer::from_str(&strict(&file))
@@ -128,11 +128,11 @@ fn schema(path: &Path) -> Option<Message> {
         "request" => Kind::Request,
         "response" => Kind::Response,
         "header" => Kind::Header,
-        // Those of tiered storage bear the same word, but are no records of the cluster metadata.
+        // Tiered storage schemas use the same type, but are not cluster metadata records.
         "metadata" if !in_folder(path, "storage") => Kind::Metadata,
         _ => Kind::Data,
     };
-    // What was retired has no version any more.
+    // A retired API has no versions.
     if versions(&value, "validVersions").is_empty() {
         return None;
     }
@@ -168,7 +168,7 @@ fn schema(path: &Path) -> Option<Message> {
     })
 }
 
-/// The JSON files of a folder and of the folders in it.
+/// The JSON files in a directory and its subdirectories.
 pub fn json_files(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).expect("a folder") {
@@ -186,7 +186,7 @@ pub fn json_files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn specs_are_what_kafkas_schemas_say() {
+fn specs_match_kafka_schemas() {
     let folder = workspace().join("../shared/kafka-schemas");
     if !folder.is_dir() {
         println!("NOT COMPARED: Kafka's schemas are not beside the repository");
@@ -205,7 +205,7 @@ fn specs_are_what_kafkas_schemas_say() {
         let mut spec = spec.clone();
         spec.structs.sort_by(|a, b| a.name.cmp(&b.name));
         let inside = spec.structs.iter_mut().flat_map(|s| &mut s.fields);
-        // Which of its arrays are not unpacked is no fact of Kafka's.
+        // Kafka's schemas do not say which arrays Ottla decodes lazily.
         inside
             .chain(&mut spec.fields)
             .for_each(|field| field.view = false);
@@ -220,7 +220,7 @@ fn specs_are_what_kafkas_schemas_say() {
 }
 
 #[test]
-fn comments_go_and_text_stays() {
+fn comments_are_stripped_and_strings_preserved() {
     assert_eq!(
         strict("{\"a//\\\"b\": /** c **/ [1, ]} // d\n2"),
         "{\"a//\\\"b\":  [1]} 2"

@@ -1,5 +1,6 @@
-//! The recorded data directories: every record of the metadata log, of its snapshots and of the coordinators, every
-//! producer snapshot and aborted transaction read and written again, metadata in the version that Kafka itself chose.
+//! Decodes and re-encodes the records in the recorded data directories: the metadata log and its
+//! snapshots, coordinator records, producer snapshots and aborted transactions. Metadata records
+//! must be written in the version that Kafka chose.
 
 use crate::recode::{Recoded, recode};
 use flate2::read::GzDecoder;
@@ -24,7 +25,7 @@ struct Record {
     value: Vec<u8>,
 }
 
-/// The logs and snapshots of a recorded directory that `wanted` takes, by name.
+/// The logs and snapshots of a recorded directory that match `wanted`, by name.
 fn files(archive: &[u8], wanted: fn(&str) -> bool) -> Vec<(String, Vec<u8>)> {
     let mut archive = tar::Archive::new(GzDecoder::new(archive));
     let mut found = Vec::new();
@@ -76,7 +77,7 @@ fn records(bytes: &[u8]) -> Vec<Record> {
     found
 }
 
-/// Reads a control record and writes it again; says which it was.
+/// Decodes and re-encodes a control record, and returns its type.
 fn control(record: &Record) -> (&'static str, Vec<u8>) {
     let mut key = Reader::new(&record.key);
     key.i16().unwrap();
@@ -104,7 +105,7 @@ fn control(record: &Record) -> (&'static str, Vec<u8>) {
 }
 
 #[test]
-fn every_stored_metadata_record_there_and_back() {
+fn every_stored_metadata_record_round_trips() {
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     for (archive, packed) in [("clean", CLEAN), ("crashed", CRASHED)] {
         let files = files(packed, |name| {
@@ -153,7 +154,8 @@ fn every_stored_metadata_record_there_and_back() {
     }
 }
 
-/// Reads a coordinator's record and writes it again, its value in the version that it has. Its name, and whether it has a value.
+/// Decodes and re-encodes a coordinator record in its own version. Returns its name and whether it
+/// has a value.
 fn coordinator_record(file: &str, record: &Record) -> (String, bool) {
     let key = record.key.as_slice();
     let value = Some(record.value.as_slice()).filter(|value| !value.is_empty());
@@ -177,7 +179,7 @@ fn coordinator_record(file: &str, record: &Record) -> (String, bool) {
     (name.to_owned(), value.is_some())
 }
 
-/// Reads what stands behind a version and writes it again.
+/// Decodes and re-encodes a message that is prefixed with its version.
 fn same_again(name: &str, bytes: &[u8]) {
     let mut r = Reader::new(bytes);
     let version = r.i16().unwrap();
@@ -191,7 +193,7 @@ fn same_again(name: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn every_record_of_the_coordinators_there_and_back() {
+fn every_coordinator_record_round_trips() {
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     for packed in [CLEAN, CRASHED] {
         let files = files(packed, |name| {
@@ -229,7 +231,7 @@ fn every_record_of_the_coordinators_there_and_back() {
 }
 
 #[test]
-fn the_files_beside_a_log_there_and_back() {
+fn snapshots_and_transaction_indexes_round_trip() {
     let (mut snapshots, mut aborted) = (0, 0);
     for packed in [CLEAN, CRASHED] {
         let beside = |name: &str| name.ends_with(".snapshot") || name.ends_with(".txnindex");
@@ -250,7 +252,7 @@ fn the_files_beside_a_log_there_and_back() {
 }
 
 #[test]
-fn a_value_that_is_not_used_up_is_refused() {
+fn metadata_record_with_trailing_bytes_is_rejected() {
     let mut value = MetadataRecord::decode(&[1, 20, 0, 0])
         .unwrap()
         .encode(0)
@@ -271,7 +273,7 @@ fn a_value_that_is_not_used_up_is_refused() {
 }
 
 #[test]
-fn a_coordinators_record_of_no_known_type_is_kept() {
+fn coordinator_record_of_unknown_type_is_preserved() {
     for (key, value) in [
         (&[0, 99, 1, 2, 3][..], Some(&[7, 7, 7][..])),
         (&[0x80, 0], None),
@@ -282,7 +284,7 @@ fn a_coordinators_record_of_no_known_type_is_kept() {
         let (again, value_again) = read.encode(0).unwrap();
         assert_eq!((&again[..], value_again.as_deref()), (key, value));
     }
-    // A type that is known must hold what it says, and its value have a version there is.
+    // A record of a known type must be well formed and have a known version.
     let key = [&[0, 2, 0, 1][..], b"g"].concat();
     assert!(GroupRecord::decode(&key, None).is_ok());
     assert!(GroupRecord::decode(&key[..4], None).is_err());

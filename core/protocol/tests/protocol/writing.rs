@@ -1,4 +1,4 @@
-//! What is written where a version carries less than the value, and where bytes are sent from elsewhere.
+//! Encoding values that a version cannot represent, and encoding with holes.
 
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::{
@@ -10,7 +10,7 @@ use ottla_protocol::{
 };
 
 #[test]
-fn what_must_not_be_lost_is_refused_and_the_rest_goes_silently() {
+fn only_ignorable_fields_are_dropped_silently() {
     let kept = FetchResponse {
         session_id: 7,
         ..Default::default()
@@ -54,7 +54,7 @@ fn null_only_where_the_version_allows_it() {
 }
 
 #[test]
-fn a_version_that_is_not_there_is_refused() {
+fn unknown_version_is_rejected() {
     for version in [1, 5] {
         assert_eq!(
             OffsetForLeaderEpochRequest::default().encode(&mut Writer::new(), version),
@@ -67,7 +67,7 @@ fn a_version_that_is_not_there_is_refused() {
 }
 
 #[test]
-fn defaults_are_the_specs() {
+fn defaults_match_the_specs() {
     let request = OffsetForLeaderEpochRequest::default();
     assert_eq!(request.replica_id, -2);
     let response = MetadataResponse::default();
@@ -80,7 +80,7 @@ fn defaults_are_the_specs() {
     );
 }
 
-/// Puts bytes into the holes of a frame, as a connection does.
+/// Fills the holes of a frame, as a connection does.
 fn filled(frame: &Frame, pieces: &[&[u8]]) -> Vec<u8> {
     let (mut out, mut from) = (Vec::new(), 0);
     assert_eq!(frame.holes.len(), pieces.len());
@@ -105,7 +105,8 @@ fn whole(bytes: &[u8]) -> Records<'_> {
     Records::Bytes(bytes)
 }
 
-/// Encodes a response twice, its records as holes and as bytes: once the holes are filled there is no difference. Its body.
+/// Encodes a response with its records as holes and as bytes, checks that both match once the holes
+/// are filled, and returns the body.
 fn same_once_filled(
     key: ApiKey,
     version: i16,
@@ -129,7 +130,7 @@ fn same_once_filled(
 }
 
 #[test]
-fn a_fetch_response_with_holes_is_the_one_without_once_they_are_filled() {
+fn fetch_response_with_filled_holes_equals_the_plain_one() {
     let (long, short) = (vec![1u8; 40_000], vec![2u8; 3]);
     for version in [4, 12, 18] {
         let body = |of: Of| {
@@ -159,9 +160,9 @@ fn a_fetch_response_with_holes_is_the_one_without_once_they_are_filled() {
     }
 }
 
-/// Behind the records of a partition come those that were acquired, and behind everything the nodes.
+/// The acquired ranges follow a partition's records, and the node endpoints come last.
 #[test]
-fn a_share_fetch_response_with_holes_is_the_one_without_once_they_are_filled() {
+fn share_fetch_response_with_filled_holes_equals_the_plain_one() {
     use ottla_protocol::messages::share_fetch_response::{
         AcquiredRecords, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
     };
@@ -206,9 +207,9 @@ fn a_share_fetch_response_with_holes_is_the_one_without_once_they_are_filled() {
     }
 }
 
-/// Parts of a snapshot begin and end anywhere in a batch; around each, tagged fields.
+/// A snapshot chunk may start and end anywhere in a batch, and is surrounded by tagged fields.
 #[test]
-fn a_fetch_snapshot_response_with_holes_is_the_one_without_once_they_are_filled() {
+fn fetch_snapshot_response_with_filled_holes_equals_the_plain_one() {
     use ottla_protocol::messages::fetch_snapshot_response::{
         LeaderIdAndEpoch, NodeEndpoint, PartitionSnapshot, SnapshotId, TopicSnapshot,
     };

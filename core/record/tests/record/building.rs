@@ -1,4 +1,4 @@
-//! The builder: whatever goes in comes out.
+//! The batch builder: appended records can be read back unchanged.
 
 use ottla_record::{
     Batch, Builder, BuilderSettings, Compression, NO_SEQUENCE, RecordHeader, TimestampType,
@@ -56,7 +56,7 @@ fn settings() -> impl Strategy<Value = BuilderSettings> {
 
 proptest! {
     #[test]
-    fn what_was_appended_comes_back(settings in settings(), entries in prop::collection::vec(entry(), 0..20)) {
+    fn appended_records_round_trip(settings in settings(), entries in prop::collection::vec(entry(), 0..20)) {
         let mut builder = Builder::new(settings);
         let mut offsets = Vec::new();
         for (gap, timestamp, key, value, headers) in &entries {
@@ -96,7 +96,7 @@ proptest! {
 }
 
 #[test]
-fn the_checks_pass_what_was_built_in_a_row() {
+fn consecutive_records_pass_validation() {
     for codec in Compression::ALL {
         let built = batch(codec);
         let batch = Batch::parse(&built).expect("a batch");
@@ -117,7 +117,7 @@ fn the_checks_pass_what_was_built_in_a_row() {
 }
 
 #[test]
-fn a_batch_without_records_keeps_its_bounds() {
+fn empty_batch_keeps_its_offset_range() {
     let settings = BuilderSettings {
         compression: Compression::Zstd,
         base_offset: 10,
@@ -142,7 +142,7 @@ fn a_batch_without_records_keeps_its_bounds() {
 
 #[test]
 #[should_panic(expected = "increasing offsets")]
-fn offsets_never_go_back() {
+fn decreasing_offset_panics() {
     let mut builder = Builder::new(BuilderSettings {
         base_offset: 5,
         ..BuilderSettings::default()
@@ -152,7 +152,7 @@ fn offsets_never_go_back() {
 }
 
 #[test]
-fn control_records_are_told_apart() {
+fn control_record_types_are_distinguished() {
     for kind in [0, 6, 7, i16::MAX] {
         assert_eq!(control_kind(Some(&control_key(kind))), Ok(kind));
     }

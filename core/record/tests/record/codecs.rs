@@ -1,4 +1,4 @@
-//! Every codec there and back, at the limit and over it.
+//! Round trips through every codec, at and above the size limit.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -14,7 +14,7 @@ use crate::samples::{batch, runs};
 const BOMB: usize = 8 << 20;
 
 #[test]
-fn what_was_packed_comes_back() {
+fn compressed_data_round_trips() {
     for codec in Compression::ALL {
         for (i, run) in runs().iter().enumerate() {
             for level in [None, Some(1), Some(9), Some(-1)] {
@@ -31,7 +31,7 @@ fn what_was_packed_comes_back() {
 }
 
 #[test]
-fn the_numbers_of_the_codecs_are_kafkas() {
+fn codec_ids_match_kafka() {
     for (bits, codec) in (0..).zip(Compression::ALL) {
         assert_eq!(codec.bits(), bits);
         assert_eq!(Compression::from_bits(bits), Ok(codec));
@@ -90,7 +90,7 @@ fn a_bomb_stops_at_the_limit() {
     }
 }
 
-/// The batch with another header and other packed records.
+/// Builds a batch from a different header and different compressed records.
 fn repacked(header: Header, codec: Compression, records: &[u8]) -> Vec<u8> {
     let packed = compress(codec, None, records);
     let header = Header {
@@ -102,7 +102,7 @@ fn repacked(header: Header, codec: Compression, records: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_survey_of_too_much_tells_what_is_wrong_with_what_it_saw() {
+fn survey_of_oversized_batch_reports_errors_within_the_limit() {
     let plain = batch(Compression::None);
     let plain = Batch::parse(&plain).expect("a batch");
     let (header, records) = (*plain.header(), plain.payload());
@@ -128,13 +128,14 @@ fn a_survey_of_too_much_tells_what_is_wrong_with_what_it_saw() {
         }
         assert_eq!(whole.survey(records.len()), plain.survey(0));
         assert_eq!(lying.survey(records.len()), Err(Malformed::Count));
-        // What gzip unpacks is seen byte by byte, what the others unpack as a whole.
+        // gzip yields its output byte by byte, and the other codecs in whole blocks.
         assert_eq!(seen[1] > 0, *codec == Compression::Gzip, "{seen:?}");
-        // Records of nothing are none, however many follow.
+        // Zero-length records are invalid, however many follow.
         let zeros = repacked(header, *codec, &vec![0; BOMB]);
         let zeros = Batch::parse(&zeros).expect("a batch");
         let why = match codec {
-            Compression::Zstd => Malformed::TooLarge, // our frames announce what they hold
+            // Ottla's zstd frames declare their content size.
+            Compression::Zstd => Malformed::TooLarge,
             _ => Malformed::Record,
         };
         assert_eq!(zeros.survey(BOMB / 2), Err(why));
@@ -144,7 +145,7 @@ fn a_survey_of_too_much_tells_what_is_wrong_with_what_it_saw() {
 /// Offset deltas and keys.
 type Shown = Vec<(i32, Option<Vec<u8>>)>;
 
-/// What a stream shows.
+/// Collects the records of a stream.
 fn shown(batch: &Batch<'_>, limit: usize) -> Result<Shown, Malformed> {
     let mut shown = Vec::new();
     let ended = batch.stream(limit)?.each(|record| {
@@ -155,7 +156,7 @@ fn shown(batch: &Batch<'_>, limit: usize) -> Result<Shown, Malformed> {
 }
 
 #[test]
-fn records_are_shown_within_any_limit_that_holds_the_largest_twice() {
+fn stream_works_with_any_limit_of_twice_the_largest_record() {
     let mut builder = Builder::new(BuilderSettings::default());
     for key in 0u8..20 {
         builder.append(5, Some(&[key]), Some(&vec![key; key.into()]), &[]);
@@ -198,7 +199,7 @@ fn records_are_shown_within_any_limit_that_holds_the_largest_twice() {
 }
 
 #[test]
-fn a_batch_of_more_than_anybody_holds_is_built_and_read() {
+fn batch_too_large_to_buffer_is_built_and_read() {
     let value = vec![b'x'; 1 << 20];
     for codec in Compression::ALL {
         let mut builder = Builder::new(BuilderSettings {
@@ -221,8 +222,8 @@ fn a_batch_of_more_than_anybody_holds_is_built_and_read() {
 }
 
 #[test]
-fn an_announced_length_is_not_believed() {
-    // Raw snappy that announces 4 GiB, framed and unframed.
+fn declared_length_is_not_trusted() {
+    // Snappy data that declares 4 GiB, with and without framing.
     let announced = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00, b'x'];
     assert_eq!(
         decompress(Compression::Snappy, &announced, usize::MAX),
@@ -245,7 +246,7 @@ fn an_announced_length_is_not_believed() {
 }
 
 #[test]
-fn gzip_and_zstd_may_come_in_pieces() {
+fn gzip_and_zstd_accept_multiple_frames() {
     for codec in [Compression::Gzip, Compression::Zstd] {
         let mut packed = compress(codec, None, b"one ");
         packed.extend_from_slice(&compress(codec, None, b"two"));
@@ -257,7 +258,7 @@ fn gzip_and_zstd_may_come_in_pieces() {
 }
 
 #[test]
-fn snappy_needs_no_frame() {
+fn snappy_accepts_an_unframed_block() {
     for run in runs() {
         let raw = snap::raw::Encoder::new()
             .compress_vec(&run)
@@ -305,7 +306,7 @@ fn lz4_frames_of_other_writers_are_read() {
 }
 
 #[test]
-fn lz4_frames_that_no_consumer_could_read_are_refused() {
+fn lz4_frames_that_consumers_cannot_read_are_rejected() {
     let run = &runs()[4];
     let packed = lz4_frame(FrameInfo::new().block_mode(BlockMode::Linked), run);
     assert_eq!(
@@ -325,7 +326,7 @@ fn lz4_frames_that_no_consumer_could_read_are_refused() {
         decompress(Compression::Lz4, &longer, run.len()),
         Err(Malformed::Decompression)
     );
-    // Without the four bytes that end it, a frame is torn.
+    // A frame without its four-byte end mark is truncated.
     assert_eq!(
         decompress(Compression::Lz4, &right[..right.len() - 4], run.len()),
         Err(Malformed::Decompression)

@@ -1,4 +1,4 @@
-//! Torn, flipped and invented bytes: an answer every time, and never one that is larger than allowed.
+//! Truncated, corrupted and random input never causes a panic or output beyond the limit.
 
 use ottla_record::{
     Batch, Batches, Compression, HEADER_LEN, Header, Malformed, compress, decompress,
@@ -8,7 +8,7 @@ use crate::samples::{Dice, batch, runs};
 
 const LIMIT: usize = 1 << 16;
 
-/// Asks everything there is to ask. What can be answered must agree with itself.
+/// Calls every parser on the bytes, and checks that the results are consistent.
 fn question(bytes: &[u8]) {
     let Ok(batch) = Batch::parse(bytes) else {
         return;
@@ -43,7 +43,7 @@ fn question(bytes: &[u8]) {
     assert!(walked <= records.count());
 }
 
-/// The bytes with a length that fits them, so that what lies behind the length is reached.
+/// Corrects the length field, so that parsing reaches the rest of the batch.
 fn fitted(bytes: &[u8]) -> Vec<u8> {
     let mut out = bytes.to_vec();
     if out.len() >= HEADER_LEN {
@@ -78,7 +78,7 @@ fn torn_at_every_byte() {
 }
 
 #[test]
-fn packed_runs_torn() {
+fn truncated_compressed_data() {
     for codec in Compression::ALL
         .into_iter()
         .filter(|codec| *codec != Compression::None)
@@ -114,7 +114,7 @@ fn every_bit_flipped() {
             flipped[bit / 8] ^= 1 << (bit % 8);
             question(&flipped);
             question(&fitted(&flipped));
-            // From the checksum on, a flip is seen.
+            // The CRC detects every flip from its own position on.
             if bit / 8 >= 17 {
                 let batch = Batch::parse(&flipped).expect("the length is whole");
                 assert!(!batch.crc_is_right(), "{} bit {bit}", codec.name());
@@ -140,7 +140,7 @@ fn several_bytes_changed() {
 }
 
 #[test]
-fn invented_bytes() {
+fn random_bytes() {
     let mut dice = Dice::new(13);
     for _ in 0..5000 {
         let len = dice.below(400);
@@ -159,7 +159,7 @@ fn invented_bytes() {
 }
 
 #[test]
-fn packed_runs_changed() {
+fn corrupted_compressed_data() {
     let mut dice = Dice::new(17);
     for codec in Compression::ALL {
         for run in runs().iter().filter(|run| !run.is_empty()) {
@@ -183,7 +183,7 @@ fn packed_runs_changed() {
 }
 
 #[test]
-fn counts_and_deltas_that_lie() {
+fn wrong_counts_and_deltas_are_rejected() {
     let whole = batch(Compression::None);
     let header = *Batch::parse(&whole).expect("a batch").header();
     let with = |change: &dyn Fn(&mut Header)| {
@@ -217,7 +217,7 @@ fn counts_and_deltas_that_lie() {
         });
         assert_eq!(lied, (Err(Malformed::Count), Ok(1)), "{count}");
     }
-    // No overflow where the fields are as large as they get.
+    // The largest field values cause no overflow.
     assert_eq!(
         Header {
             base_offset: i64::MAX,
@@ -253,7 +253,7 @@ fn offset_deltas_out_of_order() {
 }
 
 #[test]
-fn old_messages_are_named() {
+fn legacy_messages_are_identified() {
     for magic in [0u8, 1] {
         let mut message = vec![0; 34];
         message[11] = 22;

@@ -1,4 +1,4 @@
-//! Batches that Kafka and its clients wrote: read, checked, and built again to the same bytes.
+//! Reads, validates and rebuilds batches that Kafka and its clients wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::vectors::{directories, exchanged};
 
 const LIMIT: usize = 1 << 20;
 
-/// Every batch of both directories, with where it is from.
+/// Every batch in both directories, with its origin.
 fn each_batch(mut look: impl FnMut(&str, &Batch<'_>)) {
     for directory in directories() {
         for (path, bytes) in directory.runs() {
@@ -68,7 +68,7 @@ fn rebuilt(batch: &Batch<'_>) -> Vec<u8> {
 }
 
 #[test]
-fn every_checksum_is_right_and_every_record_is_there() {
+fn every_batch_has_a_valid_crc_and_all_its_records() {
     let mut codecs = BTreeSet::new();
     each_batch(|place, batch| {
         assert!(batch.crc_is_right(), "{place}");
@@ -92,7 +92,7 @@ fn every_checksum_is_right_and_every_record_is_there() {
     assert_eq!(codecs, BTreeSet::from(Compression::ALL));
 }
 
-/// As the console consumer prints it.
+/// Formats a record as the console consumer does.
 fn printed(partition: u32, header: &Header, record: &Record<'_>) -> String {
     let text = |bytes: Option<&[u8]>| {
         bytes.map_or("<null>".into(), |bytes| {
@@ -118,7 +118,7 @@ fn printed(partition: u32, header: &Header, record: &Record<'_>) -> String {
 }
 
 #[test]
-fn the_records_are_those_that_kafka_reads() {
+fn records_match_those_that_kafka_reads() {
     for directory in directories() {
         for (topic, listing) in directory.listings {
             let mut expected = BTreeMap::<u32, Vec<&str>>::new();
@@ -158,7 +158,7 @@ fn the_records_are_those_that_kafka_reads() {
 }
 
 #[test]
-fn built_again_a_batch_has_the_same_bytes() {
+fn rebuilt_batch_has_the_same_bytes() {
     let (mut same, mut packed) = (0, 0);
     each_batch(|place, batch| {
         let again = rebuilt(batch);
@@ -172,7 +172,7 @@ fn built_again_a_batch_has_the_same_bytes() {
             same += 1;
             return;
         }
-        // Packers differ, what they pack does not.
+        // Compressors differ, so compare the uncompressed records.
         let again = Batch::parse(&again).expect(place);
         assert!(again.crc_is_right(), "{place}");
         let whole = Header {
@@ -242,7 +242,7 @@ fn control_batches_built_from_their_values_have_the_same_bytes() {
 }
 
 #[test]
-fn what_a_leader_appended_passes_its_checks_unless_compacted() {
+fn stored_batches_pass_validation_unless_compacted() {
     let (mut whole, mut compacted) = (0, 0);
     each_batch(|place, batch| {
         let survey = batch.survey(LIMIT);
@@ -272,7 +272,7 @@ fn what_a_leader_appended_passes_its_checks_unless_compacted() {
 }
 
 #[test]
-fn batches_of_foreign_clients_unpack() {
+fn batches_from_third_party_clients_decompress() {
     let mut codecs = BTreeSet::new();
     let mut raw_snappy = false;
     for bytes in exchanged() {

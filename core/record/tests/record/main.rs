@@ -1,4 +1,4 @@
-//! The crate from outside: against what Kafka itself wrote, against itself, and against those who wish it ill.
+//! Tests of the public API against Kafka's own batches, round trips and malformed input.
 
 mod building;
 mod codecs;

@@ -1,4 +1,4 @@
-//! What a leader does to a batch, and what it leaves alone.
+//! The changes that a leader makes to a batch, and the fields that it preserves.
 
 use ottla_record::{
     Batch, Compression, Header, Malformed, TimestampType, clear_timestamp_type_bit, recompress,
@@ -8,7 +8,7 @@ use ottla_record::{
 use crate::samples::batch;
 
 #[test]
-fn a_stamp_leaves_the_checksum_right() {
+fn stamping_preserves_the_crc() {
     for codec in Compression::ALL {
         let before = batch(codec);
         let mut after = stamp(&before[..16], 1 << 40, 9).to_vec();
@@ -71,7 +71,7 @@ fn an_unknown_attribute_survives() {
 }
 
 #[test]
-fn any_codec_becomes_any_other() {
+fn any_codec_can_be_recompressed_to_any_other() {
     for from in Compression::ALL {
         let before = batch(from);
         let before = Batch::parse(&before).expect("a batch");

@@ -1,9 +1,9 @@
-//! Bytes to try things on, and a small generator that gives the same ones every time.
+//! Sample data, and a small deterministic random number generator.
 
 use bytes::Bytes;
 use ottla_record::{Builder, BuilderSettings, Compression, RecordHeader};
 
-/// xorshift64*: enough to be unpleasant, and the same on every run.
+/// An xorshift64* generator.
 pub struct Dice(u64);
 
 impl Dice {
@@ -28,7 +28,7 @@ impl Dice {
     }
 }
 
-/// A batch with everything a record can have.
+/// A batch that uses every feature of a record.
 pub fn batch(codec: Compression) -> Bytes {
     let mut builder = Builder::new(BuilderSettings {
         compression: codec,
@@ -60,7 +60,7 @@ pub fn batch(codec: Compression) -> Bytes {
     builder.finish()
 }
 
-/// Runs to pack: none, short, one value, text, noise, and more than any codec's block.
+/// Data to compress: empty, short, constant, text, random, and larger than any codec's block.
 pub fn runs() -> Vec<Vec<u8>> {
     let mut dice = Dice::new(7);
     let text: Vec<u8> = (0..20_000)

@@ -1,4 +1,5 @@
-//! What Apache Kafka 4.3.1 and its clients left: two data directories, what its tools printed of them, recorded exchanges.
+//! Data recorded from Apache Kafka 4.3.1 and its clients: two data directories, the output of
+//! Kafka's tools for them, and protocol exchanges.
 
 use std::io::Read;
 
@@ -9,7 +10,7 @@ use ottla_record::{Batch, HEADER_LEN};
 pub struct Directory {
     pub name: &'static str,
     files: Vec<(String, Vec<u8>)>,
-    /// Topic, and every record of it as the console consumer prints it.
+    /// Each topic and its records, as the console consumer prints them.
     pub listings: [(&'static str, &'static str); 5],
 }
 
@@ -64,7 +65,7 @@ fn untar(packed: &[u8]) -> Vec<(String, Vec<u8>)> {
 }
 
 impl Directory {
-    /// Every file that is a run of batches: segments and metadata snapshots.
+    /// Every file that contains batches: segments and metadata snapshots.
     pub fn runs(&self) -> impl Iterator<Item = (&str, &[u8])> {
         let holds_batches = |path: &str| path.ends_with(".log") || path.ends_with(".checkpoint");
         self.files
@@ -84,7 +85,7 @@ impl Directory {
         segments.into_iter().map(|(_, bytes)| bytes).collect()
     }
 
-    /// Where the partition begins, if not at its first segment.
+    /// The partition's log start offset, if it is not the first segment's base offset.
     pub fn log_start_offset(&self, topic: &str, partition: u32) -> i64 {
         let (_, text) = self
             .files
@@ -99,7 +100,7 @@ impl Directory {
     }
 }
 
-/// Every batch within the recorded requests and responses: wherever a header stands whose checksum fits.
+/// Every batch in the recorded requests and responses, found by searching for a valid CRC.
 pub fn exchanged() -> Vec<Vec<u8>> {
     let lines = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl").lines();
     let mut batches = Vec::new();

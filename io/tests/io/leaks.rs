@@ -1,5 +1,5 @@
-//! What is left of machines that are gone: nothing. Counted in a process of its own, because other tests of this
-//! one have threads and descriptors too.
+//! Stopped machines leak no threads or descriptors. Each test runs in its own process, because
+//! other tests have threads and descriptors too.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -13,13 +13,13 @@ use ottla_machine::{DiskOp, DiskOutput, File, Mode, Name};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
-use super::arms::{self, Arm};
+use super::backends::{self, Arm};
 use super::echo::frame;
 use super::machine::{answer, client, range, serve};
 
 const ALONE: &str = "OTTLA_IO_ALONE";
 
-/// Runs the test of this name alone in a new process, and says whether this is that process.
+/// Runs the named test alone in a child process. Returns whether this is that process.
 fn alone(name: &str) -> bool {
     if std::env::var_os(ALONE).is_some() {
         return true;
@@ -33,14 +33,14 @@ fn alone(name: &str) -> bool {
     false
 }
 
-/// A program in another language may not ignore SIGPIPE as Rust's do: a peer that goes while a range is sent must not
-/// end it.
+/// Unlike a Rust program, a host program in another language may not ignore SIGPIPE. A peer that
+/// disconnects during `sendfile` must not kill it.
 #[test]
-fn a_peer_that_goes_raises_no_signal() {
-    if !alone("io::traces::a_peer_that_goes_raises_no_signal") {
+fn disconnecting_peer_raises_no_signal() {
+    if !alone("io::leaks::disconnecting_peer_raises_no_signal") {
         return;
     }
-    // SAFETY: the default disposition runs no code of ours.
+    // SAFETY: the default disposition installs no handler.
     unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
     let dir = TempDir::new().expect("a directory");
     std::fs::write(dir.path().join("echo"), vec![7; 8 << 20]).expect("written");
@@ -64,15 +64,15 @@ fn count(what: &str) -> usize {
 }
 
 #[test]
-fn twenty_machines_start_and_stop_without_a_trace() {
-    if !alone("io::traces::twenty_machines_start_and_stop_without_a_trace") {
+fn twenty_machines_start_and_stop_without_leaks() {
+    if !alone("io::leaks::twenty_machines_start_and_stop_without_leaks") {
         return;
     }
     let dirs: Vec<TempDir> = (0..20)
         .map(|_| TempDir::new().expect("a directory"))
         .collect();
-    // The runtime library keeps a pipe for the whole process if any crate of the build asks it for signals: it is there
-    // after the first host. A trace would be what each host leaves.
+    // If any crate in the build enables its signal feature, tokio creates a process-wide pipe with
+    // the first host. Only resources that every host leaves behind count as a leak.
     drop(Host::start("first").expect("a host"));
     let before = (count("task"), count("fd"));
     let host = Host::start("test").expect("a host");
@@ -96,7 +96,7 @@ fn twenty_machines_start_and_stop_without_a_trace() {
     assert_eq!((count("task"), count("fd")), before);
 }
 
-/// So that this process may open as many more files.
+/// Sets the descriptor limit so that this process can open this many more files.
 fn allow(more: u64) {
     let limit = Rlimit {
         current: Some(count("fd") as u64 + more),
@@ -107,10 +107,10 @@ fn allow(more: u64) {
 
 #[test]
 fn more_files_stay_open_than_a_process_may_have_descriptors() {
-    if !alone("io::traces::more_files_stay_open_than_a_process_may_have_descriptors") {
+    if !alone("io::leaks::more_files_stay_open_than_a_process_may_have_descriptors") {
         return;
     }
-    let mut arm = Arm::over(arms::real());
+    let mut arm = Arm::over(backends::real());
     allow(40);
     let numbers = || 0..300_u64;
     let opens = numbers().map(|n| DiskOp::Open {
@@ -138,10 +138,10 @@ fn more_files_stay_open_than_a_process_may_have_descriptors() {
     }
 }
 
-/// Without descriptors accepting pauses; when some are free again, those who waited are served.
+/// Accepting pauses without descriptors, and serves the waiting clients once some are free.
 #[test]
-fn accepting_goes_on_when_descriptors_are_free_again() {
-    if !alone("io::traces::accepting_goes_on_when_descriptors_are_free_again") {
+fn accepting_resumes_when_descriptors_are_free() {
+    if !alone("io::leaks::accepting_resumes_when_descriptors_are_free") {
         return;
     }
     let dir = TempDir::new().expect("a directory");

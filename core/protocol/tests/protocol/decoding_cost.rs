@@ -1,5 +1,6 @@
-//! What decoding costs in allocations, whose number and sum stand for its work: for messages as they are meant, exactly; for messages made
-//! to hurt, linear in their bytes. What takes no memory takes no time beyond linear either: R4 of the reader.
+//! Measures the cost of decoding by its allocations. Normal messages have an exact cost, and
+//! adversarial ones have a cost that is linear in their size. The reader's "linear time" invariant
+//! covers the work that does not allocate.
 
 use crate::recode::{Recoded, recode};
 use crate::specs;
@@ -11,10 +12,10 @@ use ottla_protocol::messages::{FetchRequest, ProduceRequest};
 use ottla_protocol::{Reader, Records, Uuid, Writer};
 use std::collections::BTreeSet;
 
-/// How many topics, and how many partitions of each.
+/// The numbers of topics and of partitions per topic.
 const SHAPES: [(usize, usize); 5] = [(1, 1), (1, 100), (2, 50), (10, 10), (100, 1)];
 
-/// One allocation for each list of topics, none for their partitions: at most one per topic, however many there are.
+/// Allows one allocation for each list of topics and none for their partitions.
 fn one_per_list(what: &str, lists: u64, topics: usize, memory: AllocationInfo) {
     assert_eq!(memory.count_total, lists, "{what}: {memory:?}");
     assert!(memory.count_total <= topics as u64, "{what}: {memory:?}");
@@ -96,7 +97,7 @@ fn a_fetch_request_takes_at_most_one_allocation_per_topic() {
                 }],
                 ..request.clone()
             };
-            // A list that is empty takes none.
+            // An empty list does not allocate.
             let some = [(request, 0), (forgetful, 1)];
             for (request, more) in &some[..if version < 7 { 1 } else { 2 }] {
                 let mut w = Writer::new();
@@ -118,16 +119,16 @@ fn a_fetch_request_takes_at_most_one_allocation_per_topic() {
     }
 }
 
-/// What there is very much of, at a place in a message: the names of fields from the outside in.
+/// The item to repeat, identified by a path of field names from the outside in.
 #[derive(Clone, Debug, PartialEq)]
 enum Much<'m> {
-    /// Elements of this array, the smallest there are.
+    /// Minimal elements of this array.
     Elements(Vec<&'m str>),
-    /// Bytes of this string, none of them text, or of this field of bytes.
+    /// The bytes of this string, as invalid UTF-8, or of this bytes field.
     Bytes(Vec<&'m str>),
-    /// Tagged fields nobody knows, in the struct of this field.
+    /// Unknown tagged fields in the struct of this field.
     Strangers(Vec<&'m str>),
-    /// This tagged field, over and over.
+    /// This tagged field, repeated.
     Again(Vec<&'m str>),
 }
 
@@ -139,7 +140,7 @@ impl<'m> Much<'m> {
     }
 }
 
-/// A message in one version that holds the least but for one thing.
+/// A message in one version that is minimal except for one repeated item.
 struct Hostile<'m> {
     message: &'m Message,
     version: i16,
@@ -147,7 +148,7 @@ struct Hostile<'m> {
     count: usize,
 }
 
-/// Everything that there can be much of.
+/// Lists every item that can be repeated.
 fn targets(message: &Message, version: i16) -> Vec<Much<'_>> {
     let mut found = Vec::new();
     let flexible = message.flexible.contains(version);
@@ -202,7 +203,7 @@ impl<'m> Hostile<'m> {
             }
         } else if matches!(&self.much, Much::Strangers(of) if of == at) {
             uvarint(out, self.count);
-            // The number takes two bytes, its field none.
+            // The tag takes two bytes, and its value is empty.
             out.extend([0x80, 0x7f, 0].repeat(self.count));
         } else {
             uvarint(out, 0);
@@ -287,16 +288,17 @@ fn uvarint(out: &mut Vec<u8>, mut value: usize) {
     out.push(value as u8);
 }
 
-/// How much of it there is at first, and in the end; a string may have 32 KiB less one byte.
+/// The smaller and the larger repetition count. A string is limited to 32,767 bytes.
 const FEW: usize = 400;
 const MANY: usize = 8 * FEW;
 
-/// Memory that a byte may take over the whole of reading and writing, and what a message may take besides. A small element is larger in
-/// memory than on the wire, is moved when its vector grows, and is written again.
+/// The memory allowed per input byte for decoding and encoding, and the constant allowed per
+/// message. A small element is larger in memory than on the wire, is moved when its vector grows,
+/// and is encoded again.
 const PER_BYTE: u64 = 96;
 const BESIDES: u64 = 8 << 10;
 
-/// Bytes and number of allocations for a count of something, and the bytes of the message.
+/// The allocated bytes, the number of allocations and the message size for a repetition count.
 fn cost(hostile: &Hostile<'_>) -> (AllocationInfo, u64) {
     let Hostile {
         message, version, ..
@@ -317,7 +319,7 @@ fn cost(hostile: &Hostile<'_>) -> (AllocationInfo, u64) {
 }
 
 #[test]
-fn much_of_anything_costs_as_much_more() {
+fn cost_grows_linearly_with_every_repeatable_item() {
     let (mut tried, mut kinds, mut worst) = (0, BTreeSet::new(), 0);
     for message in &specs() {
         for version in message.coded().first..=message.coded().last {
@@ -336,7 +338,8 @@ fn much_of_anything_costs_as_much_more() {
                     many.bytes_total <= BESIDES + PER_BYTE * many_bytes,
                     "{of}: {many:?}"
                 );
-                // Eight times as much; were it quadratic, 64 times. Half as much again is for where a vector happens to double.
+                // The input is 8 times as large, so a quadratic cost would be 64 times. The factor
+                // of 1.5 allows for a vector that happens to double.
                 assert!(
                     many.count_total <= 12 * few.count_total + 64,
                     "{of}: {few:?} {many:?}"

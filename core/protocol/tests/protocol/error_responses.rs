@@ -1,4 +1,4 @@
-//! Every request can be refused whole, in every version, by an answer that can be read.
+//! Every request, in every version, has an error response that can be decoded.
 
 use ottla_protocol::messages::{refusal, versions, *};
 use ottla_protocol::{ApiKey, Reader, Records, Writer};
@@ -22,7 +22,7 @@ fn blank(name: &str, version: i16) -> bytes::Bytes {
 }
 
 #[test]
-fn every_request_has_a_refusal() {
+fn every_request_has_an_error_response() {
     for key in ApiKey::ALL {
         for version in versions(*key) {
             let body = blank(&format!("{key}Request"), version);
@@ -40,7 +40,7 @@ fn every_request_has_a_refusal() {
 }
 
 #[test]
-fn an_error_stands_beside_what_was_asked_about() {
+fn error_response_lists_each_requested_item() {
     let topic = |name: &'static str| produce_request::TopicProduceData {
         name: name.into(),
         partition_data: [3, 4]
@@ -75,9 +75,9 @@ fn an_error_stands_beside_what_was_asked_about() {
     assert_eq!([about("b"), about("c")], [Ok(true), Ok(false)]);
 }
 
-/// A client that is told of an end at 0, or of null records, does not look at the error.
+/// Some clients ignore the error if the high watermark is 0 or the records are null.
 #[test]
-fn a_refused_fetch_knows_no_end_and_brings_no_records() {
+fn fetch_error_response_has_unknown_offsets_and_empty_records() {
     let topic = fetch_request::FetchTopic {
         topic: "a".into(),
         partitions: [fetch_request::FetchPartition::default()].into(),

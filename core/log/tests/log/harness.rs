@@ -1,5 +1,5 @@
-//! Drives one log over the test disk: operations are performed and end in a drawn order, what is dirty is synced, questions are asked
-//! until they have an answer.
+//! Drives one log on the test disk. It performs and completes operations in random order, syncs
+//! dirty files, and retries reads until they have a result.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use ottla_media::Media;
 use ottla_record::{Batch, Builder, BuilderSettings};
 use ottla_testdisk::{Disk, ROOT, Underway};
 
-/// What the log emitted.
+/// The log's effects.
 #[derive(Clone, Debug, Default)]
 pub struct Fx {
     pub ops: Vec<(Op, DiskOp)>,
@@ -30,7 +30,7 @@ impl Emit for Fx {
     }
 
     fn note(&mut self, level: Level, text: String) {
-        // What is written of every segment says nothing of what a test looks for.
+        // Ignore the debug messages about each segment.
         if level > Level::Debug {
             self.notes.push((level, text));
         }
@@ -58,20 +58,21 @@ pub struct World {
     pub rng: Rng,
     pub config: Arc<LogConfig>,
     pub blocks: Blocks,
-    /// What happens next is drawn; otherwise the oldest.
+    /// Chooses the next operation at random. Without it, the oldest is next.
     pub shuffled: bool,
-    /// What was issued and has not ended.
+    /// The outstanding operations.
     underway: Underway,
-    /// Syncs that were issued, with what they make durable.
+    /// The outstanding syncs, each with the offset that it makes durable.
     syncs: Vec<(u64, Offset)>,
     next_sync: u64,
-    /// Whether what is dirty is synced.
+    /// Whether to sync dirty files.
     pub flushing: bool,
-    /// The disk failed, and what had been flushed by then: the owner would take the directory offline.
+    /// The flushed offset at the time the disk failed, when the owner would take the directory
+    /// offline.
     pub broken: Option<Offset>,
-    /// Operations that have ended.
+    /// The number of completed operations.
     pub performed: usize,
-    /// The writes under way and performed, as (file, at, bytes).
+    /// All issued writes, as (file, position, bytes).
     pub writes: Vec<(File, u64, usize)>,
 }
 
@@ -82,12 +83,12 @@ pub fn now_at(ms: i64) -> Now {
     }
 }
 
-/// A disk with room for anything.
+/// A disk with unlimited space.
 pub fn empty() -> Disk {
     Disk::over(Media::new(1 << 40))
 }
 
-/// Puts a durable file in place.
+/// Creates a durable file.
 pub fn put(disk: &mut Disk, path: &str, bytes: &[u8]) {
     let (dir, name) = path.rsplit_once('/').expect("directory/name");
     disk.put(dir, name, bytes);
@@ -152,7 +153,7 @@ impl World {
         }
     }
 
-    /// Opens and runs until it is open.
+    /// Opens the log and runs until opening has finished.
     pub fn opened(disk: Disk, config: LogConfig, start: Start, seed: u64) -> World {
         let mut world = World::over(disk, config, start, seed);
         world.run();
@@ -166,7 +167,7 @@ impl World {
         world
     }
 
-    /// Begins to open a log that is to end at `end`.
+    /// Starts opening a log that is truncated to `end`.
     pub fn cutting(disk: Disk, config: LogConfig, from: i64, end: i64, seed: u64) -> World {
         let mut world = World::over(disk, config, Start::Absent, seed);
         let start = Start::Recover {
@@ -180,7 +181,7 @@ impl World {
         world
     }
 
-    /// Opens it so.
+    /// Opens a log that is truncated to `end`.
     pub fn cut(disk: Disk, config: LogConfig, from: i64, end: i64, seed: u64) -> World {
         let mut world = World::cutting(disk, config, from, end, seed);
         world.run();
@@ -193,7 +194,7 @@ impl World {
         world
     }
 
-    /// One end of a turn.
+    /// Ends one turn.
     pub fn settle(&mut self) {
         self.fx.spent = 0;
         let dirty = self.log.settle(self.now, &mut self.fx, &mut self.events);
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// Things happen until an operation has ended. `false`: none is outstanding.
+    /// Runs until an operation completes. Returns `false` if none is outstanding.
     pub fn perform(&mut self) -> bool {
         for (op, what) in self.fx.ops.drain(..) {
             if let DiskOp::Write { file, at, bytes } = &what {
@@ -279,7 +280,7 @@ impl World {
             .append(self.now, records, LeaderEpoch(epoch), origin)
     }
 
-    /// Stops cleanly, and opens again.
+    /// Shuts down cleanly and reopens the log.
     pub fn restarted(mut self) -> World {
         self.stop();
         let log_start = self.log.start_offset();
@@ -307,7 +308,7 @@ impl World {
         assert_eq!(self.events.last(), Some(&LogEvent::Closed));
     }
 
-    /// Asks until there is an answer.
+    /// Retries a lookup until it has a result.
     pub fn ask<T>(
         &mut self,
         question: impl Fn(&Log, &Blocks) -> Result<T, Absent>,
@@ -369,7 +370,7 @@ impl World {
         out
     }
 
-    /// All batches from the start to what is written, read through the log.
+    /// Reads all batches from the log start offset to the written offset.
     pub fn contents(&mut self) -> Vec<(i64, Vec<u8>)> {
         let end = self.log.written().0;
         let mut at = self.log.start_offset().0;

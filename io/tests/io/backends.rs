@@ -1,5 +1,5 @@
-//! Ways to drive a driver core over files: real ones, recorded ones, a pure disk, and a pure disk that uses every freedom a
-//! driver has (late, short, interrupted, out of order), as the simulator does.
+//! The file backends under test: real files, recorded files, an in-memory disk, and an in-memory
+//! disk whose calls are late, short, interrupted and reordered, as in the simulator.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use tempfile::TempDir;
 
 use super::echo::Echo;
 
-/// Where to look for what a power cut would leave.
+/// The source of the state that a power failure would leave.
 #[derive(Clone)]
 pub enum Rest {
-    /// Nobody knows what real files would lose.
+    /// That state is unknown for real files.
     Unknown,
     Recorded(Recording),
     Pure(Memory),
 }
 
-/// Files of some kind.
+/// A file backend under test.
 pub struct Kind {
     pub name: &'static str,
     pub files: Box<dyn Files + Send>,
@@ -103,7 +103,7 @@ impl Arm {
         }
     }
 
-    /// The same, with one descriptor for all files.
+    /// Like the default, but with one descriptor for all files.
     pub fn with_one_descriptor(kind: Kind) -> Arm {
         let mut arm = Arm::over(kind);
         arm.core.hold_files(1);
@@ -177,12 +177,12 @@ impl Disk for Arm {
 
 type Waiting = (CallId, Lane, Dir, FileCall);
 
-/// Calls wait, and are then made in any order that the lanes leave open, in parts, or not at first.
+/// Queues calls and makes them in any order that the lanes allow, possibly short or interrupted.
 struct Late {
     inner: Box<dyn Files + Send>,
     rng: Rng,
     lanes: BTreeMap<(u8, u64), VecDeque<Waiting>>,
-    /// Who is to look again, if anybody sleeps.
+    /// The notifier of the event loop, if there is one.
     notifier: Option<Arc<Notifier>>,
 }
 
@@ -247,9 +247,9 @@ impl Files for Late {
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
         let order = match lane {
             Lane::Flush => (1, root.0),
-            // A read that need not wait overtakes.
+            // A read that would not block may run ahead.
             Lane::Bulk if !matches!(call, FileCall::Pread { .. }) => (2, root.0),
-            // Nothing orders these among each other.
+            // These calls have no ordering among themselves.
             Lane::Inline | Lane::Bulk => (0, self.rng.next_u64()),
         };
         let lane_calls = self.lanes.entry(order).or_default();

@@ -1,4 +1,4 @@
-//! Damage from outside is in the cache and on the media alike, durable at once, and nowhere else.
+//! External corruption affects both the cache and the disk immediately, and only where specified.
 
 use ottla_media::{Failed, Fate, Media, MediaError, Node, Opening};
 
@@ -21,10 +21,10 @@ fn content(media: &Media, node: Node) -> Vec<u8> {
 }
 
 #[test]
-fn rot_flips_the_bits_that_were_asked_for() {
+fn rot_flips_the_requested_bits() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[0x55; 2000]);
-    // Beyond the end there is nothing to rot.
+    // Rot beyond the end of the file has no effect.
     let mask = |at: u64| [0, 0x81][usize::from(at.is_multiple_of(100))];
     media.rot(node, 450, 5000, mask).unwrap();
     let expected: Vec<u8> = (0..2000)
@@ -39,7 +39,7 @@ fn rot_flips_the_bits_that_were_asked_for() {
 }
 
 #[test]
-fn what_is_written_over_and_what_is_lost_rots_too() {
+fn rot_also_affects_overwritten_and_lost_sectors() {
     let mut media = Media::new(1 << 20);
     let node = file(&mut media, "a", &[1; 1024]);
     media.write(node, 0, &[2; 512]).unwrap();
@@ -60,7 +60,7 @@ fn what_is_written_over_and_what_is_lost_rots_too() {
 }
 
 #[test]
-fn a_misdirected_write_is_found_elsewhere() {
+fn misdirected_write_lands_elsewhere() {
     let mut media = Media::new(1 << 20);
     let meant = file(&mut media, "meant", &[1; 1000]);
     let other = file(&mut media, "other", &[2; 1000]);
@@ -73,7 +73,7 @@ fn a_misdirected_write_is_found_elsewhere() {
     let hit = [[2; 800].as_slice(), &[9; 200]].concat();
     assert_eq!(content(&media, other), hit);
     assert_eq!(media.durable(other, 0, 1000), Ok(true));
-    // Whoever meant it syncs it in good faith.
+    // The writer syncs the intended file, unaware of the fault.
     media.sync(meant).unwrap();
     let image = media.durable_image();
     assert_eq!(content(&image, meant), grown);
@@ -86,7 +86,7 @@ fn a_misdirected_write_is_found_elsewhere() {
 }
 
 #[test]
-fn a_full_disk_and_an_unknown_file_are_not_misdirected_to() {
+fn misdirected_write_fails_on_full_disk_or_unknown_file() {
     let mut media = Media::new(4096);
     let node = file(&mut media, "a", b"a");
     let beyond = media.misdirect((node, 4096), b"x", (node, 0));

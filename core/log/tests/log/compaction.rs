@@ -1,4 +1,4 @@
-//! Compaction: of every key the newest record stays, nothing else is changed, and no crash makes it otherwise.
+//! Compaction retains the latest record of every key and changes nothing else, even across crashes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use ottla_record::{
 };
 use ottla_testdisk::Disk;
 
-use crate::world::{World, empty, now_at, plain, put};
+use crate::harness::{World, empty, now_at, plain, put};
 
 const HOUR: i64 = 3_600_000;
 
@@ -37,7 +37,7 @@ struct Seen {
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Every record of the log, read through it; and that its batches reach over all offsets is checked on the way.
+/// Reads every record of the log, and checks that its batches cover all offsets.
 fn records(world: &mut World) -> Vec<Seen> {
     let mut out = Vec::new();
     let mut next = world.log.start_offset().0;
@@ -67,7 +67,7 @@ fn records(world: &mut World) -> Vec<Seen> {
     out
 }
 
-/// What was appended, and how often a compaction was meant to be whole.
+/// A model of the appended records and of the compactions that should have completed.
 struct Model {
     world: World,
     appended: Vec<Seen>,
@@ -134,7 +134,7 @@ impl Model {
         self.world.log.set_high_watermark(end);
     }
 
-    /// What must be there and what may be, of a log of which everything below `upto` was compacted.
+    /// Checks the required and the allowed records of a log that is compacted below `upto`.
     fn check(&mut self, upto: i64, expired: bool) {
         let there = records(&mut self.world);
         let mut newest: BTreeMap<&[u8], i64> = BTreeMap::new();
@@ -162,7 +162,7 @@ impl Model {
     }
 }
 
-/// Compacts all that may be, however many passes it takes.
+/// Compacts the entire cleanable range, in as many passes as needed.
 fn clean(world: &mut World, map_bytes: usize) -> i64 {
     for _ in 0..100 {
         let before = world.log.cleaned();
@@ -191,9 +191,9 @@ fn recovered(disk: Disk, from: i64, seed: u64) -> World {
 }
 
 #[test]
-fn of_every_key_the_newest_record_stays() {
+fn newest_record_of_every_key_is_retained() {
     for seed in 1..40 {
-        // A small map takes several passes, which come to the same end.
+        // A small map needs several passes, with the same result.
         let map_bytes = if seed % 2 == 0 { 1 << 20 } else { 300 };
         let mut model = Model::new(config(), seed);
         for round in 0..3 {
@@ -202,7 +202,7 @@ fn of_every_key_the_newest_record_stays() {
             assert!(upto > round * 20, "something was compacted: {upto}");
             model.check(upto, false);
         }
-        // As a restart reads it, from its files alone.
+        // Reopen the log, so that only its files are used.
         let (start, seed) = (model.world.log.start_offset(), seed + 100);
         let sequences: Vec<_> = model.world.log.producer_views().collect();
         let before = model.world.contents();
@@ -227,7 +227,7 @@ fn of_every_key_the_newest_record_stays() {
                 .count(),
             0
         );
-        // Sequence numbers survive in what is left of the batches.
+        // The retained batches preserve the sequence numbers.
         let mut again = recovered(disk, 0, seed);
         assert_eq!(again.contents(), before);
         assert_eq!(again.log.producer_views().collect::<Vec<_>>(), sequences);
@@ -235,10 +235,10 @@ fn of_every_key_the_newest_record_stays() {
 }
 
 #[test]
-fn a_tombstone_stays_for_its_time_and_no_longer() {
+fn tombstone_is_retained_until_its_delete_horizon() {
     let mut model = Model::new(config(), 1);
     model.grow(40);
-    // What is new makes a log dirty. It has a key of its own, and is as large as a segment.
+    // Make the log dirty with a segment-sized batch that has a new key.
     let mut later = |ms: i64| {
         let world = &mut model.world;
         world.now = now_at(world.now.wall.0 + ms);
@@ -264,7 +264,7 @@ fn a_tombstone_stays_for_its_time_and_no_longer() {
 }
 
 #[test]
-fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
+fn crash_at_any_step_leaves_the_old_segments_or_the_new() {
     for seed in 0..120 {
         let mut rng = Rng::new([7; 32]).child(seed);
         let mut model = Model::new(config(), rng.next_u64() | 2);
@@ -284,7 +284,7 @@ fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
             world.settle();
             world.perform();
         }
-        // The checkpoint may be old: then all of it is validated.
+        // With an old checkpoint, recovery validates the entire log.
         let from = [0, point][rng.below(2) as usize];
         let crashed = |disk: Disk, rng: &mut Rng| match rng.below(3) {
             0 => disk.killed(),
@@ -292,7 +292,7 @@ fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
         };
         let disk = std::mem::replace(&mut model.world.disk, empty());
         let disk = crashed(disk, &mut rng);
-        // And again, in the middle of the recovery.
+        // Crash again during recovery.
         let start = Start::Recover {
             from: Offset(from),
             log_start: Offset(0),
@@ -307,7 +307,7 @@ fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
         model.world = recovered(disk, from, rng.next_u64() | 2);
         assert_eq!(model.world.log.phase(), LogPhase::Open);
         model.check_at_least(first);
-        // The next compaction finds all in order.
+        // The next compaction succeeds.
         let end = model.world.log.written();
         model.world.log.set_high_watermark(end);
         let upto = clean(&mut model.world, 1 << 20);
@@ -330,7 +330,7 @@ fn a_crash_at_any_step_leaves_the_old_segments_or_the_new() {
 }
 
 impl Model {
-    /// Everything below `first` was compacted, and perhaps more.
+    /// Checks a log that is compacted at least up to `first`.
     fn check_at_least(&mut self, first: i64) {
         let there = records(&mut self.world);
         let by_offset: BTreeMap<i64, &Seen> =
@@ -351,7 +351,7 @@ impl Model {
 }
 
 #[test]
-fn a_full_disk_or_damage_leaves_the_log_as_it_is() {
+fn full_disk_or_corruption_leaves_the_log_unchanged() {
     for writes in 0..4 {
         let mut model = Model::new(config(), 1);
         model.grow(40);
@@ -403,8 +403,9 @@ fn a_full_disk_or_damage_leaves_the_log_as_it_is() {
 }
 
 #[test]
-fn a_batch_that_lies_about_its_place_supersedes_nothing() {
-    // No checksum covers the offset: upwards it would be the newest of its keys, downwards the oldest.
+fn batch_with_corrupt_base_offset_supersedes_nothing() {
+    // The CRC does not cover the offset. A higher one would make the batch's records the newest of
+    // their keys, and a lower one the oldest.
     for (byte, bit) in [(5, 1), (7, 0xff)] {
         let mut model = Model::new(config(), 1);
         model.grow(40);
@@ -426,7 +427,7 @@ fn a_batch_that_lies_about_its_place_supersedes_nothing() {
 }
 
 #[test]
-fn what_is_young_unflushed_or_above_the_high_watermark_is_left_alone() {
+fn recent_unflushed_and_uncommitted_records_are_not_compacted() {
     let lagging = LogConfig {
         min_compaction_lag_ms: HOUR,
         ..config()
@@ -451,7 +452,7 @@ fn what_is_young_unflushed_or_above_the_high_watermark_is_left_alone() {
     let upto = clean(&mut restarted, 1 << 20);
     assert!(upto > 0 && upto <= 50);
 
-    // So little is dirty that it may wait; but not for ever.
+    // A low dirty ratio delays compaction, but only up to the maximum lag.
     let mut model = Model::new(
         LogConfig {
             min_cleanable_dirty_ratio: 1_000_000,
@@ -470,9 +471,9 @@ fn what_is_young_unflushed_or_above_the_high_watermark_is_left_alone() {
     );
 }
 
-/// Who must forget within an hour must not begin to count anew with each restart.
+/// A restart must not reset `max.compaction.lag.ms`, which users rely on to delete data in time.
 #[test]
-fn how_long_a_record_may_stay_counts_across_a_restart() {
+fn max_compaction_lag_counts_across_a_restart() {
     let (begin, minute) = (1_000_000, 60_000);
     let mut world = World::new(LogConfig {
         min_cleanable_dirty_ratio: 1_000_000,
@@ -492,7 +493,7 @@ fn how_long_a_record_may_stay_counts_across_a_restart() {
     assert_eq!(due, Some(1_000_000));
 }
 
-/// A batch of a transaction.
+/// A transactional batch.
 pub fn transactional(id: i64, sequence: i32, base: i64, keys: &[&str]) -> Bytes {
     let mut builder = Builder::new(BuilderSettings {
         base_offset: base,
@@ -514,7 +515,7 @@ pub fn transactional(id: i64, sequence: i32, base: i64, keys: &[&str]) -> Bytes 
     builder.finish()
 }
 
-/// How a transaction ends.
+/// The marker that ends a transaction.
 pub fn marker(id: i64, base: i64, kind: i16) -> Bytes {
     let mut builder = Builder::new(BuilderSettings {
         base_offset: base,
@@ -535,7 +536,7 @@ pub fn marker(id: i64, base: i64, kind: i16) -> Bytes {
     builder.finish()
 }
 
-/// Base offsets of the batches, and which of them are markers.
+/// The base offset of each batch, and whether it is a marker.
 fn outline(world: &mut World) -> Vec<(i64, bool, i32)> {
     let batches = world.contents().into_iter();
     batches
@@ -547,8 +548,9 @@ fn outline(world: &mut World) -> Vec<(i64, bool, i32)> {
 }
 
 #[test]
-fn aborted_records_go_at_once_and_markers_when_nothing_of_theirs_is_left() {
-    // Producer 1 commits a, producer 2 aborts a newer a, producer 1 commits b and c, producer 2 writes c for good; an open one at the end.
+fn aborted_records_are_removed_first_and_their_markers_later() {
+    // Producer 1 commits a. Producer 2 aborts a newer a. Producer 1 commits b and c. Producer 2
+    // commits a newer c. One transaction stays open.
     let first = [
         transactional(1, 0, 0, &["a"]),
         transactional(2, 0, 1, &["a"]),
@@ -583,7 +585,8 @@ fn aborted_records_go_at_once_and_markers_when_nothing_of_theirs_is_left() {
         9,
         "an open transaction is not compacted"
     );
-    // a of producer 1 stays, although an aborted one came later. Data of both were met, so their markers stay; the first c is gone.
+    // Producer 1's a survives the later aborted one, and the first c is removed. All markers stay,
+    // because this pass saw data of their transactions.
     let expected = vec![
         (0, false, 1),
         (2, true, 1),
@@ -601,7 +604,8 @@ fn aborted_records_go_at_once_and_markers_when_nothing_of_theirs_is_left() {
         vec![],
         "nobody has to skip anything any more"
     );
-    // The next pass meets no data of the aborted one: its marker gets a horizon; the one after that drops it.
+    // The next pass sees no data of the aborted transaction, so its marker gets a delete horizon.
+    // The pass after that removes the marker.
     let again = |world: World| {
         let mut disk = world.disk.killed();
         put(&mut disk, "t-0/00000000000000000009.txnindex", &[]);
@@ -623,7 +627,7 @@ fn aborted_records_go_at_once_and_markers_when_nothing_of_theirs_is_left() {
     assert_eq!(outline(&mut world), less);
 }
 
-/// A committed `a`, an aborted one behind it, and something more.
+/// A log with a committed `a`, a later aborted `a`, and further records.
 fn with_an_abort() -> Disk {
     let first = [
         transactional(1, 0, 0, &["a"]),
@@ -642,8 +646,8 @@ fn with_an_abort() -> Disk {
 }
 
 #[test]
-fn a_lost_index_of_aborted_transactions_costs_no_record() {
-    // The second map is full in the middle of the aborted transaction.
+fn missing_transaction_index_loses_no_record() {
+    // With the second size, the map fills up inside the aborted transaction.
     for map_bytes in [1 << 20, 1] {
         a_lost_index_costs_no_record(map_bytes);
     }
@@ -677,9 +681,9 @@ fn a_lost_index_costs_no_record(map_bytes: usize) {
 }
 
 #[test]
-fn what_an_index_says_of_transactions_that_are_gone_goes_with_them() {
+fn transaction_index_of_lost_records_is_removed() {
     let mut disk = with_an_abort();
-    // Of another end: there, producer 1 had aborted.
+    // An index from a longer log, in which producer 1 had aborted.
     let entry = [0, 1, 5, 6, 5].map(i64::to_be_bytes).concat();
     for base in [0, 5] {
         let path = format!("t-0/{base:020}.txnindex");
@@ -694,7 +698,7 @@ fn what_an_index_says_of_transactions_that_are_gone_goes_with_them() {
 }
 
 #[test]
-fn a_batch_of_more_than_anybody_holds_is_compacted_and_searched() {
+fn batch_too_large_to_decompress_at_once_is_compacted_and_searched() {
     let batch = |base, keys: std::ops::Range<u8>, value: &[u8]| {
         let mut builder = Builder::new(BuilderSettings {
             base_offset: base,
@@ -731,7 +735,7 @@ fn a_batch_of_more_than_anybody_holds_is_compacted_and_searched() {
 }
 
 #[test]
-fn a_deleted_transaction_holds_nobody_up() {
+fn deleted_transaction_does_not_block_compaction() {
     let log = [
         transactional(1, 0, 0, &["a"]),
         transactional(2, 0, 1, &["b", "c"]),
@@ -748,7 +752,7 @@ fn a_deleted_transaction_holds_nobody_up() {
 }
 
 #[test]
-fn the_newest_record_is_found_after_newer_ones_went() {
+fn max_timestamp_is_found_after_newer_records_are_removed() {
     let mut world = World::new(config());
     for time in (900..940).rev() {
         let mut builder = Builder::new(BuilderSettings::default());

@@ -1,4 +1,4 @@
-//! Following a leader: its batches as they lie there, and a log that is cut where it was another leader's.
+//! Appending as a follower, and truncating a log that diverges from the leader's.
 
 use bytes::Bytes;
 use ottla_log::{LogConfig, LogPhase, RejectionKind, Start};
@@ -6,9 +6,9 @@ use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::{Builder, BuilderSettings};
 use ottla_testdisk::Disk;
 
-use crate::world::{World, empty};
+use crate::harness::{World, empty};
 
-/// Three records, as a leader of this epoch has them.
+/// A batch of three records, as written by the leader of this epoch.
 fn batch(base_offset: i64, leader_epoch: i32) -> Bytes {
     let mut builder = Builder::new(BuilderSettings {
         base_offset,
@@ -29,7 +29,7 @@ fn small() -> LogConfig {
 }
 
 #[test]
-fn a_leaders_batches_keep_their_offsets_and_epochs_and_may_leave_some_out() {
+fn replicated_batches_keep_their_offsets_epochs_and_gaps() {
     let mut world = World::new(small());
     let all = [batch(4, 2), batch(7, 2), batch(20, 5), batch(23, 5)];
     for batch in &all {
@@ -53,7 +53,7 @@ fn a_leaders_batches_keep_their_offsets_and_epochs_and_may_leave_some_out() {
 }
 
 #[test]
-fn what_does_not_follow_is_refused() {
+fn batch_that_does_not_follow_the_log_is_rejected() {
     let mut world = World::new(small());
     world
         .log
@@ -66,16 +66,16 @@ fn what_does_not_follow_is_refused() {
         (batch(7, 1), RejectionKind::InvalidRecord),
         (Bytes::from(flipped), RejectionKind::Corrupt),
     ] {
-        let refusal = world
+        let rejection = world
             .log
             .append_as_follower(world.now, wrong)
             .expect_err("refused");
-        assert_eq!(refusal.kind, kind, "{}", refusal.message);
+        assert_eq!(rejection.kind, kind, "{}", rejection.message);
     }
     assert_eq!(world.log.assigned(), Offset(7));
 }
 
-/// Five segments, all of epoch 2 up to 9 and of 3 behind it.
+/// Five segments, with epoch 2 up to offset 9 and epoch 3 after it.
 fn written() -> Disk {
     let mut world = World::over(empty(), small(), Start::Absent, 1);
     for nth in 0..12 {
@@ -91,7 +91,7 @@ fn written() -> Disk {
 }
 
 #[test]
-fn a_log_that_is_cut_stays_cut_wherever_the_power_goes() {
+fn truncation_survives_a_power_failure_at_any_step() {
     for (end, kept) in [(9, 9), (10, 9), (12, 12), (36, 36)] {
         let whole = World::cut(written(), small(), 9, end, 1).performed;
         for moment in 0..=whole {
@@ -102,7 +102,7 @@ fn a_log_that_is_cut_stays_cut_wherever_the_power_goes() {
             }
             let mut rng = world.rng.clone();
             let disk = world.disk.cut(&mut rng);
-            // What was cut off may be there, or be torn; it is cut off again.
+            // The truncated data may reappear, intact or torn, and is then truncated again.
             let mut world = World::cut(disk, small(), 9, end, 1);
             assert_eq!(world.log.assigned(), Offset(kept), "{end} at {moment}");
             let last = if kept > 9 { 3 } else { 2 };
