@@ -128,7 +128,10 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(refused().unwrap_err(), ErrorKind::ConnectionRefused);
             assert_eq!(taken().unwrap_err(), ErrorKind::AddrInUse);
-            let listener = port.lend(|| bind(&address)).unwrap().expect("it is lent");
+            let listener = port
+                .lend(|| bind(&address))
+                .unwrap()
+                .expect("the port is lent");
             assert!(refused().is_ok());
             assert_eq!(taken().unwrap_err(), ErrorKind::AddrInUse);
             drop(listener);

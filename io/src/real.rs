@@ -229,7 +229,7 @@ mod tests {
             let failed = CallDone::Stat(Err(Errno::Other(libc::ENOTDIR)));
             assert_eq!(done, Some(failed));
         }
-        let note = files.note().expect("a word for the operator");
+        let note = files.note().expect("a log message");
         assert_eq!(note.level, Level::Error);
         let text = format!("{}/file/below: Not a directory", dir.path().display());
         assert!(note.text.starts_with(&text), "{}", note.text);

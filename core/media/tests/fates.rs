@@ -356,12 +356,12 @@ impl Life {
             Unsynced::Sector(at, sector) => {
                 assert_eq!(at, node);
                 let fate = fate(rng, 0, 0);
-                assert_eq!(asked.insert(sector, fate), None, "asked twice");
+                assert_eq!(asked.insert(sector, fate), None, "requested twice");
                 fate
             }
             Unsynced::Length { least, most, .. } => {
                 let fate = fate(rng, least, most);
-                assert_eq!(length.replace((least, most, fate)), None, "asked twice");
+                assert_eq!(length.replace((least, most, fate)), None, "requested twice");
                 fate
             }
         });
@@ -395,7 +395,10 @@ impl Life {
             assert!(allowed, "sector {sector}: {fate:?}");
         }
         for (from, to) in durable {
-            assert!(left[from..to] == self.model.now()[from..to], "M1");
+            assert!(
+                left[from..to] == self.model.now()[from..to],
+                "synced data survives"
+            );
         }
         let image = image.read(node, 0, usize::MAX >> 1).expect("named");
         let old = (0..base.div_ceil(SECTOR)).flat_map(|sector| self.model.old(sector));

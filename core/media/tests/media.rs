@@ -63,7 +63,7 @@ fn full_disk_rejects_writes_until_space_is_freed() {
     assert_eq!(media.write(other, 0, b"x"), Err(MediaError::NoSpace));
     media.write(node, 4096, &[2; 4096]).unwrap();
     media.unlink("a").unwrap();
-    assert_eq!(media.space().0, 0, "an open file keeps its room");
+    assert_eq!(media.space().0, 0, "an open file keeps its disk space");
     media.close(node);
     assert_eq!(media.space().0, 8192);
     media.write(other, 0, b"x").unwrap();
@@ -88,7 +88,7 @@ fn power_failure_loses_any_subset_of_unsynced_data() {
         });
         let left = content(&media, "a");
         let sector = |kept: bool, old: u8| [if kept { 2 } else { old }; 512];
-        assert_eq!(left[..512], [1; 512], "M1");
+        assert_eq!(left[..512], [1; 512], "synced data survives");
         assert_eq!(left[512..1024], sector(pattern & 1 == 1, 1));
         match pattern >> 2 & 1 {
             1 => assert_eq!(left[1024..], sector(pattern & 2 == 2, 0)),

@@ -27,7 +27,7 @@ fn durably_removed_directory_frees_its_contents() {
         media.unlink("t/a").unwrap();
         media.remove_dir("t").unwrap();
         let (free, total) = media.space();
-        assert!(free < total, "a power cut may bring it back");
+        assert!(free < total, "a power failure may restore the file");
         media.sync_dir("").unwrap();
         assert_eq!(media.space(), (total, total));
         assert!(media.durable_image().paths().is_empty());

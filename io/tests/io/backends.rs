@@ -158,7 +158,7 @@ impl Disk for Arm {
 
     fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>> {
         match &self.kind.rest {
-            Rest::Unknown => unreachable!("nobody cuts the power of real files"),
+            Rest::Unknown => unreachable!("real files do not support power failures"),
             Rest::Recorded(recording) => {
                 let dir = TempDir::new().expect("a directory");
                 let cut = recording.power_cut(&[(ROOT, dir.path().into())]);

@@ -167,7 +167,7 @@ impl Echo {
                 let op = self.later(Waiting::Job(conn));
                 fx.work(op, Sum(body.get_u32()));
             }
-            _ => panic!("a frame that nobody wants"),
+            _ => panic!("an invalid frame"),
         }
     }
 

@@ -27,7 +27,7 @@ fn lock_error_names_the_holding_process() {
         Some(Some(child.id()))
     );
     let Err(LockError::Held(by)) = lock(dir.path()) else {
-        panic!("not refused");
+        panic!("not rejected");
     };
     assert_eq!(by.pid, Some(child.id()));
     assert!(
@@ -62,7 +62,7 @@ fn holder(dir: &TempDir) -> (Child, BufReader<ChildStdout>) {
         .stdout(Stdio::piped())
         .spawn()
         .expect("a process");
-    let mut words = BufReader::new(child.stdout.take().expect("its words"));
+    let mut words = BufReader::new(child.stdout.take().expect("the child's output"));
     let mut line = String::new();
     while !line.trim_end().ends_with("locked") {
         line.clear();
@@ -76,7 +76,7 @@ fn this_process_cannot_lock_twice() {
     let dir = TempDir::new().expect("a directory");
     let held = lock(dir.path()).expect("the lock");
     let Err(LockError::Held(by)) = lock(dir.path()) else {
-        panic!("not refused");
+        panic!("not rejected");
     };
     assert_eq!(by.pid, Some(std::process::id()));
     let words = LockError::Held(by).to_string();

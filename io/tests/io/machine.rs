@@ -156,7 +156,7 @@ fn panic_stops_only_its_machine_and_notifies_the_owner() {
     let (bad, good) = (serve(&host, "m0", &one), serve(&host, "m1", &two));
     let (mut to_bad, mut to_good) = (client(bad.address), client(good.address));
     to_bad.write_all(&frame(b"P")).expect("sent");
-    let gone = FromMachine::Gone(Gone::Panicked("a frame that nobody wants".into()));
+    let gone = FromMachine::Gone(Gone::Panicked("an invalid frame".into()));
     assert_eq!(told(&bad.handle), gone);
     assert_ended(&mut to_bad);
     assert!(!bad.handle.send(Ask::Start));

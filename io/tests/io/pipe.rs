@@ -47,7 +47,7 @@ fn pipe(said: Bytes, is_open: Arc<AtomicBool>) -> (OpenSockets, Receiver<Bytes>)
 impl Pipe {
     fn hear(&mut self, bytes: Bytes) -> usize {
         let len = bytes.len();
-        self.heard.send(bytes).expect("somebody listens");
+        self.heard.send(bytes).expect("the listener accepts");
         len
     }
 }
@@ -81,7 +81,7 @@ impl Sockets for Pipe {
                 };
                 Some(CallDone::SentFile(sent))
             }
-            NetCall::Connect { .. } => panic!("nobody is called"),
+            NetCall::Connect { .. } => panic!("no outbound connection is expected"),
             NetCall::CloseConn { .. } => Some(CallDone::Plain(Ok(()))),
         }
     }
@@ -121,7 +121,7 @@ fn machine_runs_on_a_custom_socket_backend() {
     let expected = [&wrote[..], &frame(b"Wover no network")].concat();
     let mut heard = Vec::new();
     while heard.len() < expected.len() {
-        heard.extend_from_slice(&hears.recv().expect("the machine answers"));
+        heard.extend_from_slice(&hears.recv().expect("the machine responds"));
     }
     assert_eq!(heard, expected);
 }

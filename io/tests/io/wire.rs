@@ -230,7 +230,7 @@ impl Network for Wire {
             }
             let waits = self.news.is_empty() && !moves;
             self.listen(Duration::from_micros(if waits { 500 } else { 0 }));
-            assert!(begins.elapsed() < PATIENCE, "nothing happens any more");
+            assert!(begins.elapsed() < PATIENCE, "the run is stuck");
         }
     }
 
@@ -257,7 +257,7 @@ impl Network for Wire {
         rustix::net::bind(&taken, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
         let address = getsockname(&taken).expect("an address");
         self.taken.push(taken);
-        endpoint(SocketAddr::try_from(address).expect("an address of the internet"))
+        endpoint(SocketAddr::try_from(address).expect("an IP address"))
     }
 
     fn own_endpoint(&mut self) -> Endpoint {

@@ -90,7 +90,7 @@ impl Player {
                 self.core.accepted(3, "peer".into());
             }
             None if line == "turn" => self.core.turn(),
-            _ => panic!("what is {line:?}?"),
+            _ => panic!("unrecognized line {line:?}"),
         }
         while let Some((id, call)) = self.core.next_call() {
             self.out
@@ -104,11 +104,11 @@ impl Player {
     }
 
     fn answer(&mut self, answer: &str) {
-        let (number, what) = answer.split_once(' ').expect("a number and an answer");
+        let (number, what) = answer.split_once(' ').expect("a call number and a result");
         let (id, call) = self
             .calls
             .remove(&number.parse().expect("a number"))
-            .expect("a call that is out");
+            .expect("an outstanding call");
         self.core.back(id, done_of(call, what));
     }
 }
@@ -239,7 +239,7 @@ fn disk_of(words: &[&str]) -> DiskOp {
             after: None,
             most: 9,
         },
-        _ => panic!("what is {words:?}?"),
+        _ => panic!("unrecognized command {words:?}"),
     }
 }
 

@@ -158,7 +158,10 @@ impl Model {
                 );
             }
         }
-        assert!(there.len() <= self.appended.len(), "nothing is invented");
+        assert!(
+            there.len() <= self.appended.len(),
+            "the log has only appended batches"
+        );
     }
 }
 
@@ -176,7 +179,7 @@ fn clean(world: &mut World, map_bytes: usize) -> i64 {
         if !dirty {
             break;
         }
-        assert!(world.log.cleaned() > before, "it gets on");
+        assert!(world.log.cleaned() > before, "the test makes progress");
     }
     world.log.cleaned().0
 }
@@ -602,7 +605,7 @@ fn aborted_records_are_removed_first_and_their_markers_later() {
     assert_eq!(
         world.log.aborted(Offset(0), Offset(9)),
         vec![],
-        "nobody has to skip anything any more"
+        "no aborted transactions remain"
     );
     // The next pass sees no data of the aborted transaction, so its marker gets a delete horizon.
     // The pass after that removes the marker.
@@ -660,7 +663,7 @@ fn a_lost_index_costs_no_record(map_bytes: usize) {
     let index = "00000000000000000000.txnindex";
     disk.media
         .unlink(&format!("t-0/{index}"))
-        .expect("it is there");
+        .expect("the item exists");
     let start = Start::Clean {
         log_start: Offset(0),
         end: Offset(6),
@@ -672,7 +675,7 @@ fn a_lost_index_costs_no_record(map_bytes: usize) {
         .log
         .clean(world.now, map_bytes, Deletions::Expire, &mut world.fx);
     world.run();
-    assert_eq!(world.log.cleaned(), Offset(0), "it was given up");
+    assert_eq!(world.log.cleaned(), Offset(0), "the compaction was aborted");
     assert_eq!(world.log.aborted(Offset(0), Offset(5)), vec![(2, 2)]);
     assert!(world.disk.names("t-0").iter().any(|name| name == index));
     assert_eq!(clean(&mut world, 1 << 20), 5);
@@ -714,7 +717,7 @@ fn batch_too_large_to_decompress_at_once_is_compacted_and_searched() {
     let mut disk = empty();
     let large = vec![0; 1 << 20];
     let first = batch(0, 0..45, &large);
-    assert!(first.len() < 1 << 16, "it unpacks to a thousand times that");
+    assert!(first.len() < 1 << 16, "the batch expands a thousandfold");
     put(&mut disk, "t-0/00000000000000000000.log", &first);
     let second = batch(45, 0..2, b"newer");
     put(&mut disk, "t-0/00000000000000000045.log", &second);

@@ -126,7 +126,7 @@ fn check_recovered(
         assert_eq!(*base, next, "no holes");
         assert!(
             appended[base].contains(bytes),
-            "a batch nobody appended at {base}"
+            "the batch at {base} was never appended"
         );
         let header = *Batch::parse(bytes).expect("a batch").header();
         next = header.next_offset();
@@ -312,7 +312,9 @@ fn batch_torn_at_any_byte_is_truncated() {
                 found == contents[..2] || tail.starts_with(&whole),
                 "cut at {cut}"
             );
-            let appended = world.append(plain(1, 5, 999_000), 1).expect("goes on");
+            let appended = world
+                .append(plain(1, 5, 999_000), 1)
+                .expect("the log accepts appends");
             assert_eq!(appended.base, Offset(found.len() as i64));
             world.run();
             assert_eq!(world.contents().len(), found.len() + 1);
@@ -476,10 +478,7 @@ fn log_does_not_open_until_its_tail_is_rewritten() {
         opened_before += u64::from(done > 0);
         assert_eq!(world.log.phase(), LogPhase::Offline(Fault::Busy));
     }
-    assert!(
-        opened_before > 0,
-        "no Sync was done before the write's end came"
-    );
+    assert!(opened_before > 0, "no sync completed before the write did");
 }
 
 #[test]
@@ -508,7 +507,7 @@ fn corruption_after_clean_shutdown_keeps_the_log_closed() {
     assert_eq!(
         world.disk.bytes(path).as_deref(),
         Some(&bytes[..]),
-        "left as it is"
+        "the files are unchanged"
     );
     // The log can still be removed.
     world.log.remove(&mut world.fx);
@@ -568,7 +567,9 @@ fn corrupt_auxiliary_files_lose_nothing_after_clean_shutdown() {
         };
         let mut world = World::opened(disk.clone(), config(), clean, seed + 2);
         assert_eq!(world.contents(), contents, "seed {seed}");
-        world.append(plain(1, 5, 999_000), 77).expect("goes on");
+        world
+            .append(plain(1, 5, 999_000), 77)
+            .expect("the log accepts appends");
         let mut world = world.restarted();
         assert_eq!(world.contents().len(), contents.len() + 1);
         // With a corrupt segment, the log either opens or reports corruption, but never panics.
@@ -616,7 +617,9 @@ fn recovery_from_arbitrary_bytes_terminates() {
             continue;
         }
         let found = world.contents();
-        world.append(plain(1, 5, 999_000), 7).expect("goes on");
+        world
+            .append(plain(1, 5, 999_000), 7)
+            .expect("the log accepts appends");
         world.run();
         assert_eq!(world.contents().len(), found.len() + 1);
         let mut world = world.restarted();
@@ -701,7 +704,7 @@ fn missing_durable_tail_is_reported_as_corruption() {
         assert_eq!(world.log.phase(), LogPhase::Corrupt);
         let told = world.events.last();
         assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("30.snapshot")));
-        assert_eq!(data(&world.disk), names, "left as it is");
+        assert_eq!(data(&world.disk), names, "the files are unchanged");
         let recover = Start::Recover {
             from: Offset(30),
             log_start: Offset(0),

@@ -36,7 +36,7 @@ fn replicated_batches_keep_their_offsets_epochs_and_gaps() {
         world
             .log
             .append_as_follower(world.now, batch.clone())
-            .expect("it follows");
+            .expect("the batch follows the log");
     }
     world.run();
     assert_eq!(world.log.flushed(), Offset(26));
@@ -58,7 +58,7 @@ fn batch_that_does_not_follow_the_log_is_rejected() {
     world
         .log
         .append_as_follower(world.now, batch(4, 2))
-        .expect("it follows");
+        .expect("the batch follows the log");
     let mut flipped = batch(7, 2).to_vec();
     flipped[100] ^= 1;
     for (wrong, kind) in [
@@ -84,7 +84,7 @@ fn written() -> Disk {
         world
             .log
             .append_as_follower(world.now, batch)
-            .expect("it follows");
+            .expect("the batch follows the log");
     }
     world.stop();
     world.disk.killed()
@@ -110,7 +110,7 @@ fn truncation_survives_a_power_failure_at_any_step() {
             world
                 .log
                 .append_as_follower(world.now, batch(kept, 4))
-                .expect("it follows");
+                .expect("the batch follows the log");
             world.run();
             let mut disk = world.disk.cut(&mut rng);
             let start = Start::Recover {

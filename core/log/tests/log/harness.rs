@@ -204,7 +204,7 @@ impl World {
         self.log.check();
         assert!(
             self.fx.spent <= (256 << 10) + (2 << 20),
-            "a slice looked at {} bytes",
+            "a slice scanned {} bytes",
             self.fx.spent
         );
         if let Some(Dirty { file, to }) = dirty.filter(|_| self.flushing) {
@@ -239,7 +239,9 @@ impl World {
         let flushed = self.log.flushed();
         if op.owner == OURS {
             let at = self.syncs.iter().position(|(seq, _)| *seq == op.seq);
-            let (_, to) = self.syncs.remove(at.expect("a sync of ours"));
+            let (_, to) = self
+                .syncs
+                .remove(at.expect("a sync that the harness issued"));
             match result {
                 Ok(_) if self.broken.is_none() => self.log.on_durable(to),
                 Ok(_) => {}
@@ -269,7 +271,7 @@ impl World {
                 return;
             }
         }
-        panic!("the log never comes to rest");
+        panic!("the log never becomes idle");
     }
 
     pub fn append(&mut self, records: Bytes, epoch: i32) -> Result<Appended, AppendRejection> {
@@ -334,7 +336,7 @@ impl World {
                 answer => return answer,
             }
         }
-        panic!("the question faults for ever");
+        panic!("the lookup never gets a result");
     }
 
     fn fetch(&mut self, key: BlockKey) -> Bytes {
@@ -362,7 +364,7 @@ impl World {
                     length,
                 } => {
                     let range = self.disk.range(*file, *position, *length as usize);
-                    assert_eq!(range.len(), *length as usize, "a range that is there");
+                    assert_eq!(range.len(), *length as usize, "a valid range");
                     out.extend_from_slice(&range);
                 }
             }

@@ -147,7 +147,7 @@ fn opening_on_full_disk_fails_cleanly_and_can_be_retried() {
         assert!(matches!(told, Some(LogEvent::Offline(told, _)) if *told == fault));
         close(&mut world);
         assert_eq!(world.disk.open_files(), 0, "at {at}");
-        assert!(!world.perform(), "nothing is under way");
+        assert!(!world.perform(), "no operation is outstanding");
         let mut again = World::opened(world.disk.killed(), config(), RECOVER, at + 1);
         assert_eq!(again.contents(), wanted, "at {at}");
     }
@@ -192,7 +192,7 @@ fn transaction_index_is_retried_after_full_disk() {
         if world.disk.bytes(index).is_none() {
             rejected += 1;
             let point = world.log.recovery_point();
-            assert_eq!(point, Offset(0), "a restart would not look at the segment");
+            assert_eq!(point, Offset(0), "a restart would not scan the segment");
         }
         world.now = now_at(world.now.wall.0 + 1_000);
         world.run();

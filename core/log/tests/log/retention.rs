@@ -192,7 +192,7 @@ fn producer_of_deleted_batches_survives_a_crash() {
         let again = world.append(idempotent(7, 0, 5, 1), 0).expect("known");
         assert!(again.duplicate, "{nth}: {again:?}");
     }
-    assert!(waited > 0, "no snapshot was without room");
+    assert!(waited > 0, "no snapshot hit the full disk");
 }
 
 /// A committed log with producer 7 in the first segment and producer 8 in the others.
@@ -228,7 +228,7 @@ fn later_snapshot_restores_producers_of_deleted_segments() {
     let snapshots = names.iter().filter(|name| name.ends_with(".snapshot"));
     assert!(snapshots.count() > 1, "{names:?}");
     let lost = disk.media.unlink(&format!("t-0/{first}"));
-    lost.expect("it was there");
+    lost.expect("the item existed");
     let start = Start::Recover {
         from: Offset(0),
         log_start: Offset(0),
@@ -585,7 +585,11 @@ fn epoch_is_checkpointed_with_its_first_record() {
     world.run();
     assert_eq!(world.performed, performed, "a start writes nothing");
     let point = world.log.recovery_point();
-    assert_eq!(point, world.log.flushed(), "and nothing is held up by it");
+    assert_eq!(
+        point,
+        world.log.flushed(),
+        "the last stable offset is not held back"
+    );
     world.append(plain(1, 10, 999_000), 7).expect("appended");
     world.run();
     let after = world.disk.bytes(path).expect("there");

@@ -38,7 +38,7 @@ impl World {
         };
         let records = batch(id, epoch, sequence);
         let appended = self.log.append(self.now, records, EPOCH, origin);
-        appended.expect("it is next").base
+        appended.expect("the sequence number is valid").base
     }
 
     fn end(&mut self, end: EndTransaction) -> Result<Offset, RejectionKind> {
@@ -72,7 +72,7 @@ fn transaction_holds_back_readers_until_its_marker_is_committed() {
     assert_eq!(world.end(end(7, 1, false)), Ok(Offset(4)));
     assert_eq!(world.unstable(), Some(2), "the marker is not written yet");
     world.commit();
-    assert_eq!(world.unstable(), Some(3), "the other one goes on");
+    assert_eq!(world.unstable(), Some(3), "the other machine keeps running");
     assert_eq!(world.log.aborted(Offset(0), Offset(5)), [(7, 2)]);
     assert_eq!(world.end(end(8, 1, true)), Ok(Offset(5)));
     world.commit();
@@ -87,13 +87,9 @@ fn late_marker_does_not_end_the_next_transaction() {
     let fenced = Err(RejectionKind::InvalidProducerEpoch);
     assert_eq!(world.end(end(7, 0, true)), fenced, "of the one before");
     world.end(end(7, 1, true)).expect("it is its own");
-    assert_eq!(world.end(end(7, 1, true)), Ok(Offset(2)), "asked for again");
+    assert_eq!(world.end(end(7, 1, true)), Ok(Offset(2)), "requested again");
     world.transact(7, 1, 0);
-    assert_eq!(
-        world.end(end(7, 1, false)),
-        fenced,
-        "asked for again, and late"
-    );
+    assert_eq!(world.end(end(7, 1, false)), fenced, "requested again, late");
     let mut old = end(7, 2, false);
     old.coordinator_epoch = 2;
     assert_eq!(world.end(old), Err(RejectionKind::FencedCoordinator));
@@ -105,7 +101,7 @@ fn late_marker_does_not_end_the_next_transaction() {
     assert_eq!(
         world.log.begins_transaction(&batch(7, 1, 0)),
         None,
-        "it came before"
+        "the batch is a duplicate"
     );
     assert_eq!(world.log.begins_transaction(&plain(1, 1, 1)), None);
 }

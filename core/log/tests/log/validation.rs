@@ -94,7 +94,7 @@ fn each_invalid_batch_gets_its_error() {
         ("magic 3", flipped(16, 1), Corrupt),
         ("magic 1", flipped(16, 3), InvalidRecord),
         ("a flipped bit", flipped(72, 1), Corrupt),
-        ("a length of nothing", sealed(plain(), 8, &[0; 4]), Corrupt),
+        ("zero length", sealed(plain(), 8, &[0; 4]), Corrupt),
         ("base offset 1", flipped(7, 1), InvalidRecord),
         ("count 2", sealed(plain(), 57, &[0, 0, 0, 2]), InvalidRecord),
         (

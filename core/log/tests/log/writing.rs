@@ -21,20 +21,32 @@ fn late_allocation_does_not_apply_to_the_next_segment() {
             |(_, op): &_| matches!(op, DiskOp::Write { at: 0, bytes, .. } if bytes.len() > 1);
         if world.fx.ops.iter().any(writes) {
             let at = world.fx.ops.iter().position(allocates);
-            break world.fx.ops.remove(at.expect("room is asked for ahead"));
+            break world
+                .fx
+                .ops
+                .remove(at.expect("space is preallocated in the background"));
         }
         world.perform();
     };
     world.append(batch, 0).expect("appended");
     world.run();
-    assert_eq!(world.log.written(), Offset(1), "it waits for room");
+    assert_eq!(
+        world.log.written(),
+        Offset(1),
+        "the operation waits for disk space"
+    );
     let result = world.disk.perform(ahead.1);
     let (now, fx, events) = (world.now, &mut world.fx, &mut world.events);
     world.log.on_done(now, ahead.0.seq, result, fx, events);
     world.settle();
     let granted = world.fx.ops.iter().map(|(_, op)| op);
     let granted = granted.filter(|op| matches!(op, DiskOp::Allocate { .. }));
-    assert_eq!(granted.count(), 1, "A2: its own room: {:?}", world.fx.ops);
+    assert_eq!(
+        granted.count(),
+        1,
+        "each segment has its own allocation: {:?}",
+        world.fx.ops
+    );
     world.run();
     assert_eq!(world.log.written(), Offset(2));
 }
@@ -206,7 +218,7 @@ fn full_disk_undoes_only_unwritten_appends_and_recovers() {
         let from = world.log.assigned();
         world
             .append(idempotent(4, 0, next, 3), 9)
-            .expect("room again");
+            .expect("the disk has space again");
         world.run();
         assert_eq!(world.log.flushed(), from.plus(3));
         let contents = world.contents();

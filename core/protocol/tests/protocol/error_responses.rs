@@ -12,7 +12,7 @@ macro_rules! blank {
             $(stringify!($message) => $message::default().encode(&mut w, $version),)*
             name => panic!("no message is called {name}"),
         }
-        .expect("what is not said has a default");
+        .expect("omitted fields have their defaults");
         w.finish().0
     }};
 }
@@ -61,7 +61,7 @@ fn error_response_lists_each_requested_item() {
     let mut w = Writer::new();
     refusal::refuse(ApiKey::Produce, 9, &body, 6, &mut w)
         .expect("it is read")
-        .expect("it is answered");
+        .expect("the operation completes");
     let answer = w.finish().0;
     let answer = ProduceResponse::decode(&mut Reader::new(&answer), 9).expect("an answer");
     let told = answer.responses.iter().flat_map(|topic| {

@@ -178,6 +178,9 @@ fn versions_match_those_that_kafka_advertises() {
             assert_eq!(ours.start(), expected.start(), "{key}");
         }
     }
-    assert!(compared > 0, "no answer of ApiVersions was recorded");
-    assert!(newer.into_iter().eq(NEWER_VERSION), "what came with 4.4");
+    assert!(compared > 0, "no ApiVersions response was recorded");
+    assert!(
+        newer.into_iter().eq(NEWER_VERSION),
+        "versions added in Kafka 4.4"
+    );
 }

@@ -44,7 +44,7 @@ fn every_truncation_is_detected() {
             );
         }
     });
-    println!("{cuts} cuts, all noticed");
+    println!("{cuts} truncations, all detected");
     assert!(cuts > 0);
 }
 
@@ -80,7 +80,7 @@ fn oversized_counts_allocate_nothing() {
             }
         }
     });
-    println!("{tried} lies, at worst {worst} bytes of memory for a byte");
+    println!("{tried} oversized counts, at most {worst} bytes of memory per byte");
     assert!(tried > 0);
 }
 

@@ -45,7 +45,7 @@ fn every_capture_round_trips() {
             continue;
         };
         let spec = specs.iter().find(|spec| spec.name == name);
-        let spec = spec.unwrap_or_else(|| panic!("{} is no message", path.display()));
+        let spec = spec.unwrap_or_else(|| panic!("{} is not a message", path.display()));
         if !spec.versions.contains(version) {
             retired += 1;
             continue;

@@ -47,7 +47,7 @@ fn every_message_and_version_round_trips() {
         assert_eq!(
             written(name, version, strange),
             plain,
-            "{name} {version}, sample {number} with strange tags"
+            "{name} {version}, sample {number} with unknown tags"
         );
     });
     let messages = specs();

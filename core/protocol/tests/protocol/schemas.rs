@@ -216,7 +216,7 @@ fn specs_match_kafka_schemas() {
         .filter(|name| !specs.iter().any(|spec| spec.name == **name))
         .collect();
     assert!(without.is_empty(), "schemas without a spec: {without:?}");
-    println!("{} specs are what as many schemas say", specs.len());
+    println!("{} specs match their schemas", specs.len());
 }
 
 #[test]

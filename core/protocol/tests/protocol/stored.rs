@@ -173,7 +173,7 @@ fn coordinator_record(file: &str, record: &Record) -> (String, bool) {
         file if file.contains("__consumer_offsets") => again!(GroupRecord),
         file if file.contains("__transaction_state") => again!(TransactionRecord),
         file if file.contains("__share_group_state") => again!(ShareRecord),
-        other => panic!("{other} is no coordinator's"),
+        other => panic!("{other} is not a coordinator topic"),
     };
     let name = text.split('(').next().unwrap_or_default();
     (name.to_owned(), value.is_some())

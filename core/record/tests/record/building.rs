@@ -131,7 +131,14 @@ fn empty_batch_keeps_its_offset_range() {
         (batch.header().last_offset(), batch.header().max_timestamp),
         (19, 77)
     );
-    assert_eq!(batch.records(0).expect("none to unpack").iter().count(), 0);
+    assert_eq!(
+        batch
+            .records(0)
+            .expect("nothing to decompress")
+            .iter()
+            .count(),
+        0
+    );
     assert!(
         batch.check_shallow().is_err(),
         "a producer may not send one"

@@ -71,7 +71,7 @@ fn a_bomb_stops_at_the_limit() {
         let packed = compress(codec, None, &zeros);
         assert!(
             packed.len() < BOMB / 10,
-            "{} is no bomb at {} bytes",
+            "{} does not exceed the limit at {} bytes",
             codec.name(),
             packed.len()
         );
@@ -262,7 +262,7 @@ fn snappy_accepts_an_unframed_block() {
     for run in runs() {
         let raw = snap::raw::Encoder::new()
             .compress_vec(&run)
-            .expect("snappy packs anything");
+            .expect("Snappy compresses any input");
         assert_eq!(
             decompress(Compression::Snappy, &raw, run.len()).as_ref(),
             Ok(&run)
@@ -272,8 +272,10 @@ fn snappy_accepts_an_unframed_block() {
 
 fn lz4_frame(info: FrameInfo, run: &[u8]) -> Vec<u8> {
     let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
-    encoder.write_all(run).expect("memory takes it");
-    encoder.finish().expect("memory takes it")
+    encoder
+        .write_all(run)
+        .expect("writing to memory cannot fail");
+    encoder.finish().expect("writing to memory cannot fail")
 }
 
 #[test]

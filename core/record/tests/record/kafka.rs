@@ -288,5 +288,5 @@ fn batches_from_third_party_clients_decompress() {
         );
     }
     assert_eq!(codecs, BTreeSet::from(Compression::ALL));
-    assert!(raw_snappy, "librdkafka frames nothing");
+    assert!(raw_snappy, "librdkafka sends unframed Snappy");
 }

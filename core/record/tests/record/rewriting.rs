@@ -77,7 +77,8 @@ fn any_codec_can_be_recompressed_to_any_other() {
         let before = Batch::parse(&before).expect("a batch");
         let records = before.records(1 << 20).expect("records");
         for to in Compression::ALL {
-            let again = recompress(&before, to, None, 1 << 20, 1 << 20).expect("it unpacks");
+            let again =
+                recompress(&before, to, None, 1 << 20, 1 << 20).expect("the data decompresses");
             let after = Batch::parse(&again).expect("a batch");
             assert!(after.crc_is_right() && after.bytes().len() == again.len());
             assert_eq!(after.header().compression(), Ok(to));
@@ -96,7 +97,7 @@ fn any_codec_can_be_recompressed_to_any_other() {
         );
         for to in Compression::ALL {
             let len = recompress(&before, to, None, 1 << 20, 1 << 20).map(|again| again.len());
-            let len = len.expect("it unpacks");
+            let len = len.expect("the data decompresses");
             assert!(recompress(&before, to, None, 1 << 20, len).is_ok());
             assert_eq!(
                 recompress(&before, to, None, 1 << 20, len - 1),

@@ -118,15 +118,11 @@ pub fn exchanged() -> Vec<Vec<u8>> {
 
 fn frame(line: &str, name: &str) -> Vec<u8> {
     let (_, value) = line.split_once(&format!("\"{name}\":")).expect("the field");
-    let hex = value
+    let digits = value
         .trim_start()
         .trim_start_matches('"')
         .split('"')
         .next()
         .expect("its value");
-    let digit = |digit: u8| (digit as char).to_digit(16).expect("a hex digit") as u8;
-    hex.as_bytes()
-        .chunks_exact(2)
-        .map(|pair| digit(pair[0]) << 4 | digit(pair[1]))
-        .collect()
+    hex::decode(digits).expect("the value is hexadecimal")
 }
