@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-/// The chunk size: four maximum-size reads, which fit in the "combined syncs" cache.
+/// The chunk size: four maximum-size reads, which fit in the L2 cache.
 const CHUNK: usize = 256 << 10;
 
 /// A chunk with less free capacity than this is retired.

@@ -222,7 +222,7 @@ impl<M: Machine> Drop for Driver<M> {
     }
 }
 
-/// What to do after a turn.
+/// The next action after a turn.
 enum Next {
     /// Work remains: poll for I/O and then run another turn.
     Again,

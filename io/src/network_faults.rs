@@ -1,5 +1,12 @@
 //! Fault injection for testing applications: partitions the network between machines in one
 //! process, or between a machine and its clients.
+//!
+//! A connection between two machines is blocked at the end that opened it, because that end knows
+//! the identity of its peer. A client's connection is blocked at the machine that accepted it.
+//!
+//! - No data is lost. Blocked traffic resumes in order when the link is restored, as it would
+//!   through TCP retransmission.
+//! - Closing a connection is never blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

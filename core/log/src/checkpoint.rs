@@ -158,7 +158,7 @@ pub fn print_partition_metadata(topic_id: &[u8; 16]) -> Vec<u8> {
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
-/// Formats an ID as Kafka does.
+/// Formats an ID as Kafka does, in 22 characters.
 fn print_id(id: &[u8; 16]) -> String {
     BASE64.encode(id)
 }

@@ -55,7 +55,7 @@ impl Machine for Puppet {
     fn inspect(&self, _: &mut dyn Inspect) {}
 }
 
-/// What a peer does after it has sent all of its data.
+/// A peer's behavior after it has sent all of its data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Then {
     Stays,

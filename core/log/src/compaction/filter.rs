@@ -53,7 +53,7 @@ pub struct Chunk {
     pub(crate) end: i64,
 }
 
-/// What a compaction does with tombstones and transaction markers.
+/// How a compaction treats tombstones and transaction markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletions {
     /// Removes them after `delete.retention.ms`.

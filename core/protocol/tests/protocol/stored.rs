@@ -46,7 +46,8 @@ fn varint(r: &mut Reader<'_>) -> i32 {
     (raw >> 1) as i32 ^ -((raw & 1) as i32)
 }
 
-/// The records of batches that are not compressed and whose timestamps do not differ, as metadata batches are.
+/// The records of batches that are not compressed and whose timestamps do not differ, as metadata
+/// batches are.
 fn records(bytes: &[u8]) -> Vec<Record> {
     let mut found = Vec::new();
     let mut r = Reader::new(bytes);
