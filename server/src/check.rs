@@ -226,8 +226,8 @@ fn check_bootstrap(dir: &Path, findings: &mut Findings) {
     };
     let text = match Snapshot::parse(&Bytes::from(bytes)) {
         Ok(snapshot) if snapshot.values.iter().any(is_version) => return,
-        Ok(_) => "it has no metadata.version record".to_owned(),
-        Err(why) => format!("it {why}"),
+        Ok(_) => "the file has no metadata.version record".to_owned(),
+        Err(why) => format!("the file {why}"),
     };
     let advice = "Kafka cannot start with this file, which is no longer needed; remove it";
     findings.error(BOOTSTRAP, None, format!("{text}: {advice}"));
