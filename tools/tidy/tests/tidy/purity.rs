@@ -38,6 +38,13 @@ fn io_contains_no_kafka_terms() {
     report("io/ must not use Kafka's terms", violations);
 }
 
+/// Whether a line contains a banned word. A field such as `.awaited` is not `.await`.
+fn mentions(line: &str, word: &str) -> bool {
+    let continues = |rest: &str| rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+    let mut rests = line.split(word).skip(1);
+    rests.any(|rest| word != ".await" || !continues(rest))
+}
+
 #[test]
 fn core_is_pure() {
     let banned = [
@@ -75,7 +82,7 @@ fn core_is_pure() {
         for (at, line) in source.code() {
             if let Some(word) = banned
                 .iter()
-                .find(|word| line.contains(**word) && !line.contains("forbid(unsafe"))
+                .find(|word| mentions(line, word) && !line.contains("forbid(unsafe"))
             {
                 violations.push(format!("{}:{at}: {word}", source.path));
             }
