@@ -11,19 +11,19 @@ use ottla_machine::{NodeId, Offset, Time};
 /// Follower progress, by node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followers {
-    known: BTreeMap<NodeId, Progress>,
+    known: BTreeMap<NodeId, FollowerState>,
 }
 
-/// One of them.
+/// The progress of one follower.
 #[derive(Clone, Copy, Debug)]
-struct Progress {
+struct FollowerState {
     promised: Offset,
-    /// When it last asked, and where the leader's log ended then.
-    asked: (Time, Offset),
+    /// The time of its last fetch, and the leader's log end offset then.
+    last_fetch: (Time, Offset),
     caught_up: Time,
-    /// In which life of its broker it asks; -1 when it has not said.
+    /// The broker epoch of its last fetch, or -1 if unknown.
     epoch: i64,
-    /// Where its log begins; -1 when that is not known.
+    /// Its log start offset, or -1 if unknown.
     log_start: Offset,
 }
 
@@ -39,9 +39,9 @@ pub struct Follower {
 impl Followers {
     /// Starts a leader term. ISR members count as caught up now.
     pub fn begin(now: Time, isr: &[NodeId]) -> Followers {
-        let follower = Progress {
+        let follower = FollowerState {
             promised: Offset(-1),
-            asked: (now, Offset(i64::MAX)),
+            last_fetch: (now, Offset(i64::MAX)),
             caught_up: now,
             epoch: -1,
             log_start: Offset(-1),
@@ -55,27 +55,27 @@ impl Followers {
     /// Returns whether the follower keeps up: it has everything the leader had at its previous
     /// fetch.
     pub fn on_fetch(&mut self, now: Time, by: Follower, from: Offset, end: Offset) -> bool {
-        let follower = self.known.entry(by.node).or_insert(Progress {
+        let follower = self.known.entry(by.node).or_insert(FollowerState {
             promised: from,
-            asked: (now, end),
+            last_fetch: (now, end),
             caught_up: Time::ZERO,
             epoch: by.epoch,
             log_start: Offset(-1),
         });
-        let keeps_up = from >= end.min(follower.asked.1);
+        let keeps_up = from >= end.min(follower.last_fetch.1);
         if from >= end {
             follower.caught_up = now;
         } else if keeps_up {
-            follower.caught_up = follower.caught_up.max(follower.asked.0);
+            follower.caught_up = follower.caught_up.max(follower.last_fetch.0);
         }
         follower.promised = from;
-        follower.asked = (now, end);
+        follower.last_fetch = (now, end);
         follower.epoch = by.epoch;
         keeps_up
     }
 
     /// Records a follower's log start offset.
-    pub fn on_start(&mut self, node: NodeId, log_start: Offset) {
+    pub fn on_log_start(&mut self, node: NodeId, log_start: Offset) {
         if let Some(follower) = self.known.get_mut(&node) {
             follower.log_start = log_start;
         }
@@ -88,7 +88,7 @@ impl Followers {
     }
 
     /// Forgets followers outside `isr`. Their promises count again after their next fetch.
-    pub fn keep(&mut self, isr: &[NodeId]) {
+    pub fn retain(&mut self, isr: &[NodeId]) {
         self.known.retain(|node, _| isr.contains(node));
     }
 
@@ -98,7 +98,7 @@ impl Followers {
     }
 
     /// The follower with its last seen broker epoch.
-    pub fn in_life(&self, node: NodeId) -> Follower {
+    pub fn with_epoch(&self, node: NodeId) -> Follower {
         let epoch = self.known.get(&node).map_or(-1, |follower| follower.epoch);
         Follower { node, epoch }
     }
@@ -110,9 +110,9 @@ impl Followers {
     }
 
     /// Whether a follower has fetched since `since`.
-    pub fn has_asked_since(&self, node: NodeId, since: Time) -> bool {
+    pub fn has_fetched_since(&self, node: NodeId, since: Time) -> bool {
         let follower = self.known.get(&node);
-        follower.is_some_and(|follower| follower.asked.0 >= since)
+        follower.is_some_and(|follower| follower.last_fetch.0 >= since)
     }
 
     /// Whether a replica has not caught up since then.
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_follows_a_busy_leader_has_caught_up_with_its_past() {
+    fn follower_of_a_busy_leader_is_caught_up_as_of_its_previous_fetch() {
         let (one, at) = (NodeId(1), Time);
         let by = Follower {
             node: one,
@@ -138,14 +138,17 @@ mod tests {
         followers.on_fetch(at(10), by, Offset(5), Offset(9));
         assert!(followers.lags_since(one, at(1)));
         followers.on_fetch(at(20), by, Offset(9), Offset(15));
-        assert!(!followers.lags_since(one, at(10)), "it had all of then");
+        assert!(
+            !followers.lags_since(one, at(10)),
+            "it reached the earlier log end"
+        );
         assert!(followers.lags_since(one, at(11)));
         followers.on_fetch(at(30), by, Offset(15), Offset(15));
         assert!(!followers.lags_since(one, at(30)));
         assert_eq!(followers.promised(one), Some(Offset(15)));
         assert!(
             followers.lags_since(NodeId(2), at(0)),
-            "nobody has heard of it"
+            "it has never fetched"
         );
     }
 }

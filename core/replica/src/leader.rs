@@ -11,11 +11,12 @@
 //! | leader term | the controller's response | leader term with that ISR, or with the old one |
 //! | leader term | the image: another epoch, another leader, or no such partition | (no leader term), waiters are rejected |
 //!
-//! - R1: the high watermark never decreases within a leader term.
-//! - R2: it advances only to an offset that every member of the maximal ISR has promised.
-//! - R3: it does not advance while the committed ISR is smaller than `min.insync.replicas`.
-//! - R4: the leader is a member of its own ISR.
-//! - R5: it waits briefly for a replica that keeps up but is not yet in the ISR. Otherwise that
+//! Invariants
+//! - The high watermark never decreases within a leader term.
+//! - It advances only to an offset that every member of the maximal ISR has promised.
+//! - It does not advance while the committed ISR is smaller than `min.insync.replicas`.
+//! - The leader is a member of its own ISR.
+//! - It waits briefly for a replica that keeps up but is not yet in the ISR. Otherwise that
 //!   replica could never rejoin under continuous writes.
 //!
 //! The maximal ISR is the committed ISR plus the members proposed to the controller and not yet
@@ -30,8 +31,8 @@ use ottla_protocol::ErrorCode;
 
 use crate::followers::{Follower, Followers};
 
-/// So long a replica that keeps up is waited for until it asks again: it does so at once when there is something, and at the latest after
-/// `replica.fetch.wait.max.ms` (500).
+/// How long the high watermark waits for the next fetch of a joining replica. That comes
+/// immediately if there is data, and otherwise after `replica.fetch.wait.max.ms` (500).
 const JOINING_MS: i64 = 1_000;
 
 /// The parameters of a leader term, taken from the image.
@@ -66,19 +67,19 @@ pub enum IsrOutcome {
 #[derive(Clone, Debug)]
 pub struct Leader {
     term: LeaderTerm,
-    /// The maximal ISR with what each member has promised.
+    /// The maximal ISR, with each member's promised offset.
     promised: BTreeMap<NodeId, Offset>,
-    /// Others that keep up, what each has promised, and until when they are waited for.
+    /// Non-members that keep up, each with its promised offset and the end of the wait for it.
     joining: BTreeMap<NodeId, (Offset, Time)>,
     high_watermark: Offset,
-    /// Where the log ended when the term began.
+    /// The log end offset when the term started.
     start: Offset,
     followers: Followers,
     /// The ISR sent to the controller, with the broker epochs in which its members qualified. A
     /// retry must repeat those: a broker that restarted since may have lost records (KIP-903).
     proposed: Option<Vec<Follower>>,
-    /// Its answer is not here yet.
-    asked: bool,
+    /// Whether the proposal waits for the controller's response.
+    in_flight: bool,
     /// Selects the planted bug in simulations.
     pub(crate) switch: Switch,
 }
@@ -95,10 +96,10 @@ impl Leader {
             high_watermark,
             start: end,
             proposed: None,
-            asked: false,
+            in_flight: false,
             switch: Switch::default(),
         };
-        leader.count_members();
+        leader.update_maximal_isr();
         leader
     }
 
@@ -106,24 +107,24 @@ impl Leader {
     pub fn update(&mut self, term: LeaderTerm) {
         assert!(
             term.epoch == self.term.epoch,
-            "another epoch is another leader term"
+            "an update keeps the leader epoch"
         );
-        // The controller's answer may come before its record.
+        // The AlterPartition response may arrive before its metadata record.
         if term.partition_epoch < self.term.partition_epoch {
             return;
         }
         if term.partition_epoch > self.term.partition_epoch {
             self.proposed = None;
-            // Whom the controller has taken out may be dead: a wish that names it would be refused, and keep others out. And whose copy was lost
-            // has another one since, which has promised nothing.
-            self.followers.keep(&term.isr);
+            // A removed member may be dead, and a proposal that includes it would be rejected and
+            // keep others out. Or its replica was lost, and the replacement has promised nothing.
+            self.followers.retain(&term.isr);
         }
         self.term = term;
-        self.count_members();
+        self.update_maximal_isr();
     }
 
-    /// The members of the maximal ISR are these now; what they have promised is kept.
-    fn count_members(&mut self) {
+    /// Recomputes the maximal ISR. Members keep their promises.
+    fn update_maximal_isr(&mut self) {
         let proposed = self.proposed.as_deref().unwrap_or_default();
         plant!(self.switch, "proposed-members-not-waited-for" => let proposed = &proposed[..0]);
         let members = self
@@ -148,7 +149,7 @@ impl Leader {
         if by.node == self.term.node || !self.term.replicas.contains(&by.node) {
             return false;
         }
-        let known = self.followers.in_life(by.node).epoch;
+        let known = self.followers.with_epoch(by.node).epoch;
         if (0..known).contains(&by.epoch) {
             return false; // a delayed fetch of an earlier incarnation
         }
@@ -166,7 +167,7 @@ impl Leader {
         self.on_promise(by.node, from)
     }
 
-    /// The time until which the high watermark waits for joining replicas (R5).
+    /// The time until which the high watermark waits for joining replicas.
     pub fn waits_until(&self) -> Option<Time> {
         self.joining.values().map(|(_, until)| *until).max()
     }
@@ -174,7 +175,7 @@ impl Leader {
     /// Stops tracking a non-member whose broker is fenced or shutting down. The controller would
     /// reject any proposal that includes it, which would keep other replicas out too. An ISR member
     /// stays until the controller removes it.
-    pub fn leave_out(&mut self, node: NodeId) {
+    pub fn forget_non_member(&mut self, node: NodeId) {
         if !self.promised.contains_key(&node) {
             self.followers.forget(node);
             self.joining.remove(&node);
@@ -187,8 +188,8 @@ impl Leader {
     }
 
     /// Records a follower's log start offset.
-    pub fn on_start(&mut self, by: NodeId, log_start: Offset) {
-        self.followers.on_start(by, log_start);
+    pub fn on_log_start(&mut self, by: NodeId, log_start: Offset) {
+        self.followers.on_log_start(by, log_start);
     }
 
     /// The lowest log start offset of the in-sync followers, or -1 if the ISR is too small. Kafka
@@ -196,7 +197,7 @@ impl Leader {
     /// never advance.
     pub fn low_watermark(&self) -> Offset {
         if !self.has_enough_replicas() {
-            return Offset(-1); // another one could lead that has it still
+            return Offset(-1); // a replica outside the ISR could lead with the deleted records
         }
         let others = self.isr().filter(|node| *node != self.term.node);
         let starts = others.map(|node| self.followers.log_start(node));
@@ -204,7 +205,7 @@ impl Leader {
     }
 
     /// The in-sync followers that can serve a fetch at `offset`, with their promised offsets.
-    pub fn copies_of(&self, offset: Offset) -> impl Iterator<Item = (NodeId, Offset)> {
+    pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = (NodeId, Offset)> {
         let isr = self.term.isr.iter().copied();
         let others = isr.filter(|node| *node != self.term.node);
         let promised = others.filter_map(|node| Some((node, self.followers.promised(node)?)));
@@ -216,19 +217,19 @@ impl Leader {
     /// replicas that have all committed records and none of the deleted ones below `start`. Returns
     /// `None` if the ISR is correct or a proposal is in flight.
     pub fn propose(&mut self, since: Time, start: Offset) -> Option<Vec<Follower>> {
-        if self.asked {
+        if self.in_flight {
             return None;
         }
         if let Some(proposed) = &self.proposed {
-            self.asked = true;
-            plant!(self.switch, "alter-partition-retried-with-newer-broker-epoch" => return Some(proposed.iter().map(|it| self.followers.in_life(it.node)).collect()));
+            self.in_flight = true;
+            plant!(self.switch, "alter-partition-retried-with-newer-broker-epoch" => return Some(proposed.iter().map(|it| self.followers.with_epoch(it.node)).collect()));
             return Some(proposed.clone());
         }
         let epoch_start = self.start;
         plant!(self.switch, "joined-below-the-epochs-start" => let epoch_start = Offset(0));
         let has_all = |node: NodeId| {
             let promised = self.followers.promised(node);
-            self.followers.has_asked_since(node, since)
+            self.followers.has_fetched_since(node, since)
                 && self.followers.log_start(node) >= start
                 && promised.is_some_and(|to| to >= self.high_watermark && to >= epoch_start)
         };
@@ -245,18 +246,18 @@ impl Leader {
         if same {
             return None;
         }
-        let members = wanted.iter().map(|node| self.followers.in_life(*node));
+        let members = wanted.iter().map(|node| self.followers.with_epoch(*node));
         let members: Vec<Follower> = members.collect();
         plant!(self.switch, "isr-proposed-without-broker-epochs" => let members = wanted.iter().map(|&node| Follower { node, epoch: -1 }).collect());
-        (self.proposed, self.asked) = (Some(members), true);
-        self.count_members();
+        (self.proposed, self.in_flight) = (Some(members), true);
+        self.update_maximal_isr();
         self.proposed.clone()
     }
 
     /// Applies the outcome of an ISR proposal.
-    pub fn on_altered(&mut self, answer: IsrOutcome) {
-        self.asked = false;
-        match answer {
+    pub fn on_outcome(&mut self, outcome: IsrOutcome) {
+        self.in_flight = false;
+        match outcome {
             IsrOutcome::Granted(isr, partition_epoch) => {
                 self.proposed = None;
                 if partition_epoch >= self.term.partition_epoch {
@@ -269,11 +270,11 @@ impl Leader {
                 plant!(self.switch, "lost-alter-partition-treated-as-rejected" => self.proposed = None);
             }
         }
-        self.count_members();
+        self.update_maximal_isr();
     }
 
     /// Whether a proposal is unresolved, so the ISR may have changed without this leader knowing.
-    pub fn proposes(&self) -> bool {
+    pub fn has_proposal(&self) -> bool {
         self.proposed.is_some()
     }
 
@@ -289,7 +290,7 @@ impl Leader {
             *promised = to.max(*promised);
         }
         if !self.has_enough_replicas() {
-            return false; // R3
+            return false;
         }
         let slowest = self.promised.values().min();
         plant!(self.switch, "members-behind-not-waited-for" => let slowest = self.promised.values().filter(|to| **to >= self.high_watermark).min());
@@ -319,12 +320,12 @@ impl Leader {
         self.high_watermark
     }
 
-    /// What was to be written from there on found no room; some of it may have been fetched before this term.
+    /// Handles a rollback from `from` on, which may include records fetched before this term.
     pub(crate) fn on_undone(&mut self, from: Offset) {
         self.start = self.start.min(from);
     }
 
-    /// Whether an earlier leader may have committed more than this one knows to be.
+    /// Whether an earlier leader may have committed records above this high watermark.
     pub fn lags(&self) -> bool {
         self.high_watermark < self.start
     }
@@ -334,14 +335,16 @@ impl Leader {
         self.promised.keys().copied()
     }
 
-    /// Whether the committed ISR has as many members as acks=all demands. A partition never needs more than it has replicas.
+    /// Whether the committed ISR is large enough for acks=all. The number of replicas caps the
+    /// minimum.
     pub fn has_enough_replicas(&self) -> bool {
         let replicas = self.term.replicas.len();
-        let demanded = self.term.min_insync_replicas.min(replicas).max(1);
-        plant!(self.switch, "committed-by-too-few" => let demanded = 0);
-        // Who is only proposed does not count: until the controller knows of it, it may choose somebody who left when there were enough
-        // (an eligible leader replica, KIP-966), and who has nothing that was acknowledged since.
-        self.term.isr.len() >= demanded
+        let required = self.term.min_insync_replicas.min(replicas).max(1);
+        plant!(self.switch, "committed-by-too-few" => let required = 0);
+        // Proposed members do not count. Until the controller accepts them, it may elect an
+        // eligible leader replica (KIP-966), which lacks the records acknowledged since it left the
+        // ISR.
+        self.term.isr.len() >= required
     }
 
     /// Checks a client's leader epoch against this term. [`LeaderEpoch::NONE`] always passes
@@ -356,11 +359,11 @@ impl Leader {
         }
     }
 
-    /// Panics when an invariant does not hold.
+    /// Panics if an invariant is violated.
     pub fn check(&self) {
         assert!(
             self.promised.is_empty() || self.promised.contains_key(&self.term.node),
-            "R4: node {} leads without being in sync",
+            "leader {} is not in its own ISR",
             self.term.node
         );
     }
@@ -389,7 +392,7 @@ mod tests {
         assert_eq!(leader.high_watermark(), Offset(4));
         assert!(leader.on_promise(NodeId(3), Offset(90)));
         assert_eq!(leader.high_watermark(), Offset(90));
-        // A member's older promise does not undo a newer one, a stranger's counts for nothing.
+        // An older promise does not replace a newer one, and a non-member's is ignored.
         assert!(!leader.on_promise(NodeId(3), Offset(10)));
         assert!(!leader.on_promise(NodeId(9), Offset(500)));
         assert_eq!(leader.high_watermark(), Offset(90));
@@ -397,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn below_min_isr_it_is_frozen() {
+    fn high_watermark_does_not_advance_below_min_isr() {
         let mut leader = Leader::begin(Time::ZERO, term(&[1], 2), Offset(4), Offset(0));
         assert!(!leader.on_promise(NodeId(1), Offset(100)));
         assert!(!leader.has_enough_replicas());
@@ -406,7 +409,7 @@ mod tests {
         assert!(!leader.on_promise(NodeId(1), Offset(100)));
         assert!(leader.on_promise(NodeId(2), Offset(60)));
         assert_eq!(leader.high_watermark(), Offset(60));
-        // A member that leaves takes its promise along; one that returns has to promise again.
+        // A member that leaves and returns has to promise again.
         leader.update(term(&[1], 1));
         assert!(leader.on_promise(NodeId(1), Offset(100)));
         leader.update(term(&[1, 2], 1));
@@ -415,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_only_proposed_does_not_make_enough_replicas() {
+    fn proposed_member_does_not_count_toward_min_isr() {
         let two = Follower {
             node: NodeId(2),
             epoch: 7,
@@ -424,23 +427,23 @@ mod tests {
         leader.on_promise(NodeId(1), Offset(100));
         leader.on_fetch(Time(5), two, Offset(100), Offset(100));
         assert!(leader.propose(Time::ZERO, Offset(-1)).is_some());
-        // The controller may know only this leader and whoever left before, who lacks what came since.
+        // The controller may know only this leader and an ELR member that lacks the new records.
         assert!(!leader.on_fetch(Time(6), two, Offset(100), Offset(100)));
         assert!(!leader.has_enough_replicas());
         assert_eq!(leader.high_watermark(), Offset(4));
-        leader.on_altered(IsrOutcome::Granted(vec![NodeId(1), NodeId(2)], 1));
+        leader.on_outcome(IsrOutcome::Granted(vec![NodeId(1), NodeId(2)], 1));
         assert!(leader.on_promise(NodeId(1), Offset(100)));
         assert_eq!(leader.high_watermark(), Offset(100));
         leader.check();
     }
 
     #[test]
-    fn who_has_everything_committed_becomes_a_member_and_who_lags_leaves() {
-        let in_life = |node| Follower {
+    fn caught_up_follower_joins_and_lagging_follower_leaves() {
+        let with_epoch = |node| Follower {
             node: NodeId(node),
             epoch: 7,
         };
-        let (two, three) = (in_life(2), in_life(3));
+        let (two, three) = (with_epoch(2), with_epoch(3));
         let nodes = |members: Option<Vec<Follower>>| {
             let members = members.into_iter().flatten();
             members.map(|it| (it.node.0, it.epoch)).collect::<Vec<_>>()
@@ -448,7 +451,7 @@ mod tests {
         let mut leader = Leader::begin(Time::ZERO, term(&[1, 2], 1), Offset(10), Offset(20));
         leader.on_promise(NodeId(1), Offset(30));
         assert_eq!(leader.propose(Time::ZERO, Offset(-1)), None);
-        // It has all that is committed, but not all that was there when the term began.
+        // The follower has reached the high watermark, but not the start of the epoch.
         leader.on_fetch(Time(5), three, Offset(15), Offset(30));
         assert_eq!(leader.propose(Time::ZERO, Offset(-1)), None);
         leader.on_fetch(Time(6), three, Offset(20), Offset(30));
@@ -457,38 +460,40 @@ mod tests {
         assert_eq!(
             leader.propose(Time::ZERO, Offset(-1)),
             None,
-            "it was asked for"
+            "a proposal is in flight"
         );
-        // Until the controller has answered, both may be members for others: the high watermark waits for all.
+        // Until the controller responds, the high watermark waits for the maximal ISR.
         leader.on_fetch(Time(7), two, Offset(30), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(20));
         let all = vec![NodeId(1), NodeId(2), NodeId(3)];
-        leader.on_altered(IsrOutcome::Granted(all, 1));
+        leader.on_outcome(IsrOutcome::Granted(all, 1));
         leader.update(term(&[1, 2], 1));
-        assert_eq!(leader.isr().count(), 3, "an older image says nothing new");
+        assert_eq!(leader.isr().count(), 3, "an older image is ignored");
         leader.on_fetch(Time(9), three, Offset(30), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(30));
-        // The second is not heard of any more.
+        // Node 2 stops fetching.
         leader.on_fetch(Time(99), three, Offset(30), Offset(30));
         assert_eq!(
             nodes(leader.propose(Time(50), Offset(-1))),
             [(1, -1), (3, 7)]
         );
-        leader.on_altered(IsrOutcome::Refused);
-        assert_eq!(leader.isr().count(), 3, "it was refused");
+        leader.on_outcome(IsrOutcome::Refused);
+        assert_eq!(leader.isr().count(), 3, "the proposal was rejected");
         leader.check();
     }
 
     #[test]
-    fn who_may_be_a_member_by_now_is_waited_for() {
+    fn proposal_with_unknown_outcome_holds_the_high_watermark() {
         let three = Follower {
             node: NodeId(3),
             epoch: 7,
         };
         let mut leader = Leader::begin(Time::ZERO, term(&[1], 1), Offset(0), Offset(0));
         leader.on_fetch(Time(5), three, Offset(10), Offset(10));
-        let proposed = leader.propose(Time::ZERO, Offset(-1)).expect("it has all");
-        leader.on_altered(IsrOutcome::Unknown);
+        let proposed = leader
+            .propose(Time::ZERO, Offset(-1))
+            .expect("the follower has caught up");
+        leader.on_outcome(IsrOutcome::Unknown);
         leader.on_promise(NodeId(1), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(10), "it could lead");
         assert_eq!(
@@ -497,7 +502,7 @@ mod tests {
             "once more"
         );
         assert_eq!(leader.propose(Time::ZERO, Offset(-1)), None);
-        // The image says that it is none: it was fenced, say.
+        // The image shows that it is not a member, for example because it was fenced.
         leader.update(LeaderTerm {
             partition_epoch: 1,
             ..term(&[1], 1)
@@ -517,7 +522,7 @@ mod tests {
         leader.on_fetch(Time(5), follower(3, 7), Offset(10), Offset(10));
         let first = leader.propose(Time::ZERO, Offset(-1));
         assert_eq!(first, Some(vec![follower(1, -1), follower(3, 7)]));
-        leader.on_altered(IsrOutcome::Unknown);
+        leader.on_outcome(IsrOutcome::Unknown);
         // The follower restarts with three of the ten committed records.
         leader.on_fetch(Time(9), follower(3, 8), Offset(3), Offset(10));
         assert_eq!(leader.propose(Time::ZERO, Offset(-1)), first);
@@ -535,13 +540,13 @@ mod tests {
     }
 
     #[test]
-    fn who_keeps_up_with_a_busy_leader_gets_into_sync() {
+    fn follower_that_keeps_up_rejoins_isr() {
         let three = Follower {
             node: NodeId(3),
             epoch: 7,
         };
         let mut leader = Leader::begin(Time::ZERO, term(&[1], 1), Offset(0), Offset(0));
-        // There is always more by the time it asks again.
+        // The log grows between any two fetches.
         for at in 1..4 {
             leader.on_promise(NodeId(1), Offset(10 * at));
             let end = Offset(10 * at);
@@ -551,7 +556,7 @@ mod tests {
         let until = leader.waits_until().expect("it waits");
         let joined = leader.propose(Time::ZERO, Offset(-1));
         assert_eq!(joined.map(|members| members.len()), Some(2));
-        // Another one keeps up, and is gone.
+        // A follower keeps up, and then stops fetching.
         let mut leader = Leader::begin(Time::ZERO, term(&[1], 1), Offset(0), Offset(0));
         leader.on_fetch(Time(3), three, Offset(0), Offset(0));
         leader.on_promise(NodeId(1), Offset(40));
@@ -561,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_replicas_are_demanded_than_there_are() {
+    fn min_isr_is_capped_at_the_replica_count() {
         let one = LeaderTerm {
             replicas: vec![NodeId(1)],
             ..term(&[1], 2)

@@ -8,11 +8,12 @@
 //! | leader | [`Replica::lead`] with another epoch | leader of that epoch; waiters are rejected |
 //! | leader | [`Replica::follow`], [`Replica::resign`] | none; waiters are rejected |
 //!
-//! - V1: `assigned >= written >= flushed`, and a leader's high watermark is at most its own
+//! Invariants
+//! - `assigned >= written >= flushed`, and a leader's high watermark is at most its own
 //!   promised offset.
-//! - V2: acks=all succeeds only after the high watermark has passed the batch. acks=1 (and acks=0,
+//! - acks=all succeeds only after the high watermark has passed the batch. acks=1 (and acks=0,
 //!   without a response) succeeds once the batch is written.
-//! - V3: a replica without a role has no waiters.
+//! - A replica without a role has no waiters.
 
 use bytes::Bytes;
 use ottla_log::{AppendRejection, Appended, EndTransaction, Log, Origin, Ready, RejectionKind};
@@ -58,16 +59,17 @@ pub struct Replica {
     log: Log,
     promise: Promise,
     leader: Option<Leader>,
-    /// The high watermark while there is no role: by the checkpoint, then as the last leader term left it.
+    /// The high watermark while this node is not the leader. It starts at the checkpointed value.
     high_watermark: Offset,
     all: Waiters,
     written: Waiters,
-    taken: Offset,
-    /// The epoch whose leader is followed.
+    accepted_end: Offset,
+    /// The leader epoch that this replica follows.
     followed: LeaderEpoch,
-    /// How far that leader has committed.
-    leaders: Offset,
-    /// Another replica's promise has moved the high watermark since the last [`Replica::advance`].
+    /// The highest high watermark received in that epoch.
+    leaders_high_watermark: Offset,
+    /// Whether a follower's fetch has advanced the high watermark since the last
+    /// [`Replica::advance`].
     moved: bool,
 }
 
@@ -82,9 +84,9 @@ impl Replica {
             high_watermark,
             all: Waiters::default(),
             written: Waiters::default(),
-            taken: Offset(0),
+            accepted_end: Offset(0),
             followed: LeaderEpoch::NONE,
-            leaders: Offset(-1),
+            leaders_high_watermark: Offset(-1),
             moved: false,
         }
     }
@@ -125,12 +127,12 @@ impl Replica {
         }
         sometimes!(
             fx,
-            "the checkpoint knew a higher watermark than the log",
+            "the checkpointed high watermark exceeded the log",
             if self.high_watermark > self.promised()
         );
-        // What earlier leader terms have taken is not known: all of it may be believed.
-        self.taken = self.log.assigned();
-        // The checkpoint may be of a life that promised more than this log kept: V1 holds from the first moment.
+        // Earlier leaders may have acknowledged any record in the log.
+        self.accepted_end = self.log.assigned();
+        // The checkpoint may come from a run that promised more than this log has retained.
         let bounded = self
             .high_watermark
             .min(self.promised())
@@ -173,23 +175,23 @@ impl Replica {
     pub fn resign(&mut self, fx: &mut impl Emit, out: &mut Vec<Released>) {
         let waiting = self.all.len() + self.written.len();
         sometimes!(fx, "a leader resigned while producers waited", if waiting > 0);
-        // Readers are served by followers, too: the checkpoint may be of a life that promised more than this log kept.
+        // Followers serve readers too, and the checkpoint may exceed what this log has retained.
         let known = self.high_watermark().min(self.promised());
         self.high_watermark = known.max(self.log.start_offset());
         self.log.set_high_watermark(self.high_watermark);
         self.leader = None;
-        (self.followed, self.leaders) = (LeaderEpoch::NONE, Offset(-1));
-        self.refuse(ErrorCode::NotLeaderOrFollower, out);
+        (self.followed, self.leaders_high_watermark) = (LeaderEpoch::NONE, Offset(-1));
+        self.fail_waiters(ErrorCode::NotLeaderOrFollower, out);
     }
 
     /// Fails every waiting producer, after a disk failure or topic deletion.
-    pub fn refuse(&mut self, error: ErrorCode, out: &mut Vec<Released>) {
-        self.refuse_from(Offset(-1), error, out);
+    pub fn fail_waiters(&mut self, error: ErrorCode, out: &mut Vec<Released>) {
+        self.fail_waiters_from(Offset(-1), error, out);
     }
 
     /// Handles the rollback of all appends from offset `from` on.
     pub fn on_undone(&mut self, from: Offset, fx: &mut impl Emit, out: &mut Vec<Released>) {
-        self.taken = self.taken.min(from);
+        self.accepted_end = self.accepted_end.min(from);
         plant!(fx, "undone-epoch-kept" => if self.leader.is_none() { return });
         match &mut self.leader {
             Some(leader) => leader.on_undone(from),
@@ -199,14 +201,14 @@ impl Replica {
         }
         plant!(fx, "offset-assigned-twice" => return);
         let before = out.len();
-        self.refuse_from(from, ErrorCode::KafkaStorageError, out);
+        self.fail_waiters_from(from, ErrorCode::KafkaStorageError, out);
         sometimes!(fx, "several producers lost their appends together", if out.len() > before + 1);
     }
 
-    fn refuse_from(&mut self, from: Offset, error: ErrorCode, out: &mut Vec<Released>) {
-        let gone = self.written.split(from).into_iter();
-        let gone = gone.chain(self.all.split(from));
-        out.extend(gone.map(|ticket| Released {
+    fn fail_waiters_from(&mut self, from: Offset, error: ErrorCode, out: &mut Vec<Released>) {
+        let failed = self.written.split(from).into_iter();
+        let failed = failed.chain(self.all.split(from));
+        out.extend(failed.map(|ticket| Released {
             ticket,
             result: Err(error),
         }));
@@ -244,16 +246,16 @@ impl Replica {
             .leader
             .as_ref()
             .map_or(LeaderEpoch::NONE, Leader::epoch);
-        assert!(epoch != LeaderEpoch::NONE, "V3: an append without a leader");
+        assert!(epoch != LeaderEpoch::NONE, "only a leader appends");
         let appended = self.log.append_ready(now, ready, epoch)?;
         sometimes!(
             fx,
-            "a batch came again before the first was promised",
+            "a duplicate batch arrived before the original was promised",
             if appended.duplicate && appended.next > self.promised()
         );
         match acks {
             Acks::None | Acks::Leader => {
-                self.taken = self.taken.max(appended.next);
+                self.accepted_end = self.accepted_end.max(appended.next);
                 self.written.push(ticket, appended);
             }
             Acks::All => self.all.push(ticket, appended),
@@ -268,7 +270,7 @@ impl Replica {
             .leader
             .as_ref()
             .map_or(LeaderEpoch::NONE, Leader::epoch);
-        assert!(epoch != LeaderEpoch::NONE, "V3: an append without a leader");
+        assert!(epoch != LeaderEpoch::NONE, "only a leader appends");
         self.log.append(now, batch, epoch, Origin::Node)
     }
 
@@ -283,7 +285,7 @@ impl Replica {
             .leader
             .as_ref()
             .map_or(LeaderEpoch::NONE, Leader::epoch);
-        assert!(epoch != LeaderEpoch::NONE, "V3: a marker without a leader");
+        assert!(epoch != LeaderEpoch::NONE, "only a leader appends a marker");
         let appended = self.log.end_transaction(now, end, epoch)?;
         self.all.push(ticket, appended);
         Ok(appended)
@@ -322,14 +324,14 @@ impl Replica {
             out.push(Released { ticket, result });
         }
         let both = before < one && one < out.len();
-        sometimes!(fx, "producers of both kinds were answered at once", if both);
+        sometimes!(fx, "acks=1 and acks=all producers were completed together", if both);
         moved
     }
 
     /// Appends the batches of a fetch response unchanged, except an incomplete one at the end.
     /// `epoch` is the leader epoch in which they were fetched. The leader's high watermark applies
-    /// here as far as this node has promised the records (V1).
-    pub fn take(
+    /// here as far as this node has promised the records.
+    pub fn append_as_follower(
         &mut self,
         now: Now,
         mut batches: Bytes,
@@ -337,7 +339,7 @@ impl Replica {
         high_watermark: Offset,
     ) -> Result<(), AppendRejection> {
         assert!(self.leader.is_none(), "a leader does not follow");
-        self.leaders = self.leaders.max(high_watermark);
+        self.leaders_high_watermark = self.leaders_high_watermark.max(high_watermark);
         plant!(self.log.switch(), "batch-of-later-epoch-replicated" => let epoch = LeaderEpoch(i32::MAX));
         while let Some(size) = next_batch_size(&batches, epoch)? {
             self.log.append_as_follower(now, batches.split_to(size))?;
@@ -346,7 +348,7 @@ impl Replica {
     }
 
     fn follow_watermark(&mut self, promised: Offset) -> bool {
-        let to = self.leaders.min(promised);
+        let to = self.leaders_high_watermark.min(promised);
         let moved = to > self.high_watermark;
         if moved {
             self.high_watermark = to;
@@ -384,8 +386,8 @@ impl Replica {
 
     /// The end of the records that producers may assume to exist, promised or not: the end of this
     /// term's last acks=0 or acks=1 batch, or else the log end offset when the term started.
-    pub fn taken(&self) -> Offset {
-        self.taken
+    pub fn accepted_end(&self) -> Offset {
+        self.accepted_end
     }
 
     /// The end of the last batch that a producer waits for with acks=all.
@@ -408,23 +410,29 @@ impl Replica {
         Ok((epoch < last || end < from).then_some((epoch, end)))
     }
 
-    /// Panics when an invariant does not hold.
+    /// Panics if an invariant is violated.
     pub fn check(&self) {
         self.log.check();
         let (assigned, written) = (self.log.assigned(), self.log.written());
         let flushed = self.log.flushed();
         assert!(
             assigned >= written && written >= flushed,
-            "V1: {assigned} {written} {flushed}"
+            "offsets are out of order: assigned {assigned}, written {written}, flushed {flushed}"
         );
         match &self.leader {
             Some(leader) => {
                 leader.check();
                 let bound = self.promised().max(self.log.start_offset());
                 let high_watermark = leader.high_watermark();
-                assert!(high_watermark <= bound, "V1: {high_watermark} > {bound}");
+                assert!(
+                    high_watermark <= bound,
+                    "high watermark {high_watermark} exceeds the promised offset {bound}"
+                );
             }
-            None => assert!(self.all.len() + self.written.len() == 0, "V3"),
+            None => assert!(
+                self.all.len() + self.written.len() == 0,
+                "a replica that does not lead has no waiters"
+            ),
         }
     }
 }

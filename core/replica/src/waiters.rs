@@ -1,8 +1,9 @@
 //! Producers waiting for a cursor to pass the end of their batch. A waiter is plain data: a ticket
 //! and its result.
 //!
-//! - A1: a waiter is released only when its entire batch is below the cursor.
-//! - A2: waiters are ordered by batch end offset, then by arrival (duplicates share an end offset).
+//! Invariants
+//! - A waiter is released only when its entire batch is below the cursor.
+//! - Waiters are ordered by batch end offset, then by arrival (duplicates share an end offset).
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,7 @@ pub(crate) struct Waiters {
 impl Waiters {
     /// Adds a waiter.
     pub fn push(&mut self, ticket: Ticket, appended: Appended) {
-        // Only a duplicate stands before others.
+        // Only a duplicate batch ends before the last waiter's.
         let place = match self.waiting.back() {
             Some((_, last)) if last.next > appended.next => self.up_to(appended.next),
             _ => self.waiting.len(),
@@ -26,7 +27,7 @@ impl Waiters {
         self.waiting.insert(place, (ticket, appended));
     }
 
-    /// How many have their whole batch below `cursor`.
+    /// The number of waiters whose entire batch is below `cursor`.
     fn up_to(&self, cursor: Offset) -> usize {
         let below = |(_, appended): &(Ticket, Appended)| appended.next <= cursor;
         self.waiting.partition_point(below)
@@ -40,8 +41,8 @@ impl Waiters {
 
     /// Removes all waiters whose batch extends beyond `from`.
     pub fn split(&mut self, from: Offset) -> Vec<Ticket> {
-        let gone = self.waiting.split_off(self.up_to(from));
-        gone.into_iter().map(|(ticket, _)| ticket).collect()
+        let removed = self.waiting.split_off(self.up_to(from));
+        removed.into_iter().map(|(ticket, _)| ticket).collect()
     }
 
     /// The end of the last batch that is waited for.

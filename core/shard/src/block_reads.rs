@@ -9,7 +9,7 @@
 //! | being inspected | its timestamps are known | cached |
 //! | reading, being inspected | a fault, an invalid batch | absent; waiters get an error |
 //!
-//! - B2: a block is read once for all its waiters.
+//! A block is read once for all its waiters.
 
 use std::collections::BTreeMap;
 
@@ -18,118 +18,123 @@ use ottla_log::{BlockKey, Blocks, LogJob};
 use ottla_machine::{DiskOp, DiskOutput, Fault, Switch};
 
 use crate::limits;
-use crate::question::Asked;
+use crate::query::PendingQuery;
 
-/// Who waits for a block, and in which slot's life the question is at home.
+/// A query that waits for a block.
 #[derive(Clone, Debug)]
-pub(crate) struct Lacking {
+pub(crate) struct BlockWaiter {
     /// The replica's slot.
     pub slot: u32,
     /// The slot's generation.
     pub generation: u32,
     /// The query.
-    pub asked: Asked,
+    pub query: PendingQuery,
 }
 
-/// What to do next about a block.
+/// The next step for a block.
 #[derive(Clone, Debug)]
-pub(crate) enum Next {
-    /// Nothing: it is on its way.
+pub(crate) enum BlockStep {
+    /// The block is already being read.
     Wait,
     /// Read it.
     Read(u64, DiskOp),
-    /// Look into it.
-    Look(u64, LogJob),
-    /// These may ask again.
-    Retry(Vec<Lacking>),
-    /// These cannot be answered.
-    Fail(Vec<Lacking>, Failure),
+    /// Run the job that extracts its timestamps.
+    Inspect(u64, LogJob),
+    /// Execute these queries again.
+    Retry(Vec<BlockWaiter>),
+    /// Fail these queries.
+    Fail(Vec<BlockWaiter>, BlockFailure),
 }
 
-/// Why a block will not come.
+/// The reason why a block is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum BlockFailure {
     /// The disk failed.
     Fault(Fault),
-    /// What lies there is no batch.
-    Damaged(String),
+    /// The data is not a valid batch.
+    Corrupt(String),
 }
 
-/// The blocks held and those on their way.
+/// The cached blocks and the reads in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct BlockReads {
-    held: Blocks,
-    lacking: BTreeMap<BlockKey, Vec<Lacking>>,
-    coming: BTreeMap<u64, BlockKey>,
+    cache: Blocks,
+    waiters: BTreeMap<BlockKey, Vec<BlockWaiter>>,
+    in_flight: BTreeMap<u64, BlockKey>,
 }
 
 impl BlockReads {
     pub(crate) fn new(switch: Switch) -> BlockReads {
         BlockReads {
-            held: Blocks::new(limits::BLOCK_BYTES.of(switch)),
-            lacking: BTreeMap::new(),
-            coming: BTreeMap::new(),
+            cache: Blocks::new(limits::BLOCK_BYTES.of(switch)),
+            waiters: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
         }
     }
 
     /// The block cache.
-    pub fn held(&self) -> &Blocks {
-        &self.held
+    pub fn cache(&self) -> &Blocks {
+        &self.cache
     }
 
     /// Requests a block for a query. `number` identifies the operation, if one is needed.
-    pub fn want(&mut self, key: BlockKey, lacking: Lacking, number: u64) -> Next {
-        let waiting = self.lacking.entry(key).or_default();
-        waiting.push(lacking);
+    pub fn request(&mut self, key: BlockKey, waiter: BlockWaiter, number: u64) -> BlockStep {
+        let waiting = self.waiters.entry(key).or_default();
+        waiting.push(waiter);
         if waiting.len() > 1 {
-            return Next::Wait; // B2
+            return BlockStep::Wait;
         }
-        self.coming.insert(number, key);
+        self.in_flight.insert(number, key);
         let (file, at, len) = Blocks::want(key);
-        Next::Read(number, DiskOp::Read { file, at, len })
+        BlockStep::Read(number, DiskOp::Read { file, at, len })
     }
 
     /// Handles a completed block read. `number` identifies the job, if one is needed.
-    pub fn on_read(&mut self, of: u64, result: Result<DiskOutput, Fault>, number: u64) -> Next {
-        let Some(key) = self.coming.remove(&of) else {
-            return Next::Wait;
+    pub fn on_read(
+        &mut self,
+        of: u64,
+        result: Result<DiskOutput, Fault>,
+        number: u64,
+    ) -> BlockStep {
+        let Some(key) = self.in_flight.remove(&of) else {
+            return BlockStep::Wait;
         };
         match result {
             Ok(DiskOutput::Read(bytes)) if key.times => {
-                self.coming.insert(number, key);
-                Next::Look(number, LogJob::Times(bytes))
+                self.in_flight.insert(number, key);
+                BlockStep::Inspect(number, LogJob::Times(bytes))
             }
             Ok(DiskOutput::Read(bytes)) => self.put(key, bytes),
-            Ok(_) => self.fail(key, Failure::Fault(Fault::Broken)),
-            Err(fault) => self.fail(key, Failure::Fault(fault)),
+            Ok(_) => self.fail(key, BlockFailure::Fault(Fault::Broken)),
+            Err(fault) => self.fail(key, BlockFailure::Fault(fault)),
         }
     }
 
-    /// A packed batch was looked into.
-    pub fn on_times(&mut self, of: u64, result: Result<Bytes, String>) -> Next {
-        match (self.coming.remove(&of), result) {
+    /// Handles the timestamps of a compressed batch.
+    pub fn on_times(&mut self, of: u64, result: Result<Bytes, String>) -> BlockStep {
+        match (self.in_flight.remove(&of), result) {
             (Some(key), Ok(bytes)) => self.put(key, bytes),
-            (Some(key), Err(why)) => self.fail(key, Failure::Damaged(why)),
-            (None, _) => Next::Wait,
+            (Some(key), Err(why)) => self.fail(key, BlockFailure::Corrupt(why)),
+            (None, _) => BlockStep::Wait,
         }
     }
 
-    /// How many blocks are on their way.
-    pub fn coming(&self) -> usize {
-        self.coming.len()
+    /// The number of blocks that are being read or inspected.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
-    /// Bytes held.
+    /// The size of the cache in bytes.
     pub fn bytes(&self) -> usize {
-        self.held.bytes()
+        self.cache.bytes()
     }
 
-    fn put(&mut self, key: BlockKey, bytes: Bytes) -> Next {
-        self.held.put(key, bytes);
-        Next::Retry(self.lacking.remove(&key).unwrap_or_default())
+    fn put(&mut self, key: BlockKey, bytes: Bytes) -> BlockStep {
+        self.cache.put(key, bytes);
+        BlockStep::Retry(self.waiters.remove(&key).unwrap_or_default())
     }
 
-    fn fail(&mut self, key: BlockKey, why: Failure) -> Next {
-        Next::Fail(self.lacking.remove(&key).unwrap_or_default(), why)
+    fn fail(&mut self, key: BlockKey, why: BlockFailure) -> BlockStep {
+        BlockStep::Fail(self.waiters.remove(&key).unwrap_or_default(), why)
     }
 }

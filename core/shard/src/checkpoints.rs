@@ -8,8 +8,9 @@
 //! | saving | replaced and durable | saving the next, or idle |
 //! | saving | a transient fault | idle, still changed: retried when due |
 //!
-//! - H2: a recovery point is written only after everything below it is synced. The log reports it.
-//! - Y1: a deleted topic's entry counts as on disk until a later save is durable. Until then no
+//! Invariants
+//! - A recovery point is written only after everything below it is synced. The log reports it.
+//! - A deleted topic's entry counts as on disk until a later save is durable. Until then no
 //!   partition of the same name is opened, because it would inherit the entry.
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use ottla_log::{Progress, Rewrite};
 use ottla_machine::{Dir, DiskOutput, Emit, Fault, Name, Names, Offset, Spend};
 
 use ottla_metadata::METADATA_TOPIC;
+use ottla_replica::Replica;
 
 use crate::operations::OpKind;
 
@@ -36,14 +38,14 @@ const START: usize = 2;
 const CLEANER: usize = 3;
 
 /// The key of a partition in a checkpoint: topic and index.
-pub(crate) type Key = (String, i32);
+pub(crate) type CheckpointKey = (String, i32);
 
-/// What a checkpoint says of one partition.
+/// The checkpointed offsets of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Known {
-    /// Everything below is durable.
+pub(crate) struct CheckpointedOffsets {
+    /// The offset below which all records are durable.
     pub recovery_point: Offset,
-    /// Everything below was promised by all.
+    /// The high watermark.
     pub high_watermark: Offset,
     /// The log start offset.
     pub log_start: Offset,
@@ -51,13 +53,27 @@ pub(crate) struct Known {
     pub cleaned: Offset,
 }
 
+impl CheckpointedOffsets {
+    /// The current offsets of a replica.
+    pub fn of(replica: &Replica) -> CheckpointedOffsets {
+        let log = replica.log();
+        CheckpointedOffsets {
+            recovery_point: log.recovery_point(),
+            high_watermark: replica.high_watermark(),
+            log_start: log.start_offset(),
+            cleaned: log.cleaned(),
+        }
+    }
+}
+
 /// The checkpoints of one directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
     offsets: [Offsets; FILES.len()],
     changed: [bool; FILES.len()],
-    /// Entries that were taken out, and how many saves had begun then (Y1).
-    stale: BTreeMap<Key, u64>,
+    /// Removed entries that may still be on disk, each with the number of saves started before its
+    /// removal.
+    stale: BTreeMap<CheckpointKey, u64>,
     begun: u64,
     /// The newest save that is durable.
     ended: u64,
@@ -71,9 +87,9 @@ impl Checkpoints {
     }
 
     /// A partition's checkpointed offsets.
-    pub fn known(&self, key: &Key) -> Known {
+    pub fn offsets_of(&self, key: &CheckpointKey) -> CheckpointedOffsets {
         let of = |file: usize| Offset(self.offsets[file].get(key).copied().unwrap_or(0).max(0));
-        Known {
+        CheckpointedOffsets {
             recovery_point: of(RECOVERY),
             high_watermark: of(REPLICATION),
             log_start: of(START),
@@ -81,12 +97,12 @@ impl Checkpoints {
         }
     }
 
-    /// A replica has moved.
-    pub fn put(&mut self, key: &Key, known: Known) {
-        self.set(RECOVERY, key, Some(known.recovery_point.0));
-        self.set(REPLICATION, key, Some(known.high_watermark.0));
-        // Kafka lists only those that do not start where they began, and those that were compacted.
-        for (file, offset) in [(START, known.log_start), (CLEANER, known.cleaned)] {
+    /// Sets a partition's offsets.
+    pub fn put(&mut self, key: &CheckpointKey, offsets: CheckpointedOffsets) {
+        self.set(RECOVERY, key, Some(offsets.recovery_point.0));
+        self.set(REPLICATION, key, Some(offsets.high_watermark.0));
+        // As in Kafka, these two files omit offset 0.
+        for (file, offset) in [(START, offsets.log_start), (CLEANER, offsets.cleaned)] {
             self.set(file, key, Some(offset.0).filter(|offset| *offset > 0));
         }
     }
@@ -97,8 +113,8 @@ impl Checkpoints {
         self.set(RECOVERY, &(METADATA_TOPIC.to_owned(), 0), Some(to.0));
     }
 
-    /// Removes a partition. Y1 applies from now on.
-    pub fn forget(&mut self, key: &Key) {
+    /// Removes a partition. Its entry is stale until a later save is durable.
+    pub fn forget(&mut self, key: &CheckpointKey) {
         if self.offsets.iter().any(|offsets| offsets.contains_key(key)) {
             self.stale.insert(key.clone(), self.begun);
         }
@@ -107,7 +123,7 @@ impl Checkpoints {
         }
     }
 
-    fn set(&mut self, file: usize, key: &Key, to: Option<i64>) {
+    fn set(&mut self, file: usize, key: &CheckpointKey, to: Option<i64>) {
         let offsets = &mut self.offsets[file];
         if offsets.get(key).copied() != to {
             self.changed[file] = true;
@@ -118,8 +134,8 @@ impl Checkpoints {
         }
     }
 
-    /// Whether an entry of an earlier partition with this name may still be on disk (Y1).
-    pub fn is_stale(&self, key: &Key) -> bool {
+    /// Whether an entry of an earlier partition with this name may still be on disk.
+    pub fn is_stale(&self, key: &CheckpointKey) -> bool {
         self.stale.contains_key(key)
     }
 
@@ -159,13 +175,13 @@ impl Checkpoints {
         let bytes = print_offsets(&self.offsets[file]);
         fx.spend(Spend::Bytes, bytes.len());
         let owner = OpKind::Checkpoint(at.0).owner();
-        let name = Name::new(FILES[file]).expect("a constant name is a name");
+        let name = Name::new(FILES[file]).expect("the constant is a valid file name");
         let rewrite = Rewrite::begin(owner, number, at.1, name, Bytes::from(bytes), names, fx);
         self.saving = Some((file, rewrite));
         true
     }
 
-    /// Takes the end of an operation in: the file that is replaced now, or why it could not be.
+    /// Handles a completed operation. Returns the file once it is replaced, or the fault.
     pub fn on_done(
         &mut self,
         seq: u64,
@@ -174,7 +190,7 @@ impl Checkpoints {
     ) -> Option<Result<usize, Fault>> {
         let (file, rewrite) = self.saving.as_mut()?;
         if !rewrite.owns(seq) {
-            return None; // the Close of one that failed
+            return None; // the Close of a failed save
         }
         let file = *file;
         match rewrite.on_done(seq, result, fx) {
@@ -191,7 +207,7 @@ impl Checkpoints {
         }
     }
 
-    /// The save after which all that was put down by now is durable. `None`: it is.
+    /// The save that will make the current offsets durable, or `None` if they already are.
     pub fn next_save(&self) -> Option<u64> {
         match (self.has_changed(), self.is_saving()) {
             (true, _) => Some(self.begun + 1),
@@ -210,19 +226,22 @@ impl Checkpoints {
         save <= self.ended || self.next_save().is_none()
     }
 
-    /// The last file is replaced.
-    pub fn saved(&mut self) {
+    /// Completes a save after its last file is replaced.
+    pub fn on_saved(&mut self) {
         let begun = self.begun;
         self.ended = begun;
-        // Where nothing has changed since, the files say what is known here, and no other save will come.
+        // Without changes, the files match this state and no further save will come.
         let changed = self.has_changed();
         self.stale.retain(|_, before| changed && *before >= begun);
     }
 
-    /// Panics when an invariant does not hold.
+    /// Panics if an invariant is violated.
     pub fn check(&self) {
         for (key, before) in &self.stale {
-            assert!(*before <= self.begun, "Y1: {key:?}");
+            assert!(
+                *before <= self.begun,
+                "{key:?} became stale in a save that has not started"
+            );
         }
     }
 }
@@ -250,20 +269,20 @@ mod tests {
                 };
                 of.on_done(seq, Ok(output), &mut fx)
             });
-            from = ended.expect("so many operations replace it").expect("ok") + 1;
+            from = ended.expect("the rewrite completes").expect("ok") + 1;
             number += Rewrite::SEQS;
         }
-        of.saved();
+        of.on_saved();
     }
 
-    fn key() -> Key {
+    fn key() -> CheckpointKey {
         ("t".to_owned(), 0)
     }
 
     #[test]
-    fn what_is_forgotten_while_its_file_is_written_needs_another_save() {
+    fn entry_removed_during_its_files_save_needs_another_save() {
         let mut of = Checkpoints::default();
-        of.put(&key(), Known::default());
+        of.put(&key(), CheckpointedOffsets::default());
         save(&mut of, |of| of.forget(&key()));
         assert!(of.is_stale(&key()) && of.has_changed());
         save(&mut of, |_| {});
@@ -271,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_before_its_file_is_written_is_free_with_it() {
+    fn entry_removed_before_its_files_save_is_freed_by_it() {
         let mut of = Checkpoints::default();
         of.load(START, Offsets::from([(key(), 3)]));
         of.put_metadata(Offset(1));

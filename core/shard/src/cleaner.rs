@@ -2,189 +2,239 @@
 //! slice per settle. It compacts the dirtiest, then immediately checks again. The log decides what
 //! to compact and how.
 //!
-//! | state | event | next |
+//! | stage | event | next |
 //! |---|---|---|
-//! | Resting | the backoff has elapsed, and there are compacted topics | Asking from the first slot on |
-//! | Asking | all were checked, none is dirty enough | Resting |
-//! | Asking | all were checked | Compacting the dirtiest |
-//! | Compacting | compaction ends | Asking; Resting if it was aborted |
+//! | Idle | the backoff has elapsed, and there are compacted topics | Scanning from the first slot on |
+//! | Scanning | all were checked, none is dirty enough | Idle |
+//! | Scanning | all were checked | Compacting the dirtiest |
+//! | Compacting | compaction ends | Scanning; Idle if it was aborted |
 //!
-//! - J1: one log is compacted at a time, with one map and one chunk in memory.
-//! - J2: tombstones and transaction markers are removed only while every assigned replica is in
-//!   sync.
+//! Invariants
+//! - One log is compacted at a time, with one map and one chunk in memory.
+//! - Tombstones and transaction markers are removed only while every assigned replica is in sync.
 
-use ottla_log::{Deletions, LogProduct};
-use ottla_machine::{Effects, Emit, Now, Offset, Spend, plant};
+use ottla_log::{Deletions, Log, LogProduct};
+use ottla_machine::{Emit, Now, Offset, Spend, plant};
+use ottla_metadata::config::StaticConfig;
+use ottla_replica::Replica;
 
-use crate::operations::OpKind;
-use crate::partition::Partition;
-use crate::{Shard, Timer, limits};
+use crate::log_dir::LogDirs;
+use crate::metadata_cache::MetadataCache;
+use crate::operations::{OpKind, Operations, PartitionOp};
+use crate::partition::{Partition, Partitions};
+use crate::timers::{ShardTimer, ShardTimers};
+use crate::{ShardEffects, Start, limits};
 
-/// See above.
+/// The cleaner's settings and progress.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CleanerState {
+    enabled: bool,
+    backoff_ms: i64,
+    /// `log.cleaner.dedupe.buffer.size`.
+    map_bytes: usize,
+    stage: CleanerStage,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Cleaner {
+enum CleanerStage {
     #[default]
-    Resting,
-    /// The next slot to be asked, and the dirtiest so far: how dirty, and its slot.
-    Asking(u32, Option<(u32, u32)>),
-    /// Slot and generation, and how far it was compacted before.
-    Compacting(u32, u32, Offset),
+    Idle,
+    /// `dirtiest` holds the highest dirty ratio so far, and its slot.
+    Scanning {
+        next: u32,
+        dirtiest: Option<(u32, u32)>,
+    },
+    /// `cleaned` is the offset up to which the log was compacted before.
+    Compacting {
+        slot: u32,
+        generation: u32,
+        cleaned: Offset,
+    },
 }
 
-impl Partition {
-    /// Whether every assigned replica has all records below the high watermark. A follower needs
-    /// this as much as the leader does: it may be the leader when the absent replica returns.
-    fn is_fully_replicated(&self) -> bool {
-        // The leader acts on a smaller ISR before the metadata image shows it.
-        let leader = self.replica().and_then(|replica| replica.leader());
-        self.metadata.replicas.iter().all(|node| {
-            self.metadata.isr.contains(node)
-                && leader.is_none_or(|leader| leader.isr().any(|member| member == *node))
-        })
+impl CleanerState {
+    pub fn start(&mut self, now: Now, start: &Start, timers: &mut ShardTimers) {
+        self.enabled = start.cleaner_enable;
+        self.backoff_ms = start.cleaner_backoff_ms;
+        self.map_bytes = start.cleaner_bytes;
+        self.schedule(now, timers);
+    }
+
+    pub fn reconfigure(&mut self, now: Now, config: &StaticConfig, timers: &mut ShardTimers) {
+        let map_bytes = config.integer("log.cleaner.dedupe.buffer.size");
+        self.map_bytes = usize::try_from(map_bytes).unwrap_or(0);
+        let backoff_ms = config.integer("log.cleaner.backoff.ms");
+        if std::mem::replace(&mut self.backoff_ms, backoff_ms) != backoff_ms {
+            self.schedule(now, timers);
+        }
+    }
+
+    pub fn has_work(&self) -> bool {
+        matches!(self.stage, CleanerStage::Scanning { .. })
+    }
+
+    /// The slot whose log is being compacted.
+    pub fn compacting_slot(&self) -> Option<u32> {
+        match self.stage {
+            CleanerStage::Compacting { slot, .. } => Some(slot),
+            _ => None,
+        }
+    }
+
+    fn schedule(&self, now: Now, timers: &mut ShardTimers) {
+        if self.enabled {
+            timers.set(
+                ShardTimer::Cleaner,
+                Some(now.mono.after_ms(self.backoff_ms)),
+            );
+        }
     }
 }
 
-impl Shard {
-    /// Whether asking needs another settle at once.
-    pub(crate) fn cleaner_goes_on(&self) -> bool {
-        self.stage == crate::Stage::Running && matches!(self.cleaner, Cleaner::Asking(..))
-    }
+/// The cleaner, with the shared state that it needs.
+pub(crate) struct LogCleaner<'a> {
+    pub state: &'a mut CleanerState,
+    pub partitions: &'a mut Partitions,
+    pub timers: &'a mut ShardTimers,
+    pub dirs: &'a LogDirs,
+    pub metadata: &'a MetadataCache,
+    /// The slot whose files are being copied to another log directory. They must not change.
+    pub moving: Option<u32>,
+}
 
-    /// The time has come; or a look whether the log that is compacted is still served.
-    pub(crate) fn ask_cleanable(&mut self, now: Now) {
-        if let Cleaner::Compacting(slot, generation, _) = self.cleaner
+impl LogCleaner<'_> {
+    /// Starts a scan, unless a log that is still in service is being compacted.
+    pub fn start_scan(&mut self, now: Now) {
+        if let CleanerStage::Compacting {
+            slot, generation, ..
+        } = self.state.stage
             && self.partitions.generation(slot) == generation
-            && self.compacted(slot).is_some()
+            && self.cleanable_log(slot).is_some()
         {
-            return self.wake_cleaner(now);
-        }
-        let any = self.settings.values().any(|topic| topic.log.compact);
-        if any {
-            self.cleaner = Cleaner::Asking(0, None);
+            self.state.schedule(now, self.timers);
+        } else if self.metadata.has_compacted_topics() {
+            self.state.stage = CleanerStage::Scanning {
+                next: 0,
+                dirtiest: None,
+            };
         } else {
-            self.rest_cleaner(now);
+            self.back_off(now);
         }
     }
 
-    /// A slice of asking.
-    pub(crate) fn clean_some(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        let Cleaner::Asking(from, mut dirtiest) = self.cleaner else {
+    /// Scans one slice of the logs. After the last slice, starts compacting the dirtiest.
+    pub fn scan_some(&mut self, now: Now, fx: &mut ShardEffects) {
+        let CleanerStage::Scanning { next, mut dirtiest } = self.state.stage else {
             return;
         };
-        // The two share what a settle may look at.
-        if !self.cleaner_goes_on() || self.retention_goes_on() {
-            return;
-        }
-        let until = from
-            .saturating_add(limits::SLICE.of(self.switch) as u32)
-            .min(self.partitions.bound());
-        for slot in from..until {
+        let slots = self.partitions.slice(next, limits::SLICE.of(fx.switch()));
+        for slot in slots.clone() {
             fx.spend(Spend::Partitions, 1);
-            let Some(log) = self.compacted(slot) else {
-                continue;
-            };
-            let dirty = log.cleanable(now, fx).map(|dirty| (dirty, slot));
-            dirtiest = dirtiest.max(dirty);
+            let ratio = self
+                .cleanable_log(slot)
+                .and_then(|log| log.cleanable(now, fx));
+            dirtiest = dirtiest.max(ratio.map(|ratio| (ratio, slot)));
         }
-        if until < self.partitions.bound() {
-            self.cleaner = Cleaner::Asking(until, dirtiest);
+        let next = slots.end;
+        if next < self.partitions.bound() {
+            self.state.stage = CleanerStage::Scanning { next, dirtiest };
             return;
         }
-        let bytes = self.start.as_ref().map_or(0, |start| start.cleaner_bytes);
-        let partition = dirtiest.and_then(|(_, slot)| self.partitions.get(slot));
-        let deletions = match partition.is_some_and(Partition::is_fully_replicated) {
+        match dirtiest {
+            Some((_, slot)) => self.compact(now, slot, fx),
+            None => self.back_off(now),
+        }
+    }
+
+    fn compact(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let deletions = match self.partitions.get(slot).is_some_and(is_fully_replicated) {
             true => Deletions::Expire,
-            false => Deletions::Retain, // J2
+            false => Deletions::Retain,
         };
         plant!(fx, "markers-compacted-while-replica-out-of-isr" => let deletions = Deletions::Expire);
-        match dirtiest.and_then(|(_, slot)| Some((slot, self.compacted(slot)?))) {
-            Some((slot, log)) => {
-                let before = log.cleaned();
-                log.clean(now, bytes, deletions, fx);
-                let generation = self.partitions.generation(slot);
-                self.mark_dirty(slot);
-                self.cleaner = Cleaner::Compacting(slot, generation, before);
-                self.wake_cleaner(now);
-            }
-            None => self.rest_cleaner(now),
-        }
-    }
-
-    /// The open log in a slot, if its topic is compacted.
-    fn compacted(&mut self, slot: u32) -> Option<&mut ottla_log::Log> {
-        // Its files are being copied.
-        if self.relocations.takes(slot) {
-            return None;
-        }
-        let partition = self.partitions.get_mut(slot)?;
-        let served = partition.is_open() && !partition.leaving && !self.dirs[partition.dir].offline;
-        let compacted = served && partition.settings.log.compact;
-        let replica = Partition::replica_mut(partition).filter(|_| compacted)?;
-        Some(replica.log_mut())
-    }
-
-    /// Whether the log in a slot is being compacted.
-    pub(crate) fn is_compacting(&self, slot: u32) -> bool {
-        matches!(self.cleaner, Cleaner::Compacting(at, ..) if at == slot)
-    }
-
-    fn rest_cleaner(&mut self, now: Now) {
-        self.cleaner = Cleaner::Resting;
-        self.wake_cleaner(now);
-    }
-
-    pub(crate) fn wake_cleaner(&mut self, now: Now) {
-        if let Some(start) = self.start.as_ref().filter(|start| start.cleaner_enable) {
-            let at = now.mono.after_ms(start.cleaner_backoff_ms);
-            self.schedule.timers.set(Timer::Cleaner, Some(at));
-        }
-    }
-
-    /// The compaction of a log is over, or the log is no more.
-    pub(crate) fn on_cleaned(&mut self, now: Now, slot: u32) {
-        let Cleaner::Compacting(at_work, generation, before) = self.cleaner else {
-            return;
+        let (map_bytes, generation) = (self.state.map_bytes, self.partitions.generation(slot));
+        let Some(log) = self.cleanable_log(slot) else {
+            return self.back_off(now);
         };
-        if at_work != slot || generation != self.partitions.generation(slot) {
-            return;
-        }
-        self.rest_cleaner(now);
-        let partition = self.partitions.get(slot);
-        let cleaned = partition
-            .and_then(|partition| partition.replica())
-            .map(|replica| replica.log().cleaned());
-        if cleaned.is_some_and(|cleaned| cleaned > before) {
-            self.offsets_moved(slot);
-            self.ask_cleanable(now);
+        let cleaned = log.cleaned();
+        log.clean(now, map_bytes, deletions, fx);
+        self.partitions.mark_dirty(slot);
+        self.state.stage = CleanerStage::Compacting {
+            slot,
+            generation,
+            cleaned,
+        };
+        self.state.schedule(now, self.timers);
+    }
+
+    /// Passes the result of a compaction job to its log, unless the topic was deleted meanwhile.
+    pub fn on_product(&mut self, job: PartitionOp, product: LogProduct, fx: &mut ShardEffects) {
+        if self.partitions.is_current(job.slot, job.generation) {
+            if let Some(replica) = self.partitions[job.slot].replica_mut() {
+                replica.log_mut().on_product(product, fx);
+            }
+            self.partitions.mark_dirty(job.slot);
         }
     }
 
-    /// Hands out what the log in a slot wants done for its compaction.
-    pub(crate) fn work_for_cleaner(&mut self, slot: u32, fx: &mut Effects<Shard>) {
-        let partition = self.partitions.get_mut(slot);
-        let replica = partition.and_then(|partition| partition.replica_mut());
-        if let Some(job) = replica.and_then(|replica| replica.log_mut().take_work()) {
-            let number = self.begin_for(slot, OpKind::Compaction);
-            self.work(OpKind::Compaction, number, job, fx);
+    /// Handles a compaction that has finished or was aborted.
+    pub fn on_cleaned(&mut self, now: Now, finished: u32) {
+        if let CleanerStage::Compacting {
+            slot,
+            generation,
+            cleaned,
+        } = self.state.stage
+            && (slot, generation) == (finished, self.partitions.generation(finished))
+        {
+            self.back_off(now);
+            let replica = self.partitions.get(slot).and_then(Partition::replica);
+            if replica.is_some_and(|it| it.log().cleaned() > cleaned) {
+                self.partitions.mark_offsets_changed(slot);
+                self.start_scan(now);
+            }
         }
     }
 
-    /// A chunk is done.
-    pub(crate) fn on_cleaner_product(
-        &mut self,
-        seq: u64,
-        product: LogProduct,
-        fx: &mut Effects<Shard>,
-    ) {
-        let begun = self.ended(seq);
-        if !self.lives(begun) {
-            return; // its topic was deleted meanwhile
-        }
-        let slot = begun.slot;
-        let partition = self.partitions.get_mut(slot);
-        if let Some(replica) = partition.and_then(|partition| partition.replica_mut()) {
-            replica.log_mut().on_product(product, fx);
-        }
-        self.mark_dirty(slot);
+    /// The log in a slot, if its topic is compacted and it can be cleaned now.
+    fn cleanable_log(&mut self, slot: u32) -> Option<&mut Log> {
+        let partition = self.partitions.get_mut(slot)?;
+        let in_service = partition.is_open() && !self.dirs[partition.dir].offline;
+        let cleanable = in_service && partition.settings.log.compact && self.moving != Some(slot);
+        partition
+            .replica_mut()
+            .filter(|_| cleanable)
+            .map(Replica::log_mut)
     }
+
+    fn back_off(&mut self, now: Now) {
+        self.state.stage = CleanerStage::Idle;
+        self.state.schedule(now, self.timers);
+    }
+}
+
+/// Issues the next compaction job of the log in `slot`, if it has one.
+pub(crate) fn issue_job(
+    slot: u32,
+    partitions: &mut Partitions,
+    operations: &mut Operations,
+    fx: &mut ShardEffects,
+) {
+    let replica = partitions.get_mut(slot).and_then(Partition::replica_mut);
+    if let Some(job) = replica.and_then(|replica| replica.log_mut().take_work()) {
+        fx.work(
+            partitions.begin_op(slot, OpKind::Compaction, operations),
+            job,
+        );
+    }
+}
+
+/// Whether every assigned replica has all records below the high watermark. A follower needs this
+/// as much as the leader does: it may be the leader when the absent replica returns.
+fn is_fully_replicated(partition: &Partition) -> bool {
+    // The leader acts on a smaller ISR before the metadata image shows it.
+    let leader = partition.replica().and_then(Replica::leader);
+    partition.metadata.replicas.iter().all(|node| {
+        partition.metadata.isr.contains(node)
+            && leader.is_none_or(|leader| leader.isr().any(|member| member == *node))
+    })
 }

@@ -8,361 +8,382 @@
 //! | fetching | a response | idle (records are written); partitions with errors back off |
 //! | fetching | no response | idle after a backoff |
 //!
-//! - J1: a fetch offset never exceeds this node's promised offset.
-//! - J2: fetched data is dropped if the partition's leader or epoch has changed, or if its log no
+//! Invariants
+//! - A fetch offset never exceeds this node's promised offset.
+//! - Fetched data is dropped if the partition's leader or epoch has changed, or if its log no
 //!   longer accepts writes (shutdown or disk failure).
-//! - J3: a round lists only partitions that have settled, or started or stopped following, since
-//!   the previous round. Idle partitions add no cost.
+//! - A round lists only partitions that have settled, or started or stopped following, since the
+//!   previous round. Idle partitions add no cost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::{AppendRejection, Log, RejectionKind};
 use ottla_machine::{
-    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
+    Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
 };
+use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
-use ottla_replica::{Promise, Replica};
+use ottla_replica::Replica;
 
 use crate::checkpoints::Checkpoints;
-use crate::partition::Partition;
-use crate::{FetchPosition, FetchRound, Fetched, PartitionId, Shard, ShardReply, Timer, limits};
+use crate::log_dir::LogDirs;
+use crate::operations::Operations;
+use crate::partition::truncation::TruncationTarget;
+use crate::partition::{Partition, Partitions};
+use crate::throttle::Throttle;
+use crate::timers::{ShardTimer, ShardTimers};
+use crate::{FetchPosition, FetchRound, Fetched, PartitionId, ShardEffects, ShardReply, limits};
 
-/// The fetchers, by leader.
+/// The fetchers of this node's followers, one per leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetchers {
     by_leader: BTreeMap<NodeId, Fetcher>,
+    /// The leader of each following slot.
     following: BTreeMap<u32, NodeId>,
+    /// `follower.replication.throttled.rate`.
+    quota: Throttle,
+}
+
+/// The next step for a partition after its part of a fetch response.
+pub(crate) enum FetchAction {
+    /// Advance the high watermark, then adopt the leader's log start offset.
+    Advance { log_start: Offset },
+    /// Stop fetching and truncate the log.
+    Truncate(TruncationTarget),
 }
 
 #[derive(Clone, Debug, Default)]
 struct Fetcher {
     slots: BTreeMap<u32, PartitionId>,
-    /// What the next round names (J3).
+    /// The slots that the next round lists.
     changed: BTreeSet<u32>,
     forgotten: BTreeSet<PartitionId>,
-    /// What they have written and not promised yet.
+    /// Slots with fetched records that are not promised yet.
     unpromised: BTreeSet<u32>,
-    /// The fetch that is under way.
-    asked: Option<u64>,
-    /// Not before this.
-    again_at: Option<Time>,
-    /// What the leader has refused is not asked for before then: the others go on.
-    resting: Timers<u32>,
+    /// The number of the fetch in flight.
+    in_flight: Option<u64>,
+    /// The end of the backoff after the leader was unreachable.
+    retry_at: Option<Time>,
+    /// Partitions that are left out of fetches for now, while the others continue.
+    delayed: Timers<u32>,
 }
 
 impl Fetcher {
-    /// Whether its leader is to be asked now.
     fn is_due(&self) -> bool {
-        let idle = self.asked.is_none() && self.unpromised.is_empty() && self.again_at.is_none();
-        idle && self.resting.count() < self.slots.len()
+        let idle =
+            self.in_flight.is_none() && self.unpromised.is_empty() && self.retry_at.is_none();
+        idle && self.delayed.count() < self.slots.len()
     }
 
-    /// A partition is left out of the fetches until then.
-    fn rest(&mut self, slot: u32, until: Time) {
+    fn delay(&mut self, slot: u32, until: Time) {
         if let Some(id) = self.slots.get(&slot) {
             self.forgotten.insert(*id);
-            self.resting.set(slot, Some(until));
+            self.delayed.set(slot, Some(until));
         }
     }
 
-    /// Partitions whose rest is over by then are asked for again.
-    fn end_rests(&mut self, by: Time) {
-        while let Some(slot) = self.resting.due(by) {
+    fn end_delays(&mut self, by: Time) {
+        while let Some(slot) = self.delayed.due(by) {
             self.changed.insert(slot);
         }
     }
 
-    /// Pauses that are over by then end. When the next one does.
-    fn wake(&mut self, now: Time) -> Option<Time> {
-        self.again_at = self.again_at.filter(|at| *at > now);
-        self.end_rests(now);
-        self.resting.next().into_iter().chain(self.again_at).min()
+    /// Ends the backoffs that have expired. Returns the end of the next one.
+    fn on_timer(&mut self, now: Time) -> Option<Time> {
+        self.retry_at = self.retry_at.filter(|at| *at > now);
+        self.end_delays(now);
+        self.delayed.next().into_iter().chain(self.retry_at).min()
     }
 }
 
 impl Fetchers {
-    /// A partition follows this leader from now on.
-    fn follow(&mut self, slot: u32, id: PartitionId, leader: NodeId) {
-        if self.following.get(&slot) != Some(&leader) {
-            self.unfollow(slot);
-            self.following.insert(slot, leader);
+    /// Applies the quota. A new rate ends all delays.
+    pub fn reconfigure(&mut self, now: Now, config: &StaticConfig, timers: &mut ShardTimers) {
+        if self
+            .quota
+            .configure(now.mono, config, "follower.replication.throttled.rate")
+        {
             self.by_leader
-                .entry(leader)
-                .or_default()
-                .slots
-                .insert(slot, id);
+                .values_mut()
+                .for_each(|it| it.end_delays(Time::NEVER));
+            self.on_timer(now, timers);
         }
     }
 
-    fn unfollow(&mut self, slot: u32) {
-        if let Some(fetcher) = self.of(slot) {
+    /// Starts fetching a partition if another node leads it, and stops otherwise.
+    pub fn on_role(&mut self, slot: u32, partitions: &mut Partitions, fx: &ShardEffects) {
+        let partition = &partitions[slot];
+        let leader = partition.metadata.leader;
+        if !partition.is_open() || leader == partition.node || leader.0 < 0 {
+            return self.unfollow(slot);
+        }
+        if self.following.get(&slot) != Some(&leader) {
+            self.unfollow(slot);
+            self.following.insert(slot, leader);
+            let fetcher = self.by_leader.entry(leader).or_default();
+            fetcher.slots.insert(slot, partition.id);
+        }
+        if partition.metadata.isr.contains(&partition.node)
+            && let Some(fetcher) = self.fetcher_of(slot)
+        {
+            fetcher.delayed.set(slot, None); // producers wait for this replica now
+        }
+        self.on_log_progress(slot, partitions, fx);
+    }
+
+    pub fn unfollow(&mut self, slot: u32) {
+        if let Some(fetcher) = self.fetcher_of(slot) {
             fetcher.forgotten.extend(fetcher.slots.remove(&slot));
             fetcher.changed.remove(&slot);
             fetcher.unpromised.remove(&slot);
-            fetcher.resting.set(slot, None);
+            fetcher.delayed.set(slot, None);
         }
         self.following.remove(&slot);
     }
 
-    /// Ends all backoffs.
-    pub fn rouse(&mut self) {
-        let fetchers = self.by_leader.values_mut();
-        fetchers.for_each(|it| it.end_rests(Time::NEVER));
-    }
-
-    fn of(&mut self, slot: u32) -> Option<&mut Fetcher> {
-        self.by_leader.get_mut(self.following.get(&slot)?)
-    }
-}
-
-impl Shard {
-    /// The partition has the role that the image gives it: it follows, if another node leads it.
-    pub(crate) fn follow_leader(&mut self, slot: u32) {
-        let node = self.node();
-        let follows = |partition: &&Partition| {
-            let leader = partition.metadata.leader;
-            partition.is_open() && leader != node && leader.0 >= 0
-        };
-        let Some(partition) = self.partitions.get(slot).filter(follows) else {
-            return self.follow_nobody(slot);
-        };
-        let leader = partition.metadata.leader;
-        self.fetchers.follow(slot, partition.id, leader);
-        if partition.metadata.isr.contains(&node)
-            && let Some(fetcher) = self.fetchers.of(slot)
-        {
-            fetcher.resting.set(slot, None); // producers wait for it now
-        }
-        self.wait_for_promise(slot);
-    }
-
-    /// It does not follow any more: it is gone, or its log is closed.
-    pub(crate) fn follow_nobody(&mut self, slot: u32) {
-        self.fetchers.unfollow(slot);
-    }
-
-    /// A follower's log may have moved: the next fetch says so, and is held up by what is written and not promised (J1).
-    pub(crate) fn wait_for_promise(&mut self, slot: u32) {
-        let Some(fetcher) = self.fetchers.of(slot) else {
+    /// Lists a follower in the next round, and holds that round until its records are promised.
+    pub fn on_log_progress(&mut self, slot: u32, partitions: &mut Partitions, fx: &ShardEffects) {
+        let Some(fetcher) = self.fetcher_of(slot) else {
             return;
         };
         fetcher.changed.insert(slot);
-        let partition = &mut self.partitions[slot];
-        let replica = partition.replica().expect("who follows has a log");
-        let end = replica.log().assigned();
-        let promised = replica.promised();
-        plant!(self.switch, "follower-fetches-before-sync" => let promised = end);
+        let partition = &mut partitions[slot];
+        let replica = partition.replica().expect("a follower has a log");
+        let (promised, end) = (replica.promised(), replica.log().assigned());
+        plant!(fx, "follower-fetches-before-sync" => let promised = end);
         if promised >= end {
             fetcher.unpromised.remove(&slot);
         } else if fetcher.unpromised.insert(slot) {
-            // What is promised once it is written needs no sync.
-            if replica.promise() == Promise::Flushed {
-                partition.unflushed.want(end);
-            }
-            self.mark_dirty(slot);
+            partition.request_promise(end);
+            partitions.mark_dirty(slot);
         }
     }
 
-    /// Whether a leader is to be asked at once.
-    pub(crate) fn fetch_goes_on(&self) -> bool {
-        let mut fetchers = self.fetchers.by_leader.values();
-        self.stage == crate::Stage::Running && fetchers.any(Fetcher::is_due)
+    pub fn has_work(&self) -> bool {
+        self.by_leader.values().any(Fetcher::is_due)
     }
 
-    /// A partition, if it follows, is not asked for during so many milliseconds.
-    pub(crate) fn fetch_later(&mut self, now: Now, slot: u32, pause_ms: i64) {
-        if let Some(fetcher) = self.fetchers.of(slot) {
-            fetcher.rest(slot, now.mono.after_ms(pause_ms));
-            self.fetch_again(now);
+    /// Leaves a partition out of fetches for `backoff_ms`, if it is a follower.
+    pub fn back_off(&mut self, now: Now, slot: u32, backoff_ms: i64, timers: &mut ShardTimers) {
+        if let Some(fetcher) = self.fetcher_of(slot) {
+            fetcher.delay(slot, now.mono.after_ms(backoff_ms));
+            self.on_timer(now, timers);
         }
     }
 
-    /// A pause is over.
-    pub(crate) fn fetch_again(&mut self, now: Now) {
-        let fetchers = self.fetchers.by_leader.values_mut();
-        let next = fetchers.filter_map(|it| it.wake(now.mono)).min();
-        self.schedule.timers.set(Timer::Fetch, next);
+    /// Ends the backoffs that have expired, and sets the timer for the next one.
+    pub fn on_timer(&mut self, now: Now, timers: &mut ShardTimers) {
+        let fetchers = self.by_leader.values_mut();
+        timers.set(
+            ShardTimer::Fetch,
+            fetchers.filter_map(|it| it.on_timer(now.mono)).min(),
+        );
     }
 
-    /// Asks each leader that can be asked.
-    pub(crate) fn fetch_some(&mut self, fx: &mut Effects<Shard>) {
-        if !self.fetch_goes_on() {
+    /// Sends a fetch to each leader whose fetcher is due.
+    pub fn fetch_some(
+        &mut self,
+        partitions: &Partitions,
+        dirs: &LogDirs,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
+        if !self.has_work() {
             return;
         }
-        let leaders: Vec<NodeId> = self.fetchers.by_leader.keys().copied().collect();
-        for leader in leaders {
-            let number = self.number();
-            let fetcher = self.fetchers.by_leader.get_mut(&leader);
-            let fetcher = fetcher.expect("it was just named");
+        for (&leader, fetcher) in &mut self.by_leader {
+            let number = operations.next_number();
             if !fetcher.is_due() {
                 continue;
             }
-            let changed = std::mem::take(&mut fetcher.changed).into_iter();
-            let awake = changed.filter(|slot| !fetcher.resting.has(*slot));
-            let wanted = awake.filter_map(|slot| {
-                let partition = self.partitions.get(slot)?;
-                wanted_by(partition, &self.dirs[partition.dir].checkpoints)
-            });
-            let wanted: Vec<FetchPosition> = wanted.collect();
-            fetcher.asked = Some(number);
+            let wanted: Vec<FetchPosition> = std::mem::take(&mut fetcher.changed)
+                .into_iter()
+                .filter(|slot| !fetcher.delayed.has(*slot))
+                .filter_map(|slot| partitions.get(slot))
+                .filter_map(|it| fetch_position(it, &dirs[it.dir].checkpoints))
+                .collect();
+            fetcher.in_flight = Some(number);
             fx.spend(Spend::Partitions, wanted.len());
+            let forgotten = std::mem::take(&mut fetcher.forgotten);
             fx.reply(ShardReply::Fetch(FetchRound {
                 leader,
                 number,
                 wanted,
-                forgotten: std::mem::take(&mut fetcher.forgotten),
+                forgotten,
             }));
         }
     }
 
-    /// A leader has answered, or has not.
-    pub(crate) fn on_fetched(
+    /// Completes a fetch, and backs off after errors. Returns `false` if the response is stale.
+    pub fn on_response(
         &mut self,
         now: Now,
-        (leader, number): (NodeId, u64),
-        fetched: Option<Vec<Fetched>>,
-        fx: &mut Effects<Shard>,
-    ) {
-        let fetcher = self.fetchers.by_leader.get_mut(&leader);
-        let Some(fetcher) = fetcher.filter(|it| it.asked == Some(number)) else {
-            return;
+        leader: NodeId,
+        number: u64,
+        fetched: Option<&[Fetched]>,
+        partitions: &Partitions,
+        timers: &mut ShardTimers,
+    ) -> bool {
+        let fetcher = self.by_leader.get_mut(&leader);
+        let Some(fetcher) = fetcher.filter(|it| it.in_flight == Some(number)) else {
+            return false;
         };
-        fetcher.asked = None;
-        let pause = now.mono.after_ms(limits::FETCH_PAUSE_MS);
-        fetcher.again_at = fetched.is_none().then_some(pause);
-        let refused = fetched.iter().flatten().filter(|it| it.error.is_some());
-        let refused = refused.filter_map(|it| self.by_id.get(&it.partition));
-        refused.for_each(|slot| fetcher.rest(*slot, pause));
-        self.fetch_again(now);
-        for part in fetched.into_iter().flatten() {
-            let slot = self.by_id.get(&part.partition).copied();
-            let follows = |slot: &u32| {
-                let same = self.fetchers.following.get(slot) == Some(&leader);
-                let partition = &self.partitions[*slot];
-                same && partition.is_open() && partition.metadata.leader_epoch == part.leader_epoch // J2
-            };
-            match slot.filter(follows) {
-                Some(slot) => self.take(now, slot, part, fx),
-                None => {
-                    sometimes!(fx, "what was fetched was nobody's any more");
-                }
-            }
+        fetcher.in_flight = None;
+        let retry_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
+        fetcher.retry_at = fetched.is_none().then_some(retry_at);
+        let failed = fetched
+            .into_iter()
+            .flatten()
+            .filter(|it| it.error.is_some());
+        for slot in failed.filter_map(|it| partitions.slot_of(it.partition)) {
+            fetcher.delay(slot, retry_at);
         }
-        self.rest_held_back(now);
+        self.on_timer(now, timers);
+        true
     }
 
-    /// Who is not in sync leaves room for others, if he has to.
-    fn rest_held_back(&mut self, now: Now) {
-        let Some(until) = self.fetches_rest(now) else {
-            return;
+    /// Handles one partition of a fetch response. Returns its slot and its next step.
+    pub fn on_partition(
+        &mut self,
+        now: Now,
+        leader: NodeId,
+        part: Fetched,
+        partitions: &mut Partitions,
+        timers: &mut ShardTimers,
+        fx: &mut ShardEffects,
+    ) -> Option<(u32, FetchAction)> {
+        let still_follows = |slot: &u32| {
+            let partition = &partitions[*slot];
+            self.following.get(slot) == Some(&leader)
+                && partition.is_open()
+                && partition.metadata.leader_epoch == part.leader_epoch
         };
-        let slots = self.fetchers.following.keys().copied();
-        let slots: Vec<u32> = slots.filter(|slot| self.is_held_back(*slot)).collect();
-        for slot in slots {
-            if let Some(fetcher) = self.fetchers.of(slot) {
-                fetcher.rest(slot, until);
-            }
+        let Some(slot) = partitions.slot_of(part.partition).filter(still_follows) else {
+            sometimes!(fx, "fetched data was dropped after a role change");
+            return None;
+        };
+        let partition = &mut partitions[slot];
+        if part.error.is_some() || part.diverging.is_some() {
+            let replica = partition.replica().expect("a follower has a log");
+            return Some((
+                slot,
+                FetchAction::Truncate(truncation_target(replica, &part, fx)?),
+            ));
         }
-        self.fetch_again(now);
-    }
-
-    /// What came for one partition.
-    fn take(&mut self, now: Now, slot: u32, part: Fetched, fx: &mut Effects<Shard>) {
-        if let Some(error) = part.error {
-            if is_out_of_range(error) {
-                self.on_out_of_range(now, slot, &part, fx);
-            }
-            return;
+        if is_throttled(partition) {
+            self.quota.record(now.mono, part.records.len());
         }
-        if let Some(parted) = part.diverging {
-            plant!(fx, "diverged-log-not-truncated" => return);
-            let replica = self.partitions[slot].replica();
-            let replica = replica.expect("who follows has a log");
-            let end = parts_at(replica.log(), parted);
-            plant!(fx, "truncated-to-own-high-watermark" => let end = end.min(replica.high_watermark()));
-            return self.cut_log(now, slot, end, fx);
-        }
-        self.count_fetched(now, slot, part.records.len());
-        let partition = &mut self.partitions[slot];
         partition.verifications.on_replicated(&part.records);
-        let replica = partition.replica_mut().expect("who follows has a log");
-        let durable = replica.promise() == Promise::Flushed;
-        let taken = replica.take(now, part.records, part.leader_epoch, part.high_watermark);
+        let replica = partition.replica_mut().expect("a follower has a log");
+        let appended =
+            replica.append_as_follower(now, part.records, part.leader_epoch, part.high_watermark);
         let end = replica.log().assigned();
-        match taken {
-            Ok(()) => partition.told.clear(),
-            Err(refusal) => self.on_bad_batch(now, slot, &refusal, fx),
+        match appended {
+            Ok(()) => partition.last_report.clear(),
+            Err(rejection) => {
+                self.back_off(now, slot, on_bad_batch(partition, &rejection, fx), timers)
+            }
         }
-        if durable {
-            self.partitions[slot].unflushed.want(end);
-        }
-        // A session tells the leader's log start once, and it counts only up to the high watermark that came with it.
-        self.advance(now, slot, fx);
-        self.follow_start(slot, part.log_start, fx);
-        self.mark_dirty(slot);
+        partition.request_promise(end);
+        let log_start = part.log_start;
+        Some((slot, FetchAction::Advance { log_start }))
     }
 
-    /// The leader has sent a batch that cannot be appended. It is fetched again after a backoff,
-    /// because it may have been corrupted in transit, or may be deleted on the leader.
-    fn on_bad_batch(
-        &mut self,
-        now: Now,
-        slot: u32,
-        refusal: &AppendRejection,
-        fx: &mut Effects<Shard>,
-    ) {
-        let is_old_format = refusal.kind == RejectionKind::OldFormat;
-        let backoff_ms = match is_old_format {
-            true => limits::OLD_FORMAT_BACKOFF_MS,
-            false => limits::FETCH_PAUSE_MS,
+    /// Pauses fetches of throttled, out-of-sync replicas while the quota is exceeded.
+    pub fn apply_quota(&mut self, now: Now, partitions: &Partitions, timers: &mut ShardTimers) {
+        let Some(until) = self.quota.exceeded_until(now.mono) else {
+            return;
         };
-        self.fetch_later(now, slot, backoff_ms);
-        let partition = &mut self.partitions[slot];
-        let (name, leader, why) = (
-            &partition.dir_name,
-            partition.metadata.leader,
-            &refusal.message,
+        for (&slot, leader) in &self.following {
+            if partitions.get(slot).is_some_and(is_throttled)
+                && let Some(fetcher) = self.by_leader.get_mut(leader)
+            {
+                fetcher.delay(slot, until);
+            }
+        }
+        self.on_timer(now, timers);
+    }
+
+    fn fetcher_of(&mut self, slot: u32) -> Option<&mut Fetcher> {
+        self.by_leader.get_mut(self.following.get(&slot)?)
+    }
+}
+
+fn is_throttled(partition: &Partition) -> bool {
+    let listed = partition
+        .settings
+        .throttled_following
+        .contains(partition.id.index);
+    listed && !partition.metadata.isr.contains(&partition.node)
+}
+
+/// Logs a fetched batch that cannot be appended, and returns the backoff in milliseconds. The batch
+/// is fetched again, because it may have been corrupted in transit, or may be deleted on the leader.
+fn on_bad_batch(
+    partition: &mut Partition,
+    rejection: &AppendRejection,
+    fx: &mut ShardEffects,
+) -> i64 {
+    let (name, leader, why) = (
+        &partition.dir_name,
+        partition.metadata.leader,
+        &rejection.message,
+    );
+    if rejection.kind == RejectionKind::OldFormat {
+        let text = format!(
+            "{name}: cannot replicate from node {leader}: {why}, and Ottla supports only format 2 \
+             (Kafka 0.11 and later). Delete the old records there (kafka-delete-records.sh), or \
+             cancel the reassignment and copy the topic to a new one"
         );
-        let text = match is_old_format {
-            true => format!(
-                "{name}: cannot replicate from node {leader}: {why}, and Ottla supports only format 2 (Kafka 0.11 and later). \
-                 Delete the old records there (kafka-delete-records.sh), or cancel the reassignment and copy the topic to a new one"
-            ),
-            false => format!(
-                "{name}: rejected a batch from the leader, node {leader}: {why}. The batch will be fetched again. \
-                 If this replica stays behind, the leader's files are damaged: stop that node and run ottla check on them"
-            ),
-        };
-        if partition.told != text {
-            partition.told.clone_from(&text);
-            fx.note(Level::Warn, text);
-        }
+        partition.report_once(Level::Warn, text, fx);
+        return limits::OLD_FORMAT_BACKOFF_MS;
     }
+    let text = format!(
+        "{name}: rejected a batch from the leader, node {leader}: {why}. The batch will be fetched \
+         again. If this replica stays behind, the leader's files are damaged: stop that node and run \
+         ottla check on them"
+    );
+    partition.report_once(Level::Warn, text, fx);
+    limits::REPLICATION_BACKOFF_MS
 }
 
-impl Shard {
-    /// The leader's log has nothing to do with where this one ends.
-    fn on_out_of_range(&mut self, now: Now, slot: u32, part: &Fetched, fx: &mut Effects<Shard>) {
-        let log = self.partitions[slot].replica().map(Replica::log);
-        let log = log.expect("who follows has a log");
-        if log.latest_epoch() > part.leader_epoch {
-            // No leader has had such an epoch: no checksum covers it on the disk.
-            let (_, end) = log.epoch_end(part.leader_epoch);
-            return self.cut_log(now, slot, end.max(log.start_offset()), fx);
+/// Decides how a follower truncates after an error or a diverging epoch, if at all.
+fn truncation_target(
+    replica: &Replica,
+    part: &Fetched,
+    fx: &mut ShardEffects,
+) -> Option<TruncationTarget> {
+    let log = replica.log();
+    let end = match part.error {
+        None => {
+            plant!(fx, "diverged-log-not-truncated" => return None);
+            let end = divergence_offset(log, part.diverging?);
+            plant!(fx, "truncated-to-own-high-watermark" => let end = end.min(replica.high_watermark()));
+            end
         }
-        let end = log.assigned();
-        if part.log_start > end {
-            self.begin_at(now, slot, part.log_start, fx);
-        } else if part.log_end >= Offset(0) && part.log_end < end {
-            // It leads although it lacked records (`unclean.leader.election.enable`).
-            self.cut_log(now, slot, part.log_end, fx);
+        Some(error) if !is_out_of_range(error) => return None,
+        // No leader has had such an epoch. It is corrupt: no checksum covers it on disk.
+        Some(_) if log.latest_epoch() > part.leader_epoch => {
+            log.epoch_end(part.leader_epoch).1.max(log.start_offset())
         }
-    }
+        Some(_) if part.log_start > log.assigned() => {
+            return Some(TruncationTarget::RestartAt(part.log_start));
+        }
+        // The leader was elected without all records (`unclean.leader.election.enable`).
+        Some(_) if (Offset(0)..log.assigned()).contains(&part.log_end) => part.log_end,
+        Some(_) => return None,
+    };
+    sometimes!(fx, "a follower's log diverged from its leader's");
+    // After an unclean election, the leader's log may end below this log's start offset.
+    Some(match end < log.start_offset() {
+        true => TruncationTarget::RestartAt(end),
+        false => TruncationTarget::EndAt(end),
+    })
 }
 
-/// What a follower keeps when its leader knows of no later epoch than this one, which ends there: what both have of it. Between them may lie others that the
-/// leader has never heard of (KIP-279).
-fn parts_at(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
+/// The end of the prefix that a follower shares with a leader whose `epoch` ends at `end`. The
+/// follower may have later epochs that the leader has never seen (KIP-279).
+fn divergence_offset(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
     match log.epoch_end(epoch) {
         (LeaderEpoch::NONE, _) => log.start_offset(),
         (known, own) if known == epoch => own.min(end),
@@ -381,20 +402,18 @@ pub fn is_out_of_range(error: ErrorCode) -> bool {
     )
 }
 
-/// What a follower asks for.
-fn wanted_by(partition: &Partition, checkpoints: &Checkpoints) -> Option<FetchPosition> {
+fn fetch_position(partition: &Partition, checkpoints: &Checkpoints) -> Option<FetchPosition> {
     let log = partition.replica().map(Replica::log)?;
-    let from = log.assigned().max(log.start_offset());
     Some(FetchPosition {
         partition: partition.id,
         leader_epoch: partition.metadata.leader_epoch,
-        from,
+        from: log.assigned().max(log.start_offset()),
         last_epoch: match log.assigned() == log.start_offset() {
             true => LeaderEpoch::NONE,
             false => log.latest_epoch(),
         },
-        log_start: match partition.start_before {
-            Some((save, before)) if !checkpoints.has_saved(save) => before,
+        log_start: match partition.durable_start {
+            Some((save, durable)) if !checkpoints.has_saved(save) => durable,
             _ => log.start_offset(),
         },
     })

@@ -1,228 +1,287 @@
 //! ISR maintenance for the partitions that this node leads. Followers read with
-//! [`Isolation::Replica`](crate::Isolation), which promises all lower offsets. The leader proposes
-//! ISR changes to the controller, one per partition at a time.
+//! [`Isolation::Replica`], which promises all lower offsets. The leader proposes ISR changes to the
+//! controller, one per partition at a time.
 //!
-//! - S1: each change is sent to the shard's owner once and gets one
+//! Invariants
+//! - Each proposal is sent to the shard's owner once and gets one
 //!   [`ShardCommand::Altered`](crate::ShardCommand).
-//! - S2: a follower's promise counts only for the prefix that it shares with this log.
+//! - A follower's promise counts only for the prefix that it shares with this log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_log::LogPhase;
 use ottla_machine::{
-    Effects, Emit, LeaderEpoch, Level, NodeId, Now, Spend, Time, plant, sometimes,
+    Emit, Inspect, LeaderEpoch, Level, NodeId, Now, Parts, Spend, Time, plant, sometimes,
 };
+use ottla_metadata::config::StaticConfig;
+use ottla_metadata::{Image, Partition as Metadata};
 use ottla_replica::{Follower, IsrOutcome, Leader, Replica};
 
-use crate::partition::{Partition, Wait};
-use crate::{IsrProposal, PartitionId, Read, Shard, ShardReply, Timer, limits};
+use crate::partition::{Partition, Partitions};
+use crate::throttle::Throttle;
+use crate::timers::{ShardTimer, ShardTimers};
+use crate::{Isolation, IsrProposal, Read, ReadAnswer, ShardEffects, ShardReply, limits};
 
-/// The partitions with other replicas that this node leads, and where the look at them is.
+/// Proposes ISR changes for the replicated partitions that this node leads.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Replicated {
+pub(crate) struct IsrTracker {
+    /// `replica.lag.time.max.ms`.
+    max_lag: Duration,
     slots: BTreeSet<u32>,
-    /// The next one to look at.
+    /// The slot at which the periodic check resumes.
     next: Option<u32>,
-    /// The controller has refused an ISR: it is not asked again before then.
-    refused: BTreeMap<u32, Time>,
+    /// Slots whose last proposal was not granted, each with the end of its backoff.
+    backoffs: BTreeMap<u32, Time>,
+    /// `leader.replication.throttled.rate`, which limits out-of-sync followers.
+    quota: Throttle,
+    shrinks: u64,
+    expands: u64,
 }
 
-impl Shard {
-    /// This node leads a partition now, or does not.
-    pub(crate) fn leads_for_others(&mut self, now: Now, slot: u32) {
-        let leads = |partition: &Partition| {
-            let leader = partition.replica().and_then(Replica::leader);
-            leader.is_some() && partition.metadata.replicas.len() > 1
-        };
-        if self.partitions.get(slot).is_some_and(leads) {
-            if self.replicated.slots.is_empty() {
-                let due = now.mono.after(self.lag() / 2);
-                self.schedule.timers.set(Timer::Isr, Some(due));
-            }
-            self.replicated.slots.insert(slot);
-        } else {
-            self.replicated.slots.remove(&slot);
-            self.replicated.refused.remove(&slot);
-        }
+impl IsrTracker {
+    pub fn start(&mut self, statics: &StaticConfig) {
+        let ms = statics.integer("replica.lag.time.max.ms");
+        self.max_lag = Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     }
 
-    /// `replica.lag.time.max.ms`.
-    fn lag(&self) -> Duration {
-        let ms = self.statics.integer("replica.lag.time.max.ms");
-        Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+    pub fn reconfigure(&mut self, now: Now, config: &StaticConfig) {
+        self.quota
+            .configure(now.mono, config, "leader.replication.throttled.rate");
     }
 
-    /// It is time to look who has fallen behind.
-    pub(crate) fn judge_all(&mut self, now: Now) {
-        if self.replicated.slots.is_empty() {
-            return; // the next one sets the timer
-        }
-        self.replicated.next = Some(0);
-        let due = now.mono.after(self.lag() / 2);
-        self.schedule.timers.set(Timer::Isr, Some(due));
-    }
-
-    /// Whether the look goes on at once.
-    pub(crate) fn judges(&self) -> bool {
-        self.replicated.next.is_some()
-    }
-
-    /// A slice of the look.
-    pub(crate) fn judge_some(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        let Some(from) = self.replicated.next else {
-            return;
-        };
-        let most = limits::SLICE.of(self.switch);
-        let slots = self.replicated.slots.range(from..).take(most);
-        let slots: Vec<u32> = slots.copied().collect();
-        fx.spend(Spend::Partitions, slots.len());
-        let last = slots.last().filter(|_| slots.len() == most);
-        self.replicated.next = last.map(|last| last + 1);
-        for slot in slots {
-            self.judge(now, slot, fx);
-        }
-    }
-
-    /// Another replica reads: everything below is promised there, if its log is this one as far as it goes.
-    pub(crate) fn on_promise(
+    /// Tracks a partition while this node leads it and it has followers.
+    pub fn on_role(
         &mut self,
         now: Now,
         slot: u32,
-        by: Follower,
-        read: &Read,
-        fx: &mut Effects<Shard>,
+        partition: &Partition,
+        timers: &mut ShardTimers,
     ) {
-        let Some(replica) = self.partitions[slot].replica_mut() else {
-            return;
-        };
-        let counts = agrees(replica, read);
-        plant!(fx, "diverged-fetch-counted" => let counts = true);
-        if replica.log().phase() != ottla_log::LogPhase::Open || !counts {
-            return;
-        }
-        replica.on_fetch(now, by, read.from);
-        self.leave_out(slot);
-        let replica = self.partitions[slot].replica_mut();
-        if let Some(leader) = replica.and_then(Replica::leader_mut) {
-            leader.on_start(by.node, read.log_start);
-        }
-        let leader = self.partitions[slot].replica().and_then(Replica::leader);
-        let isr = leader.map(|leader| leader.isr().any(|it| it == by.node));
-        if isr == Some(false) {
-            self.judge(now, slot, fx);
-            let leader = self.partitions[slot].replica().and_then(Replica::leader);
-            let until = leader.and_then(Leader::waits_until);
-            self.schedule.timers.set(Timer::Joining(slot), until);
-        }
-        self.mark_dirty(slot);
-        self.answer_deleted(now, slot, fx);
-    }
-
-    /// The ISR or the log's start may be another one: replicas that had caught up are read again.
-    pub(crate) fn wake_replicas(&mut self, slot: u32, fx: &mut Effects<Shard>) {
-        for key in self.partitions[slot].watches.of_replicas() {
-            fx.reply(ShardReply::Ready(key));
+        if partition.replica().and_then(Replica::leader).is_some() && partition.is_replicated() {
+            if self.slots.is_empty() {
+                timers.set(ShardTimer::Isr, Some(now.mono.after(self.max_lag / 2)));
+            }
+            self.slots.insert(slot);
+        } else {
+            self.slots.remove(&slot);
+            self.backoffs.remove(&slot);
         }
     }
 
-    /// Replicas whose broker may not be in sync just now are no members to come.
-    fn leave_out(&mut self, slot: u32) {
-        let Some(image) = &self.image else { return };
-        let partition = &mut self.partitions[slot];
-        let replicas = partition.metadata.replicas.clone();
-        let Some(leader) = partition.replica_mut().and_then(Replica::leader_mut) else {
-            return;
-        };
-        let stays = |node: &NodeId| image.broker(*node).is_none_or(|it| it.is_active());
-        let gone = replicas.into_iter().filter(|node| !stays(node));
-        gone.for_each(|node| leader.leave_out(node));
+    /// Starts the periodic check for lagging followers. Without partitions, the timer stays off
+    /// until [`IsrTracker::on_role`] adds one.
+    pub fn on_timer(&mut self, now: Now, timers: &mut ShardTimers) {
+        if !self.slots.is_empty() {
+            self.next = Some(0);
+            timers.set(ShardTimer::Isr, Some(now.mono.after(self.max_lag / 2)));
+        }
     }
 
-    /// Who was about to be in sync has not asked again.
-    pub(crate) fn stop_waiting(&mut self, now: Now, slot: u32) {
-        let replica = self
-            .partitions
-            .get_mut(slot)
-            .and_then(Partition::replica_mut);
-        if let Some(leader) = replica.and_then(Replica::leader_mut) {
+    /// Stops holding the high watermark for a joining follower that has not fetched again.
+    pub fn on_joining_timer(&self, now: Now, slot: u32, partitions: &mut Partitions) {
+        if let Some(leader) = partitions.get_mut(slot).and_then(Partition::leader_mut) {
             leader.stop_waiting(now.mono);
-            self.mark_dirty(slot);
+            partitions.mark_dirty(slot);
         }
     }
 
-    /// Another copy has deleted something, or is waited for no more.
-    pub(crate) fn answer_deleted(&mut self, now: Now, slot: u32, fx: &mut Effects<Shard>) {
-        let replica = self.partitions.get(slot).and_then(Partition::replica);
-        let low = replica.and_then(Replica::leader).map(Leader::low_watermark);
-        let deleted = |wait| matches!(wait, Wait::Deleted(to) if low >= Some(to));
-        self.ask_again(now, slot, deleted, fx);
+    pub fn has_work(&self) -> bool {
+        self.next.is_some()
     }
 
-    /// Asks for another ISR, if this one is not right.
-    fn judge(&mut self, now: Now, slot: u32, fx: &mut Effects<Shard>) {
-        let since = Time(now.mono.0.saturating_sub(self.lag().as_nanos() as u64));
-        let refused = self.replicated.refused.get(&slot);
-        let rests = refused.is_some_and(|until| *until > now.mono);
-        let Some(partition) = self.partitions.get_mut(slot).filter(|_| !rests) else {
+    /// Does one slice of the periodic check.
+    pub fn check_some(&mut self, now: Now, partitions: &mut Partitions, fx: &mut ShardEffects) {
+        let Some(from) = self.next else {
             return;
         };
-        let (id, name) = (partition.id, partition.dir_name.clone());
-        let start = partition.replica().map(|it| it.log().start_offset());
-        let leader = partition.replica_mut().and_then(Replica::leader_mut);
-        let (Some(leader), Some(start)) = (leader, start) else {
+        let limit = limits::SLICE.of(fx.switch());
+        let slots: Vec<u32> = self.slots.range(from..).take(limit).copied().collect();
+        fx.spend(Spend::Partitions, slots.len());
+        self.next = slots
+            .last()
+            .filter(|_| slots.len() == limit)
+            .map(|last| last + 1);
+        for slot in slots {
+            if let Some(partition) = partitions.get_mut(slot) {
+                self.maybe_propose(now, slot, partition, fx);
+            }
+        }
+    }
+
+    /// Checks whether a follower that has just fetched can join the ISR.
+    pub fn maybe_expand(
+        &self,
+        now: Now,
+        slot: u32,
+        partition: &mut Partition,
+        follower: NodeId,
+        timers: &mut ShardTimers,
+        fx: &mut ShardEffects,
+    ) {
+        if partition
+            .leader_mut()
+            .is_some_and(|leader| !is_member(leader, follower))
+        {
+            self.maybe_propose(now, slot, partition, fx);
+            let until = partition
+                .leader_mut()
+                .and_then(|leader| leader.waits_until());
+            timers.set(ShardTimer::Joining(slot), until);
+        }
+    }
+
+    fn maybe_propose(&self, now: Now, slot: u32, partition: &mut Partition, fx: &mut ShardEffects) {
+        if self
+            .backoffs
+            .get(&slot)
+            .is_some_and(|until| *until > now.mono)
+        {
+            return;
+        }
+        let since = Time(now.mono.0.saturating_sub(self.max_lag.as_nanos() as u64));
+        let (id, start) = (
+            partition.id,
+            partition.replica().map(|it| it.log().start_offset()),
+        );
+        let (Some(leader), Some(start)) = (partition.leader_mut(), start) else {
             return;
         };
         let Some(isr) = leader.propose(since, start) else {
             return;
         };
-        sometimes!(fx, "a leader asked for another ISR");
+        sometimes!(fx, "a leader proposed an ISR change");
         let nodes: Vec<String> = isr.iter().map(|it| it.node.to_string()).collect();
-        let text = format!("{name}: in sync are nodes {}", nodes.join(", "));
-        fx.note(Level::Debug, text);
-        fx.reply(ShardReply::Alter(IsrProposal {
+        let proposal = IsrProposal {
             partition: id,
             leader_epoch: leader.epoch(),
             partition_epoch: leader.partition_epoch(),
             isr,
-        }));
+        };
+        let text = format!(
+            "{}: proposing ISR [{}]",
+            partition.dir_name,
+            nodes.join(", ")
+        );
+        fx.note(Level::Debug, text);
+        fx.reply(ShardReply::Alter(proposal));
     }
 
-    /// What became of an ISR that was wanted. Unless it was granted, the controller is asked again after a pause; where nobody knows, unasked.
-    pub(crate) fn on_altered(
+    /// Applies the outcome of a proposal. Unless it was granted, the next proposal waits for a
+    /// backoff. After an unknown outcome, the timer resends the proposal even if no follower fetches.
+    pub fn on_outcome(
         &mut self,
         now: Now,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        answer: IsrOutcome,
-        fx: &mut Effects<Shard>,
+        slot: u32,
+        leader: &mut Leader,
+        outcome: IsrOutcome,
+        timers: &mut ShardTimers,
     ) {
-        let Some(slot) = self.by_id.get(&id).copied() else {
-            return;
-        };
-        let replica = self.partitions[slot].replica_mut();
-        let leader = replica.and_then(Replica::leader_mut);
-        let Some(leader) = leader.filter(|leader| leader.epoch() == epoch) else {
-            return;
-        };
-        let soon = now.mono.after_ms(limits::FETCH_PAUSE_MS);
-        let granted = matches!(answer, IsrOutcome::Granted(..));
-        if !granted && self.replicated.slots.contains(&slot) {
-            self.replicated.refused.insert(slot, soon);
+        let retry_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
+        if !matches!(outcome, IsrOutcome::Granted(..)) && self.slots.contains(&slot) {
+            self.backoffs.insert(slot, retry_at);
         }
-        if answer == IsrOutcome::Unknown {
-            self.schedule.timers.set(Timer::Isr, Some(soon));
+        if outcome == IsrOutcome::Unknown {
+            timers.set(ShardTimer::Isr, Some(retry_at));
         }
-        leader.on_altered(answer);
-        self.mark_dirty(slot);
-        self.answer_deleted(now, slot, fx);
+        leader.on_outcome(outcome);
+    }
+
+    /// Empties the response to a throttled, out-of-sync follower while the quota is exceeded. Its
+    /// watch then fires on the next write.
+    pub fn throttle_read(
+        &mut self,
+        now: Now,
+        partition: &Partition,
+        read: &Read,
+        answer: &mut ReadAnswer,
+    ) {
+        if let (Isolation::Replica(follower), Some(replica)) = (read.isolation, partition.replica())
+            && partition
+                .settings
+                .throttled_leading
+                .contains(partition.id.index)
+            && replica
+                .leader()
+                .is_some_and(|leader| !is_member(leader, follower.node))
+        {
+            match self.quota.exceeded_until(now.mono) {
+                Some(_) => {
+                    (answer.records, answer.next) = (Parts::default(), replica.log().written())
+                }
+                None => self.quota.record(now.mono, answer.records.len()),
+            }
+        }
+    }
+
+    /// Counts an ISR change of a partition that `node` leads before and after it.
+    pub fn count_change(&mut self, node: NodeId, from: &Metadata, to: &Metadata) {
+        if from.leader == node && to.leader == node {
+            let exceeds =
+                |isr: &[NodeId], other: &[NodeId]| isr.iter().any(|it| !other.contains(it));
+            self.shrinks += u64::from(exceeds(&from.isr, &to.isr));
+            self.expands += u64::from(exceeds(&to.isr, &from.isr));
+        }
+    }
+
+    pub fn inspect(&self, out: &mut dyn Inspect) {
+        out.counter(
+            "kafka_server_replicamanager_isrshrinks_total",
+            &[],
+            self.shrinks,
+        );
+        out.counter(
+            "kafka_server_replicamanager_isrexpands_total",
+            &[],
+            self.expands,
+        );
     }
 }
 
-/// S2: of a log that has to be cut first nothing counts. What it has at those offsets is another leader's.
-fn agrees(replica: &Replica, read: &Read) -> bool {
+/// Records a follower's fetch offset and log start offset. Returns whether the fetch counts.
+pub(crate) fn record_fetch(
+    now: Now,
+    partition: &mut Partition,
+    follower: Follower,
+    read: &Read,
+    image: Option<&Image>,
+    fx: &ShardEffects,
+) -> bool {
+    let metadata = partition.metadata.clone();
+    let Some(replica) = partition.replica_mut() else {
+        return false;
+    };
+    let counts = is_consistent(replica, read);
+    plant!(fx, "diverged-fetch-counted" => let counts = true);
+    if replica.log().phase() != LogPhase::Open || !counts {
+        return false;
+    }
+    replica.on_fetch(now, follower, read.from);
+    if let Some(leader) = replica.leader_mut() {
+        // A broker that is fenced or shutting down cannot join the ISR.
+        let is_inactive = |node: &&NodeId| {
+            image
+                .and_then(|it| it.broker(**node))
+                .is_some_and(|it| !it.is_active())
+        };
+        for node in metadata.replicas.iter().filter(is_inactive) {
+            leader.forget_non_member(*node);
+        }
+        leader.on_log_start(follower.node, read.log_start);
+    }
+    true
+}
+
+fn is_member(leader: &Leader, node: NodeId) -> bool {
+    leader.isr().any(|member| member == node)
+}
+
+/// Whether the follower's log is a prefix of this one. A log that must be truncated first promises
+/// nothing, because its records at those offsets are another leader's.
+fn is_consistent(replica: &Replica, read: &Read) -> bool {
     let last = read.last_fetched_epoch;
-    let parts = last != LeaderEpoch::NONE && replica.divergence(last, read.from) != Ok(None);
+    let diverges = last != LeaderEpoch::NONE && replica.divergence(last, read.from) != Ok(None);
     replica.validate_epoch(read.current_leader_epoch).is_ok()
-        && !parts
+        && !diverges
         && replica.log().reaches(read.from)
 }

@@ -1,123 +1,116 @@
-//! A shard's bounds, each with its why.
+//! A shard's bounds and backoffs, each with the reason for its value.
 
 use ottla_machine::Limit;
+use ottla_machine::limits::{STEP_BYTES, STEP_PARTITIONS, STEP_RECORDS};
 
-/// Entries asked for per listing of a log directory.
+/// The entries per listing of a log directory.
 pub const LIST_ENTRIES: Limit = Limit::new("entries of a log directory's listing", 1000, 1);
 
-/// `partition.metadata` is 43 bytes; more than this is something else.
+/// The largest `partition.metadata` that is read. A valid one has 43 bytes.
 pub const PARTITION_METADATA_BYTES: u32 = 4 << 10;
 
-/// How many logs are opened at once: enough to keep a disk busy. After a crash they go through their slices side by side and wait for each
-/// other's bytes to be durable, so each more is a later first answer: with 32, four times later.
+/// The logs that are opened concurrently: enough to keep a disk busy. After a crash they share the
+/// work slices and wait for each other's syncs, so more of them delay the first response. With 32,
+/// it takes four times as long.
 pub const OPENING: Limit = Limit::new("logs opened at once", 8, 1);
 
-/// How many logs are stopped at once: each writes a few small files, and those that wait for their syncs together wait once. Each keeps a file
-/// open meanwhile, and with `ulimit -n 64` only about so many are left.
+/// The logs that are closed concurrently. Each writes a few small files, and their syncs overlap.
+/// Each also holds a file open, and `ulimit -n 64` leaves about this many descriptors.
 pub const STOPPING: Limit = Limit::new("logs stopped at once", 16, 1);
 
-/// How many directories of deleted topics, left by an earlier life, are removed at once: unlinking is slow and holds up others.
+/// The `-delete` directories that are removed concurrently. Unlinking is slow and delays other I/O.
 pub const REMOVING: Limit = Limit::new("directories removed at once", 2, 1);
 
-/// How many appends wait in a partition's queue, for its log to open or for a job. Their bytes are within the broker's
-/// `queued.max.request.bytes`; this bounds the small ones.
+/// The appends that wait in one partition, for its log to open or for a job.
+/// `queued.max.request.bytes` bounds their bytes; this bounds the number of small ones.
 pub const APPENDS: usize = 4096;
 
 /// Producers per partition whose lowest sequence number is remembered until their first transaction
 /// ends. Only a producer that gives up after a rejected batch leaves an entry behind.
 pub const FIRST_SEQUENCES: usize = 1024;
 
-/// How many questions wait at one partition.
+/// The queries that wait in one partition.
 pub const PARKED: usize = 4096;
 
-/// How often a question may lack a block. Each time it comes further; a question that needs more is asking for a scan.
-pub const FAULTS: u8 = 8;
+/// How often a query may wait for a block. Each block takes it further, so needing more is a scan.
+pub const CACHE_MISSES: u8 = 8;
 
-/// What the blocks of old data may hold: a few hundred readers of old data at once.
+/// The size of the block cache: enough for a few hundred concurrent readers of old data.
 pub const BLOCK_BYTES: Limit = Limit::new("bytes of blocks", 16 << 20, 1 << 20);
 
-/// What the recent batches of all logs may hold together: the full tails of the 512 logs written to last.
+/// The total size of the tail caches: the full tails of the 512 most recently written logs.
 pub const TAIL_BYTES: Limit = Limit::new("bytes of all tails", 64 << 20, 1);
 
-/// So many appends, of all logs together, are taken to be of one time when it is asked whose tail is the oldest.
+/// The resolution of a tail cache's age, in appends to any log.
 pub const AGE_STEP: u64 = 64;
 
-/// Dirty partitions per settle: half of the grammar's step limit. The rest have their turn in the next settle, at once.
-pub const VISITS: Limit = Limit::new(
-    "replicas visited",
-    ottla_machine::limits::STEP_PARTITIONS / 2,
-    1,
-);
+/// The dirty partitions per settle: half of a step's budget. The next settle follows immediately.
+pub const VISITS: Limit = Limit::new("replicas visited", STEP_PARTITIONS / 2, 1);
 
-/// Partitions per settle and kind of long work (image, opening, retention, checkpoints or stop): together the other half.
-pub const SLICE: Limit = Limit::new(
-    "partitions of a slice",
-    ottla_machine::limits::STEP_PARTITIONS / 8,
-    1,
-);
+/// The partitions per settle for each long task (metadata, opening, retention, checkpoints or
+/// shutdown). Together they use the other half of the budget.
+pub const SLICE: Limit = Limit::new("partitions of a slice", STEP_PARTITIONS / 8, 1);
 
-/// How many stray directories the operator is told by name.
+/// The directories that a startup message lists by name.
 pub const NAMED_DIRECTORIES: usize = 10;
 
-/// How long after a clean stop's start nothing is opened that nobody asks for.
-pub const REST_MS: i64 = 1000;
+/// The time after a clean start during which only requested logs are opened.
+pub const BACKGROUND_OPEN_DELAY_MS: i64 = 1000;
 
-/// How long opening pauses when the system is out of descriptors or memory.
-pub const BUSY_PAUSE_MS: i64 = 1000;
+/// The backoff after the process has run out of file descriptors or memory.
+pub const BUSY_BACKOFF_MS: i64 = 1000;
 
-/// Retention looks again so soon after a look that found more to drop than could go: a segment that was sealed for it, an index on its way.
-pub const RETENTION_PAUSE_MS: i64 = 1000;
+/// The delay of the next retention check after a deletion had to wait for a segment to roll or for
+/// an index to load.
+pub const RETENTION_BACKOFF_MS: i64 = 1000;
 
-/// How long a log that found no room while it was opened waits; the others do not.
-pub const FULL_PAUSE_MS: i64 = 1000;
+/// The backoff after a checkpoint that other work waits for could not be written.
+pub const CHECKPOINT_BACKOFF_MS: i64 = 1000;
 
-/// Bytes of its log that a coordinator asks for at once: the grammar's step limit, for they are loaded in one step if they are few records.
-pub const LOAD_BYTES: Limit = Limit::new(
-    "bytes of a log being loaded",
-    ottla_machine::limits::STEP_BYTES / 2,
-    1,
-);
+/// The backoff of one replica that could not be opened, or could not store fetched data, because its
+/// disk is full. Each fetch attempt transfers the same bytes again.
+pub const DISK_FULL_BACKOFF_MS: i64 = 1000;
 
-/// Records loaded per settle, but a batch is never split.
-pub const LOAD_RECORDS: Limit =
-    Limit::new("records loaded", ottla_machine::limits::STEP_RECORDS / 2, 1);
+/// The time without a rejected append after which a full disk is checked for space.
+pub const DISK_SPACE_CHECK_MS: i64 = 2000;
 
-/// What a compressed batch of a coordinator's log may unpack to.
-pub const UNPACKED_BYTES: usize = 64 << 20;
+/// The bytes per read of a coordinator's loader. One step may replay them all, if they hold few
+/// records.
+pub const LOAD_BYTES: Limit = Limit::new("bytes of a log being loaded", STEP_BYTES / 2, 1);
 
-/// How long nothing was refused for want of room before the disk is asked whether it has some again.
-pub const ROOM_PAUSE_MS: i64 = 2000;
+/// The records that a loader replays per settle. A batch is never split.
+pub const LOAD_RECORDS: Limit = Limit::new("records loaded", STEP_RECORDS / 2, 1);
 
-/// How long a leader that does not answer, or has refused something, is left alone; and the controller with an ISR that it has refused.
-pub const FETCH_PAUSE_MS: i64 = 100;
+/// The largest decompressed size of a batch in a coordinator's log.
+pub const DECOMPRESSED_BYTES: usize = 64 << 20;
 
-/// How long a follower rests when what it has fetched found no room: each attempt costs the network the same bytes again.
-pub const NO_ROOM_PAUSE_MS: i64 = 1_000;
+/// The backoff after a failed replica fetch, or after an ISR proposal that was not granted.
+pub const REPLICATION_BACKOFF_MS: i64 = 100;
 
-/// Bytes of a partition that moves to another log directory, read and written at once.
+/// The backoff after a leader has sent a message of format 0 or 1. Only an operator or retention
+/// can remove it, and each attempt transfers a full fetch.
+pub const OLD_FORMAT_BACKOFF_MS: i64 = 5_000;
+
+/// The bytes per read and write when a replica moves to another log directory.
 pub const COPY_BYTES: u64 = 1 << 20;
 
-/// Entries asked for per listing of its directory.
+/// The entries per listing of a moving replica's directory.
 pub const COPY_ENTRIES: u32 = 1000;
 
-/// When a pass over a partition that moves took no more than this, its log is closed for what is left: that is a moment's work.
-pub const COPY_REST_BYTES: u64 = 8 << 20;
+/// A moving log is closed after a pass that copied at most this much, so the final pass is brief.
+pub const FINAL_PASS_BYTES: u64 = 8 << 20;
 
-/// How long appends to a partition that is about to move wait for the answers of those before them.
+/// How long new appends to a moving replica wait for earlier ones to be acknowledged.
 pub const DRAINING_MS: i64 = 1000;
 
-/// How long a move waits for a log that is not ready for it.
-pub const RELOCATION_PAUSE_MS: i64 = 500;
+/// The backoff of a move whose log is not ready.
+pub const RELOCATION_BACKOFF_MS: i64 = 500;
 
-/// How long the metadata have to say where a copy lies, before they are told again.
-pub const PLACE_AGAIN_MS: i64 = 1000;
+/// The interval at which directory assignments are resent until the metadata reflects them.
+pub const ASSIGNMENT_RESEND_MS: i64 = 1000;
 
 /// The most topics that a scrape reports traffic and sizes for. The largest ones are chosen.
 pub const SHOWN_TOPICS: usize = 500;
 
 /// The most series that a scrape reports for a metric with a `partition` label.
 pub const SHOWN_PARTITIONS: usize = 1000;
-
-/// The backoff after a leader has sent a message of format 0 or 1. Only an operator or retention can
-/// remove it, and each attempt transfers a full fetch.
-pub const OLD_FORMAT_BACKOFF_MS: i64 = 5_000;

@@ -1,5 +1,5 @@
-//! Reads a log directory's entries and checkpoints at startup. Partition directories are remembered
-//! until their replicas are opened. The metadata determines which of them are assigned.
+//! The log directories and their state. At startup, each one's entries and checkpoints are read.
+//! The metadata determines which of its partition directories are assigned.
 //!
 //! | reading | event | next |
 //! |---|---|---|
@@ -12,25 +12,36 @@
 //! directories are left alone.
 
 use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use ottla_log::checkpoint::parse_offsets;
+use ottla_log::checkpoint::{CHECKPOINT_BYTES, parse_offsets};
 use ottla_log::{Load, Loading};
-use ottla_machine::{
-    Dir, DirEntry, DiskOp, DiskOutput, Effects, Emit, Fault, Kind, Level, Name, Now,
-};
+use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, Level, Name, Time};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
 
-use crate::block_reads::BlockReads;
 use crate::checkpoints::{Checkpoints, FILES};
-use crate::coordinators::Coordinators;
-use crate::operations::OpKind;
-use crate::room::Full;
-use crate::{Shard, ShardReply, Stage, Start, Timer, limits, settings};
+use crate::operations::{OpKind, Operations};
+use crate::{ShardEffects, Start, limits};
+
+/// The appends that a full disk has rejected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FullDisk {
+    pub last_rejection: Time,
+    /// In bytes.
+    pub largest_batch: u64,
+}
+
+/// A directory that startup has found in a log directory.
+pub(crate) enum FoundDirectory {
+    Partition(Name),
+    /// The target of an unfinished move.
+    Future(Name),
+}
 
 #[derive(Clone, Debug)]
-enum Reading {
+enum ReadStage {
     Listing,
     Loading { file: usize, load: Load },
     Done,
@@ -39,31 +50,31 @@ enum Reading {
 /// One log directory.
 #[derive(Clone, Debug)]
 pub(crate) struct LogDir {
-    /// Its name in effects.
+    /// Its handle in effects.
     pub dir: Dir,
     /// Its id in the metadata.
     pub id: Uuid,
     /// The directory's name in the settings.
     pub name: Arc<str>,
-    /// It is not used any more.
+    /// Whether it has failed. No further operation is emitted for it.
     pub offline: bool,
     /// `cordoned.log.dirs`: it gets no new partitions while another directory is available.
     pub cordoned: bool,
-    /// Its checkpoints could not be written when the shard stopped.
-    pub unsaved: bool,
-    /// The save under way is the stop's own: one that had begun before may fail.
-    pub saved_by_stop: bool,
+    /// Whether its checkpoints could not be written at shutdown.
+    pub final_save_failed: bool,
+    /// Whether the current save started during shutdown. An earlier one may fail without harm.
+    pub is_final_save: bool,
     /// Its checkpoints.
     pub checkpoints: Checkpoints,
     /// Set while appends are rejected for lack of disk space.
-    pub full: Option<Full>,
-    /// How many replicas are in it.
+    pub full: Option<FullDisk>,
+    /// The number of replicas in it.
     pub replicas: usize,
-    /// Directories of topics deleted in an earlier life, still to be removed.
+    /// The directories that wait to be removed.
     deleted: VecDeque<Name>,
-    /// How many of them are being removed.
+    /// The number of removals in flight.
     removing: usize,
-    reading: Reading,
+    reading: ReadStage,
 }
 
 impl LogDir {
@@ -74,48 +85,43 @@ impl LogDir {
             name,
             offline: false,
             cordoned: false,
-            unsaved: false,
-            saved_by_stop: false,
+            final_save_failed: false,
+            is_final_save: false,
             checkpoints: Checkpoints::default(),
             full: None,
             replicas: 0,
             deleted: VecDeque::new(),
             removing: 0,
-            reading: Reading::Listing,
+            reading: ReadStage::Listing,
         }
     }
 
-    /// A directory in it is to go.
-    pub fn remove_later(&mut self, name: Name) {
-        self.deleted.push_back(name);
-    }
-
-    /// Whether a save of the checkpoints may begin and has something to do.
+    /// Whether its checkpoints have changed, and a save can start.
     pub fn can_save(&self) -> bool {
-        let resting = !self.offline && !self.unsaved && !self.checkpoints.is_saving();
-        resting && self.is_read() && self.checkpoints.has_changed()
+        let idle = !self.offline && !self.final_save_failed && !self.checkpoints.is_saving();
+        idle && self.is_read() && self.checkpoints.has_changed()
     }
 
-    /// Whether nothing of it is being saved.
+    /// Whether it has nothing left to save.
     pub fn is_saved(&self) -> bool {
         self.offline
-            || self.unsaved
+            || self.final_save_failed
             || !(self.checkpoints.is_saving() || self.checkpoints.has_changed())
     }
 
     fn is_read(&self) -> bool {
-        self.offline || matches!(self.reading, Reading::Done)
+        self.offline || matches!(self.reading, ReadStage::Done)
     }
 
-    /// Panics when an invariant does not hold.
+    /// Panics if an invariant is violated.
     pub fn check(&self) {
         self.checkpoints.check();
     }
 }
 
-/// What a directory's entry is to us.
+/// The treatment of a log directory's entry at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Meaning {
+enum EntryKind {
     Partition,
     Deleted,
     Future,
@@ -123,31 +129,31 @@ enum Meaning {
     Unknown,
 }
 
-fn meaning(entry: &DirEntry) -> Meaning {
+fn entry_kind(entry: &DirEntry) -> EntryKind {
     match DirectoryName::of(entry.name.as_str()) {
-        _ if entry.kind != Kind::Dir => Meaning::Ignored,
-        DirectoryName::Stray | DirectoryName::Metadata => Meaning::Ignored,
-        DirectoryName::Deleted => Meaning::Deleted,
-        DirectoryName::Future => Meaning::Future,
-        DirectoryName::Partition(..) => Meaning::Partition,
-        DirectoryName::Unknown => Meaning::Unknown,
+        _ if entry.kind != Kind::Dir => EntryKind::Ignored,
+        DirectoryName::Stray | DirectoryName::Metadata => EntryKind::Ignored,
+        DirectoryName::Deleted => EntryKind::Deleted,
+        DirectoryName::Future => EntryKind::Future,
+        DirectoryName::Partition(..) => EntryKind::Partition,
+        DirectoryName::Unknown => EntryKind::Unknown,
     }
 }
 
 /// The kind of a subdirectory, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryName<'a> {
-    /// A partition's: topic and index.
+    /// A partition's directory, with its topic and index.
     Partition(&'a str, u32),
-    /// A deleted topic's: to be removed.
+    /// A deleted topic's directory, which is to be removed.
     Deleted,
-    /// Put aside.
+    /// A directory that was set aside.
     Stray,
-    /// A partition on its way to this log directory.
+    /// The target of a move to this log directory.
     Future,
-    /// The metadata log's.
+    /// The metadata log's directory.
     Metadata,
-    /// Of no form that Kafka gives; it does not start beside it.
+    /// A name that Kafka does not use. Kafka does not start with such a directory.
     Unknown,
 }
 
@@ -164,7 +170,7 @@ impl DirectoryName<'_> {
             return DirectoryName::Future;
         }
         if let Some(front) = name.strip_suffix("-delete") {
-            // `<topic>-<partition>.<hex>-delete`; anything else named so is nobody's business to remove.
+            // Only `<topic>-<partition>.<hex>-delete` may be removed.
             let partition = front.rsplit_once('.').map(|(partition, _)| partition);
             return match partition.and_then(index) {
                 Some(_) => DirectoryName::Deleted,
@@ -185,193 +191,289 @@ fn index(partition: &str) -> Option<(&str, u32)> {
 
 const METADATA: &str = "__cluster_metadata-0";
 
-impl Shard {
-    /// Begins to read the log directories.
-    pub(crate) fn begin(&mut self, now: Now, start: Start, fx: &mut Effects<Shard>) {
-        assert!(self.stage == Stage::Idle, "a shard is started once");
-        self.switch = fx.switch();
-        self.stage = Stage::Reading;
-        self.block_reads = BlockReads::new(self.switch);
-        self.statics = settings::statics(&start.static_config);
-        self.coordinators = Coordinators::new(&self.statics);
-        for ((dir, id), name) in start.dirs.iter().zip(&start.dir_names) {
-            self.dirs.push(LogDir::new(*dir, *id, Arc::clone(name)));
-        }
-        self.cordon(&self.statics.clone());
-        let checkpoint = now.mono.after_ms(start.checkpoint_interval_ms);
-        let retention = now.mono.after_ms(start.retention_check_interval_ms);
-        self.schedule
-            .timers
-            .set(Timer::Checkpoint, Some(checkpoint));
-        self.schedule.timers.set(Timer::Retention, Some(retention));
-        if start.cleaner_enable {
-            let cleaner = now.mono.after_ms(start.cleaner_backoff_ms);
-            self.schedule.timers.set(Timer::Cleaner, Some(cleaner));
-        }
-        if start.clean {
-            let rest = now.mono.after_ms(limits::REST_MS);
-            self.opener.rest_until(rest);
-            self.schedule.timers.set(Timer::Opening, Some(rest));
-        }
-        self.start = Some(start);
-        for at in 0..self.dirs.len() {
-            self.list(at, None, fx);
-        }
-        self.started(fx);
-    }
+/// All log directories, by index, and the state that concerns all of them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogDirs {
+    dirs: Vec<LogDir>,
+    /// Whether the previous run ended without a clean shutdown.
+    was_unclean: bool,
+    /// Whether a configured log directory was unusable at startup.
+    has_missing: bool,
+    checkpoint_due: bool,
+    /// Directories are removed only between startup and shutdown.
+    removes: bool,
+}
 
-    /// Some directories get no new partitions from now on.
-    pub(crate) fn cordon(&mut self, running: &StaticConfig) {
-        for dir in &mut self.dirs {
-            dir.cordoned = running.cordons(&dir.name);
-        }
-    }
+impl Deref for LogDirs {
+    type Target = [LogDir];
 
-    fn list(&mut self, at: usize, after: Option<Name>, fx: &mut Effects<Shard>) {
-        let list = DiskOp::List {
-            dir: self.dirs[at].dir,
-            after,
-            most: limits::LIST_ENTRIES.of(self.switch) as u32,
-        };
-        let number = self.number();
-        fx.disk(OpKind::DirectoryRead(at).owner().op(number), list);
+    fn deref(&self) -> &[LogDir] {
+        &self.dirs
     }
+}
 
-    /// A step of reading a log directory ended.
-    pub(crate) fn on_dir_done(
+impl DerefMut for LogDirs {
+    fn deref_mut(&mut self) -> &mut [LogDir] {
+        &mut self.dirs
+    }
+}
+
+impl LogDirs {
+    /// Starts reading the log directories.
+    pub fn start(
         &mut self,
-        _now: Now,
+        start: &Start,
+        statics: &StaticConfig,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
+        (self.was_unclean, self.has_missing) = (!start.clean, !start.has_all_dirs);
+        for (at, ((dir, id), name)) in start.dirs.iter().zip(&start.dir_names).enumerate() {
+            self.dirs.push(LogDir::new(*dir, *id, Arc::clone(name)));
+            self.list(at, None, operations, fx);
+        }
+        self.reconfigure(statics);
+    }
+
+    /// Applies `cordoned.log.dirs`.
+    pub fn reconfigure(&mut self, config: &StaticConfig) {
+        for dir in &mut self.dirs {
+            dir.cordoned = config.cordons(&dir.name);
+        }
+    }
+
+    /// Whether the previous run shut down cleanly, so that its logs need no recovery.
+    pub fn was_clean(&self) -> bool {
+        !self.was_unclean
+    }
+
+    /// Whether a log directory is offline, or was missing at startup.
+    pub fn has_failed(&self) -> bool {
+        self.has_missing || self.iter().any(|dir| dir.offline)
+    }
+
+    pub fn has_full(&self) -> bool {
+        self.iter().any(|dir| dir.full.is_some())
+    }
+
+    pub fn are_read(&self) -> bool {
+        self.iter().all(LogDir::is_read)
+    }
+
+    pub fn can_save(&self) -> bool {
+        self.iter().any(LogDir::can_save)
+    }
+
+    pub fn index_of(&self, handle: Dir) -> Option<usize> {
+        self.iter().position(|dir| dir.dir == handle)
+    }
+
+    pub fn index_of_id(&self, id: Uuid) -> Option<usize> {
+        self.iter().position(|dir| dir.id == id)
+    }
+
+    /// The log directory for a new replica. Offline and then cordoned ones are the last choice.
+    pub fn least_loaded(&self) -> Option<usize> {
+        let online = self.iter().enumerate().filter(|(_, dir)| !dir.offline);
+        let best = online.min_by_key(|(_, dir)| (dir.cordoned, dir.replicas));
+        best.map(|(at, _)| at).or((!self.is_empty()).then_some(0))
+    }
+
+    /// Requests a checkpoint in the next settle.
+    pub fn request_checkpoint(&mut self) {
+        self.checkpoint_due = true;
+    }
+
+    pub fn is_checkpoint_due(&self) -> bool {
+        self.checkpoint_due
+    }
+
+    pub fn on_checkpoint_started(&mut self) {
+        self.checkpoint_due = false;
+    }
+
+    fn list(
+        &mut self,
+        at: usize,
+        after: Option<Name>,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
+        let (dir, most) = (self[at].dir, limits::LIST_ENTRIES.of(fx.switch()) as u32);
+        self[at].reading = ReadStage::Listing;
+        operations.disk(
+            OpKind::DirectoryRead(at),
+            DiskOp::List { dir, after, most },
+            fx,
+        );
+    }
+
+    /// Handles one step of reading a log directory. Returns the directories that it has found, or
+    /// the reason to take the log directory offline.
+    pub fn on_read(
+        &mut self,
         at: usize,
         result: Result<DiskOutput, Fault>,
-        fx: &mut Effects<Shard>,
-    ) {
-        let Some(dir) = self.dirs.get_mut(at).filter(|dir| !dir.offline) else {
-            return;
-        };
-        match std::mem::replace(&mut dir.reading, Reading::Done) {
-            Reading::Listing => match result {
-                Ok(DiskOutput::Listed(entries)) => self.on_listed(at, &entries, fx),
-                other => {
-                    let why = format!("the log directory cannot be listed ({other:?})");
-                    self.offline(at, why, fx);
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) -> Result<Vec<FoundDirectory>, String> {
+        match std::mem::replace(&mut self[at].reading, ReadStage::Done) {
+            _ if self[at].offline => {}
+            ReadStage::Listing => {
+                return match result {
+                    Ok(DiskOutput::Listed(entries)) => {
+                        Ok(self.on_listed(at, &entries, operations, fx))
+                    }
+                    Ok(other) => Err(format!("cannot list the directory: unexpected {other:?}")),
+                    Err(fault) => Err(format!("cannot list the directory: {fault}")),
+                };
+            }
+            ReadStage::Loading { file, mut load } => {
+                let offsets = match load.on_done(result, fx) {
+                    Loading::Pending => {
+                        self[at].reading = ReadStage::Loading { file, load };
+                        return Ok(Vec::new());
+                    }
+                    Loading::Done(bytes) => parse_offsets(&bytes).map_err(|why| why.to_string()),
+                    Loading::TooLong(len) => Err(format!("it has {len} bytes")),
+                    Loading::Failed(Fault::Gone) => Ok(Default::default()),
+                    Loading::Failed(fault) => {
+                        return Err(format!("cannot read {}: {fault}", FILES[file]));
+                    }
+                };
+                match offsets {
+                    Ok(offsets) => self[at].checkpoints.load(file, offsets),
+                    // Without the file, deleted records may return. Using garbage would be worse.
+                    Err(why) => {
+                        let (dir, file) = (&self[at].name, FILES[file]);
+                        let text = format!(
+                            "{file} in log directory {dir} is corrupt ({why}); it is ignored and will be rewritten"
+                        );
+                        fx.note(Level::Error, text);
+                    }
                 }
-            },
-            Reading::Loading { file, mut load } => match load.on_done(result, fx) {
-                Loading::Pending => self.dirs[at].reading = Reading::Loading { file, load },
-                loading => self.on_loaded(at, file, loading, fx),
-            },
-            Reading::Done => {}
+                self.load_checkpoint(at, file + 1, operations, fx);
+            }
+            ReadStage::Done => {}
         }
-        self.started(fx);
+        Ok(Vec::new())
     }
 
-    fn on_listed(&mut self, at: usize, entries: &[DirEntry], fx: &mut Effects<Shard>) {
+    fn on_listed(
+        &mut self,
+        at: usize,
+        entries: &[DirEntry],
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) -> Vec<FoundDirectory> {
+        let mut found = Vec::new();
         for entry in entries {
-            match meaning(entry) {
-                Meaning::Partition => self.opener.found(entry.name.clone(), at),
-                Meaning::Deleted => self.dirs[at].deleted.push_back(entry.name.clone()),
-                Meaning::Future => self.relocations.found(at, entry.name.clone()),
-                Meaning::Ignored => {}
-                Meaning::Unknown => fx.note(
-                    Level::Warn,
-                    format!(
-                        "the log directory holds a directory {} that is not a partition's: it is left alone, but Apache Kafka would not start with it",
-                        entry.name
-                    ),
-                ),
+            let name = entry.name.clone();
+            match entry_kind(entry) {
+                EntryKind::Partition => found.push(FoundDirectory::Partition(name)),
+                EntryKind::Future => found.push(FoundDirectory::Future(name)),
+                EntryKind::Deleted => self[at].deleted.push_back(name),
+                EntryKind::Ignored => {}
+                EntryKind::Unknown => {
+                    let text = format!(
+                        "ignoring directory {name} in log directory {}: its name is not of the form \
+                         topic-partition. Apache Kafka would not start with it",
+                        self[at].name
+                    );
+                    fx.note(Level::Warn, text);
+                }
             }
         }
         match entries.last() {
-            Some(last) if entries.len() == limits::LIST_ENTRIES.of(self.switch) => {
-                self.dirs[at].reading = Reading::Listing;
-                self.list(at, Some(last.name.clone()), fx);
+            Some(last) if entries.len() == limits::LIST_ENTRIES.of(fx.switch()) => {
+                self.list(at, Some(last.name.clone()), operations, fx);
             }
-            _ => self.load_checkpoint(at, 0, fx),
+            _ => self.load_checkpoint(at, 0, operations, fx),
         }
+        found
     }
 
-    fn load_checkpoint(&mut self, at: usize, file: usize, fx: &mut Effects<Shard>) {
+    fn load_checkpoint(
+        &mut self,
+        at: usize,
+        file: usize,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
         let Some(name) = FILES.get(file) else {
             return;
         };
-        let number = self.counts.numbers + 1;
-        self.counts.numbers += Load::SEQS;
-        let name = Name::new(name).expect("a constant name is a name");
-        let owner = OpKind::DirectoryRead(at).owner();
-        let dir = self.dirs[at].dir;
-        let limit = ottla_log::checkpoint::CHECKPOINT_BYTES;
-        let load = Load::begin(owner, number, dir, name, limit, &mut self.names, fx);
-        self.dirs[at].reading = Reading::Loading { file, load };
+        let name = Name::new(name).expect("the constant is a valid file name");
+        let (owner, number) = (
+            OpKind::DirectoryRead(at).owner(),
+            operations.reserve(Load::SEQS),
+        );
+        let load = Load::begin(
+            owner,
+            number,
+            self[at].dir,
+            name,
+            CHECKPOINT_BYTES,
+            &mut operations.names,
+            fx,
+        );
+        self[at].reading = ReadStage::Loading { file, load };
     }
 
-    fn on_loaded(&mut self, at: usize, file: usize, loading: Loading, fx: &mut Effects<Shard>) {
-        let offsets = match loading {
-            Loading::Done(bytes) => parse_offsets(&bytes).map_err(|why| why.to_string()),
-            Loading::Failed(Fault::Gone) => Ok(Default::default()),
-            Loading::Failed(fault) => {
-                let why = format!("{} cannot be read ({fault:?})", FILES[file]);
-                return self.offline(at, why, fx);
-            }
-            Loading::TooLong(len) => Err(format!("it has {len} bytes")),
-            Loading::Pending => return,
-        };
-        match offsets {
-            Ok(offsets) => self.dirs[at].checkpoints.load(file, offsets),
-            // Going on without it is safe for all but deleted records, going on with junk is not.
-            Err(why) => fx.note(
-                Level::Error,
-                format!(
-                    "{} is not a checkpoint ({why}): it is taken as absent, and written anew",
-                    FILES[file]
-                ),
-            ),
-        }
-        self.load_checkpoint(at, file + 1, fx);
-    }
-
-    /// Tells `Started` once all directories are read.
-    pub(crate) fn started(&mut self, fx: &mut Effects<Shard>) {
-        if self.stage == Stage::Reading && self.dirs.iter().all(LogDir::is_read) {
-            self.stage = Stage::Running;
-            fx.reply(ShardReply::Started);
-            for at in 0..self.dirs.len() {
-                self.remove_deleted(at, fx);
-            }
+    /// Starts removing the `-delete` directories that startup has found.
+    pub fn start_removals(&mut self, operations: &mut Operations, fx: &mut ShardEffects) {
+        self.removes = true;
+        for at in 0..self.len() {
+            self.remove_some(at, operations, fx);
         }
     }
 
-    pub(crate) fn remove_deleted(&mut self, at: usize, fx: &mut Effects<Shard>) {
-        while self.stage == Stage::Running
-            && !self.dirs[at].offline
-            && self.dirs[at].removing < limits::REMOVING.of(self.switch)
-            && let Some(name) = self.dirs[at].deleted.pop_front()
-        {
-            let dir = self.dirs[at].dir;
-            self.dirs[at].removing += 1;
-            let number = self.number();
-            let remove = DiskOp::Remove { dir, name };
-            fx.disk(OpKind::Removal(at).owner().op(number), remove);
-        }
+    pub fn stop_removals(&mut self) {
+        self.removes = false;
     }
 
-    /// A deleted topic's directory is removed, or not.
-    pub(crate) fn on_removed(
+    /// Removes a directory of log directory `at` in the background.
+    pub fn remove_directory(
         &mut self,
         at: usize,
-        result: Result<DiskOutput, Fault>,
-        fx: &mut Effects<Shard>,
+        name: Name,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
     ) {
-        let Some(dir) = self.dirs.get_mut(at).filter(|dir| !dir.offline) else {
-            return;
-        };
-        dir.removing -= 1;
-        match result {
-            Err(Fault::Broken) => {
-                let why = "a deleted topic's directory cannot be removed".to_owned();
-                self.offline(at, why, fx);
-            }
-            // Whatever else it was, the next start tries again.
-            _ => self.remove_deleted(at, fx),
+        self[at].deleted.push_back(name);
+        self.remove_some(at, operations, fx);
+    }
+
+    /// Handles a completed removal. Fails with the reason to take the log directory offline.
+    pub fn on_removed(
+        &mut self,
+        at: usize,
+        result: &Result<DiskOutput, Fault>,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) -> Result<(), String> {
+        self[at].removing -= 1;
+        if matches!(result, Err(Fault::Broken)) {
+            return Err("cannot remove the directory of a deleted topic".to_owned());
+        }
+        // After any other fault, the next start tries again.
+        self.remove_some(at, operations, fx);
+        Ok(())
+    }
+
+    fn remove_some(&mut self, at: usize, operations: &mut Operations, fx: &mut ShardEffects) {
+        let dir = &mut self.dirs[at];
+        while self.removes
+            && !dir.offline
+            && dir.removing < limits::REMOVING.of(fx.switch())
+            && let Some(name) = dir.deleted.pop_front()
+        {
+            dir.removing += 1;
+            operations.disk(
+                OpKind::Removal(at),
+                DiskOp::Remove { dir: dir.dir, name },
+                fx,
+            );
         }
     }
 }
@@ -380,8 +482,8 @@ impl Shard {
 mod tests {
     use super::*;
 
-    fn dir(name: &str) -> Meaning {
-        meaning(&DirEntry {
+    fn dir(name: &str) -> EntryKind {
+        entry_kind(&DirEntry {
             name: Name::new(name).expect("a name"),
             kind: Kind::Dir,
             len: 0,
@@ -389,12 +491,12 @@ mod tests {
     }
 
     #[test]
-    fn only_deletions_of_kafkas_form_are_removed() {
-        assert_eq!(dir("a-b-0"), Meaning::Partition);
-        assert_eq!(dir("a.b-12"), Meaning::Partition);
-        assert_eq!(dir("__cluster_metadata-0"), Meaning::Ignored);
-        assert_eq!(dir("foo-1.0123abc-delete"), Meaning::Deleted);
-        assert_eq!(dir("foo-1.0123abc-stray"), Meaning::Ignored);
+    fn only_delete_directories_in_kafkas_format_are_removed() {
+        assert_eq!(dir("a-b-0"), EntryKind::Partition);
+        assert_eq!(dir("a.b-12"), EntryKind::Partition);
+        assert_eq!(dir("__cluster_metadata-0"), EntryKind::Ignored);
+        assert_eq!(dir("foo-1.0123abc-delete"), EntryKind::Deleted);
+        assert_eq!(dir("foo-1.0123abc-stray"), EntryKind::Ignored);
         for unknown in [
             "foo-delete",
             "foo.x-delete",
@@ -403,13 +505,13 @@ mod tests {
             "ottla",
             "foo--",
         ] {
-            assert_eq!(dir(unknown), Meaning::Unknown, "{unknown}");
+            assert_eq!(dir(unknown), EntryKind::Unknown, "{unknown}");
         }
         let file = DirEntry {
             name: Name::new("t-0").expect("a name"),
             kind: Kind::File,
             len: 3,
         };
-        assert_eq!(meaning(&file), Meaning::Ignored);
+        assert_eq!(entry_kind(&file), EntryKind::Ignored);
     }
 }

@@ -1,10 +1,10 @@
 //! The messages between a shard and its owner: [`ShardCommand`] and [`ShardReply`].
 //!
-//! - W1: every `Append`, `Read`, `Query`, `Coordinate`, `Transact` and `EndTransaction` gets
-//!   exactly one `Answer` with its ticket, possibly in the same call, unless it was forgotten
-//!   first.
-//! - W3: every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
-//! - W2: a watch fires at most once. The next `Read` with the same key rearms it.
+//! Invariants
+//! - Every `Append`, `Read`, `Query`, `Coordinate`, `Transact` and `EndTransaction` gets exactly one
+//!   `Answer` with its ticket, possibly in the same call, unless it was forgotten first.
+//! - Every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
+//! - A watch fires at most once. The next `Read` with the same key rearms it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,11 +32,11 @@ pub struct PartitionId {
 pub enum ShardCommand {
     /// Starts with these log directories. Sent once, first.
     Start(Box<Start>),
-    /// The committed metadata is this now. Replicas are opened, led, deleted by it.
+    /// The newest committed metadata, which determines the replicas and their roles.
     Image(Arc<Image>),
-    /// Append one client's batch.
+    /// Appends one client's batch.
     Append(Ticket, Append),
-    /// Read from an offset.
+    /// Reads from an offset.
     Read(Ticket, Read),
     /// A query about a partition.
     Query(Ticket, PartitionId, Query),
@@ -46,7 +46,7 @@ pub enum ShardCommand {
     Coordinate(Ticket, PartitionId, group::Request),
     /// A request about transactions, to the partition of `__transaction_state` that has them.
     Transact(Ticket, PartitionId, transaction::Request),
-    /// A transaction ends in this partition.
+    /// Appends a transaction marker.
     EndTransaction(Ticket, PartitionId, EndTransaction),
     /// The result of a call.
     Called(CallId, Result<(), ErrorCode>),
@@ -56,7 +56,7 @@ pub enum ShardCommand {
     Altered(PartitionId, LeaderEpoch, IsrOutcome),
     /// A fetch response has carried records to a consumer. Only metrics depend on this.
     Delivered(Delivered),
-    /// The watch is given up.
+    /// Cancels a watch.
     Unwatch(WatchKey, PartitionId),
     /// Cancels the wait for this ticket.
     Forget(Ticket),
@@ -93,13 +93,13 @@ pub struct Start {
     pub dirs: Vec<(Dir, Uuid)>,
     /// Each directory's name in `cordoned.log.dirs`.
     pub dir_names: Vec<Arc<str>>,
-    /// Whether the node has no other log directory, that cannot be used.
+    /// Whether every configured log directory is usable.
     pub has_all_dirs: bool,
-    /// Whether the last stop was clean: then logs are believed, else they are recovered.
+    /// Whether the previous shutdown was clean. If not, the logs are recovered.
     pub clean: bool,
     /// `log.flush.on.ack`: whether acknowledged means durable.
     pub flush_on_ack: bool,
-    /// `produce.batch.validation=strict`: compressed batches are unpacked before they are believed.
+    /// `produce.batch.validation=strict`: compressed batches are decompressed and validated.
     pub strict_validation: bool,
     /// `log.flush.offset.checkpoint.interval.ms`: how often checkpoints are written, milliseconds.
     pub checkpoint_interval_ms: i64,
@@ -109,7 +109,7 @@ pub struct Start {
     pub retention_check_interval_ms: i64,
     /// `log.cleaner.enable`: whether compacted topics are compacted.
     pub cleaner_enable: bool,
-    /// `log.cleaner.backoff.ms`: how long the cleaner rests when nothing is dirty, milliseconds.
+    /// `log.cleaner.backoff.ms`: the cleaner's backoff when no log is dirty.
     pub cleaner_backoff_ms: i64,
     /// `log.cleaner.dedupe.buffer.size`: the memory for one compaction's keys, in bytes.
     pub cleaner_bytes: usize,
@@ -123,7 +123,7 @@ pub struct Start {
 /// A batch to append.
 #[derive(Clone, Debug)]
 pub struct Append {
-    /// Where to.
+    /// The partition.
     pub partition: PartitionId,
     /// The request's `records` field, which must be exactly one batch. It is charged, because it
     /// pins its frame.
@@ -139,14 +139,14 @@ pub struct Append {
 
 pub use group::Transactional;
 
-/// Names a call.
+/// Identifies a [`PartitionCall`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
 /// A partition's request to another component, possibly on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionCall {
-    /// A transaction is decided: every partition of it is to get its marker. Done when all have it.
+    /// Writes the markers of a decided transaction. Completes when every partition has its marker.
     WriteMarkers(transaction::Markers),
     /// Ensures that the coordinator knows of the partition before a transaction starts in it.
     AddPartition(AddPartition),
@@ -198,32 +198,32 @@ pub struct FetchRound {
 /// A follower's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    /// Of which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// In which epoch the leader is followed.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// From here on: everything below is promised.
+    /// The fetch offset. All records below it are promised.
     pub from: Offset,
     /// The epoch of the preceding record, or `NONE`.
     pub last_epoch: LeaderEpoch,
-    /// Where this replica begins.
+    /// This replica's durable log start offset.
     pub log_start: Offset,
 }
 
 /// A leader's fetch response for one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// Of which partition.
+    /// The partition.
     pub partition: PartitionId,
     /// The leader epoch of the request.
     pub leader_epoch: LeaderEpoch,
     /// The error, if any.
     pub error: Option<ErrorCode>,
-    /// The replica's log has parted from the leader's: epoch and end offset to go back to.
+    /// If the logs diverge, the epoch and end offset to truncate to.
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// Where the leader's log begins.
+    /// The leader's log start offset.
     pub log_start: Offset,
     /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,
@@ -231,14 +231,14 @@ pub struct Fetched {
     pub records: Bytes,
 }
 
-/// The ISR that this node wants as the leader of a partition.
+/// An ISR change that this node proposes as a partition's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// Of which.
+    /// The partition.
     pub partition: PartitionId,
-    /// In which epoch it leads.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// How many changes of the partition it knows.
+    /// The partition epoch that the proposal is based on.
     pub partition_epoch: i32,
     /// The members.
     pub isr: Vec<Follower>,
@@ -247,7 +247,7 @@ pub struct IsrProposal {
 /// The replica that a reader accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The leader's.
+    /// Only the leader.
     Leader,
     /// Any replica (KIP-392). The leader suggests a nearer one if this node's rack has one.
     Nearest(Option<NodeId>),
@@ -256,19 +256,19 @@ pub enum Source {
 /// A read.
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
-    /// Where from.
+    /// The partition.
     pub partition: PartitionId,
     /// The leader epoch the reader knows; `NONE` is not checked.
     pub current_leader_epoch: LeaderEpoch,
-    /// The first offset wanted.
+    /// The fetch offset.
     pub from: Offset,
     /// The epoch of the record before `from`; `NONE` is not checked.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Where the log of a replica begins that reads; -1 of others.
+    /// A follower's log start offset, or -1 for other readers.
     pub log_start: Offset,
     /// The size limit for complete batches, in bytes.
     pub max_bytes: usize,
-    /// .. but the first batch in any case.
+    /// Whether to return the first batch even if it exceeds `max_bytes` (KIP-74).
     pub at_least_one: bool,
     /// The isolation level.
     pub isolation: Isolation,
@@ -281,11 +281,11 @@ pub struct Read {
 /// A reader's interest in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatchKey {
-    /// Which session or pending request.
+    /// The fetch session or pending request.
     pub session: u32,
     /// The session's generation.
     pub generation: u32,
-    /// Which of its partitions.
+    /// The partition's position in the session.
     pub slot: u32,
 }
 
@@ -297,14 +297,14 @@ pub enum Query {
     ListOffset {
         /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,
-        /// Which offset.
+        /// The timestamp, or one of the special values above.
         timestamp: i64,
         /// The isolation level.
         isolation: Isolation,
         /// Which replicas may respond.
         source: Source,
     },
-    /// OffsetForLeaderEpoch: where did this epoch end?
+    /// OffsetForLeaderEpoch: the end offset of a leader epoch.
     EpochEnd {
         /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,
@@ -337,18 +337,18 @@ pub enum ShardReply {
     Elected,
     /// An ISR proposal for the controller.
     Alter(IsrProposal),
-    /// This is to be done elsewhere.
+    /// A request to another component.
     Call(CallId, PartitionCall),
     /// The directories are read; replicas of the next image will be opened from them.
     Started,
     /// Replicas whose log directory differs from the metadata, each with its directory id or
     /// [`LOST`](ottla_metadata::Partition::LOST). Repeated until the metadata matches.
     Placed(Vec<(PartitionId, Uuid)>),
-    /// A log directory is no longer used, and why, for people.
+    /// A log directory is offline, with the reason for the operator.
     Offline(Dir, String),
     /// Everything is flushed, closed and checkpointed; `clean` allows the marker.
     Stopped {
-        /// Whether the next start may believe the logs.
+        /// Whether the next start can skip recovery.
         clean: bool,
     },
 }
@@ -356,11 +356,11 @@ pub enum ShardReply {
 /// The result of a command.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Of `Append`.
+    /// The result of `Append`.
     Appended(Appended),
-    /// Of `Read`.
+    /// The result of `Read`.
     Read(ReadAnswer),
-    /// Of `Query::ListOffset`.
+    /// The result of `Query::ListOffset`.
     Offset {
         /// -1 when there is none.
         timestamp: i64,
@@ -369,37 +369,49 @@ pub enum Answer {
         /// -1 when there is none.
         leader_epoch: LeaderEpoch,
     },
-    /// Of `Query::EpochEnd`.
+    /// The result of `Query::EpochEnd`.
     EpochEnd {
         /// The largest epoch at or below the requested one, or -1.
         leader_epoch: LeaderEpoch,
         /// Its end; -1 when there is none.
         end_offset: Offset,
     },
-    /// Of `Query::DeleteRecords`.
+    /// The result of `Query::DeleteRecords`.
     Deleted {
-        /// Where the log starts now.
+        /// The new log start offset.
         low_watermark: Offset,
     },
-    /// Of `Query::Producers`.
+    /// The result of `Query::Producers`.
     Producers(Vec<ProducerEntry>),
-    /// Of `Query::Location`.
+    /// The result of `Query::Location`.
     Location(ReplicaLocation),
-    /// Of `Query::Relocate`: the move is done or in progress.
+    /// The result of `Query::Relocate`: the move is done or in progress.
     Relocating,
-    /// Of `DiskSpace`; bytes.
+    /// The result of `DiskSpace`, in bytes.
     DiskSpace {
         /// The free space.
         free: u64,
         /// The size of the disk.
         total: u64,
     },
-    /// Of `Coordinate`.
+    /// The result of `Coordinate`.
     Group(group::Response),
-    /// Of `Transact`.
+    /// The result of `Transact`.
     Transaction(transaction::Response),
-    /// Of anything.
+    /// An error, for any command.
     Refused(Refused),
+}
+
+impl Answer {
+    /// An error for a request that has not reached the log.
+    pub(crate) fn error(error: ErrorCode, message: Option<String>) -> Answer {
+        Answer::Refused(Refused {
+            error,
+            message,
+            record_errors: Vec::new(),
+            log_start_offset: Offset(-1),
+        })
+    }
 }
 
 /// A partition's location.
@@ -424,7 +436,7 @@ pub struct Appended {
     pub base_offset: Offset,
     /// -1 for CreateTime. As in Kafka, a duplicate returns its batch's timestamp.
     pub log_append_time_ms: i64,
-    /// The log's start.
+    /// The log start offset.
     pub log_start_offset: Offset,
 }
 
@@ -435,7 +447,7 @@ pub struct ReadAnswer {
     pub high_watermark: Offset,
     /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// The log's start.
+    /// The log start offset.
     pub log_start_offset: Offset,
     /// The reader's log has diverged: epoch and end offset to truncate to.
     pub diverging: Option<(LeaderEpoch, Offset)>,
@@ -452,14 +464,14 @@ pub struct ReadAnswer {
     pub records: Parts,
 }
 
-/// Why not.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// Kafka's code.
     pub error: ErrorCode,
     /// The error message, where Kafka sends one.
     pub message: Option<String>,
-    /// Which records of a batch, with their sentences (batch index).
+    /// The invalid records of a batch, each with its index and error message.
     pub record_errors: Vec<(i32, Option<String>)>,
     /// The log start offset, or -1 if the request was rejected before it reached the log.
     pub log_start_offset: Offset,

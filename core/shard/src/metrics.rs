@@ -1,77 +1,107 @@
 //! Metrics of the topics that have replicas on this node. The names are those of kafka_exporter and
 //! of the JMX exporter's rules for Kafka.
 //!
-//! M1: a scrape reports at most the number of series that `limits` allows, and how many it omits.
-//! M2: only the leader reports a partition's offsets, so a sum over nodes counts them once. Every
-//! replica reports its own size on disk.
+//! Invariants
+//! - A scrape reports at most the number of series that `limits` allows, and how many it omits.
+//! - Only the leader reports a partition's offsets, so a sum over nodes counts them once. Every
+//!   replica reports its own size on disk.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ottla_machine::Inspect;
 
-use crate::partition::Partition;
+use crate::limits;
+use crate::partition::{Partition, Partitions};
 use crate::traffic::Traffic;
-use crate::{Shard, limits};
 
 /// The replicas of one topic on this node, with their totals.
 #[derive(Default)]
-struct Topic<'a> {
+struct TopicTotals<'a> {
     partitions: Vec<&'a Partition>,
     size: u64,
     traffic: Traffic,
 }
 
-impl Shard {
-    fn topics(&self) -> BTreeMap<&str, Topic<'_>> {
-        let mut topics: BTreeMap<&str, Topic<'_>> = BTreeMap::new();
-        for (_, partition) in self
-            .partitions
-            .iter()
-            .filter(|(_, partition)| !partition.leaving)
-        {
-            let topic = topics.entry(&partition.topic).or_default();
-            topic.partitions.push(partition);
-            topic.traffic.add(&partition.traffic);
-            topic.size += partition
-                .replica()
-                .map_or(0, |replica| replica.log().size());
+/// Reports the replication health of the partitions that this node leads, as totals.
+pub(crate) fn inspect_replication(partitions: &Partitions, out: &mut dyn Inspect) {
+    let (mut led, mut under_replicated, mut under_min, mut at_min, mut moving) = (0, 0, 0, 0, 0);
+    for (_, partition) in partitions.iter() {
+        let it = &partition.metadata;
+        if partition.leaving || it.leader != partition.node {
+            continue;
         }
-        topics
+        let min_isr = partition.min_insync_replicas().max(1);
+        led += 1;
+        under_replicated += i64::from(it.isr.len() < it.replication_factor());
+        under_min += i64::from(it.isr.len() < min_isr);
+        at_min += i64::from(it.isr.len() == min_isr);
+        moving += i64::from(!(it.adding.is_empty() && it.removing.is_empty()));
     }
+    for (name, value) in [
+        ("kafka_server_replicamanager_leadercount", led),
+        (
+            "kafka_server_replicamanager_underreplicatedpartitions",
+            under_replicated,
+        ),
+        (
+            "kafka_server_replicamanager_underminisrpartitioncount",
+            under_min,
+        ),
+        ("kafka_server_replicamanager_atminisrpartitioncount", at_min),
+        ("kafka_server_replicamanager_reassigningpartitions", moving),
+    ] {
+        out.gauge(name, &[], value);
+    }
+}
 
-    /// Reports traffic, sizes and offsets.
-    pub(crate) fn inspect_topics(&self, out: &mut dyn Inspect) {
-        let mut topics: Vec<(&str, Topic<'_>)> = self.topics().into_iter().collect();
-        for (_, topic) in &mut topics {
-            topic.partitions.sort_by_key(|partition| partition.id.index);
-        }
-        let replicas = topics.iter().flat_map(|(_, topic)| &topic.partitions);
-        inspect_replicas(&replicas.copied().collect::<Vec<_>>(), out);
-        report_omitted("topics", topics.len(), limits::SHOWN_TOPICS, out);
-        topics.sort_by_key(|(_, topic)| Reverse(topic.size));
-        for (name, topic) in topics.iter().take(limits::SHOWN_TOPICS) {
-            let labels = [("topic", *name)];
-            let Traffic {
-                bytes_in,
+fn by_topic(partitions: &Partitions) -> BTreeMap<&str, TopicTotals<'_>> {
+    let mut topics: BTreeMap<&str, TopicTotals<'_>> = BTreeMap::new();
+    for (_, partition) in partitions
+        .iter()
+        .filter(|(_, partition)| !partition.leaving)
+    {
+        let topic = topics.entry(&partition.topic).or_default();
+        topic.partitions.push(partition);
+        topic.traffic.add(&partition.traffic);
+        topic.size += partition
+            .replica()
+            .map_or(0, |replica| replica.log().size());
+    }
+    topics
+}
+
+/// Reports traffic, sizes and offsets.
+pub(crate) fn inspect_topics(partitions: &Partitions, out: &mut dyn Inspect) {
+    let mut topics: Vec<(&str, TopicTotals<'_>)> = by_topic(partitions).into_iter().collect();
+    for (_, topic) in &mut topics {
+        topic.partitions.sort_by_key(|partition| partition.id.index);
+    }
+    let replicas = topics.iter().flat_map(|(_, topic)| &topic.partitions);
+    inspect_replicas(&replicas.copied().collect::<Vec<_>>(), out);
+    report_omitted("topics", topics.len(), limits::SHOWN_TOPICS, out);
+    topics.sort_by_key(|(_, topic)| Reverse(topic.size));
+    for (name, topic) in topics.iter().take(limits::SHOWN_TOPICS) {
+        let labels = [("topic", *name)];
+        let Traffic {
+            bytes_in,
+            messages_in,
+            bytes_out,
+            messages_out,
+            ..
+        } = topic.traffic;
+        for (metric, value) in [
+            ("kafka_server_brokertopicmetrics_bytesin_total", bytes_in),
+            ("kafka_server_brokertopicmetrics_bytesout_total", bytes_out),
+            (
+                "kafka_server_brokertopicmetrics_messagesin_total",
                 messages_in,
-                bytes_out,
-                messages_out,
-                ..
-            } = topic.traffic;
-            for (metric, value) in [
-                ("kafka_server_brokertopicmetrics_bytesin_total", bytes_in),
-                ("kafka_server_brokertopicmetrics_bytesout_total", bytes_out),
-                (
-                    "kafka_server_brokertopicmetrics_messagesin_total",
-                    messages_in,
-                ),
-                ("ottla_topic_messages_out_total", messages_out),
-            ] {
-                out.counter(metric, &labels, value);
-            }
-            out.gauge("ottla_topic_log_size_bytes", &labels, topic.size as i64);
+            ),
+            ("ottla_topic_messages_out_total", messages_out),
+        ] {
+            out.counter(metric, &labels, value);
         }
+        out.gauge("ottla_topic_log_size_bytes", &labels, topic.size as i64);
     }
 }
 
@@ -90,7 +120,7 @@ fn inspect_replicas(partitions: &[&Partition], out: &mut dyn Inspect) {
         let labels = [("topic", &*partition.topic), ("partition", &*index)];
         out.gauge("kafka_log_log_size", &labels, replica.log().size() as i64);
     }
-    // M2. The offsets of a log that is not open yet would read as 0.
+    // The offsets of a log that is not open yet would read as 0.
     let led = replicas.filter(|(it, replica)| it.is_open() && replica.leader().is_some());
     for (partition, replica) in led.take(limits::SHOWN_PARTITIONS) {
         let index = partition.id.index.to_string();
@@ -101,7 +131,7 @@ fn inspect_replicas(partitions: &[&Partition], out: &mut dyn Inspect) {
     }
 }
 
-/// Reports how many of `total` items a scrape omits because it shows at most `limit` (M1).
+/// Reports how many of `total` items a scrape omits because it shows at most `limit`.
 pub fn report_omitted(what: &str, total: usize, limit: usize, out: &mut dyn Inspect) {
     let omitted = total.saturating_sub(limit) as i64;
     out.gauge("ottla_metrics_left_out", &[("of", what)], omitted);

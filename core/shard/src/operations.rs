@@ -1,15 +1,15 @@
 //! The shard's own in-flight operations, with the purpose and partition of each. Log operations
 //! carry their slot and generation themselves ([`crate::LOGS`]).
 //!
-//! - X1: every operation completes exactly once.
+//! Every operation completes exactly once.
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Owner;
+use ottla_machine::{DiskOp, Emit, Names, Op, Owner};
 
-use crate::{OWN, Shard};
+use crate::OWN;
 
-/// What an operation is for. A log directory is given by its index.
+/// The purpose of an operation. A `usize` is the index of a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpKind {
     /// Reading a log directory at the start.
@@ -22,20 +22,20 @@ pub(crate) enum OpKind {
     Checkpoint(usize),
     /// A job that validates a batch.
     Validation,
-    /// Removing what a deleted topic left in an earlier life.
+    /// Removing a `-delete` or `-future` directory.
     Removal(usize),
     /// Closing a file that its log does not read any more.
     Close,
     /// A job of a compaction.
     Compaction,
     /// A coordinator reads its log.
-    GroupRead,
-    /// Asking a log directory that was full for its room.
-    Room(usize),
+    CoordinatorRead,
+    /// Querying the disk space of a log directory.
+    DiskSpace(usize),
     /// Moving a partition to another log directory.
     Relocation,
-    /// Giving a directory another name that nobody waits for.
-    Aside,
+    /// Renaming a duplicate directory.
+    SetAside,
 }
 
 impl OpKind {
@@ -50,10 +50,10 @@ impl OpKind {
             OpKind::Removal(dir) => (5, dir),
             OpKind::Close => (6, 0),
             OpKind::Compaction => (7, 0),
-            OpKind::GroupRead => (8, 0),
-            OpKind::Room(dir) => (9, dir),
+            OpKind::CoordinatorRead => (8, 0),
+            OpKind::DiskSpace(dir) => (9, dir),
             OpKind::Relocation => (10, 0),
-            OpKind::Aside => (11, 0),
+            OpKind::SetAside => (11, 0),
         };
         Owner {
             part: OWN,
@@ -62,7 +62,7 @@ impl OpKind {
         }
     }
 
-    /// What an operation of this owner was for.
+    /// The purpose of an operation with this owner.
     pub(crate) fn of(owner: Owner) -> OpKind {
         let dir = owner.generation as usize;
         match owner.slot {
@@ -74,60 +74,93 @@ impl OpKind {
             5 => OpKind::Removal(dir),
             6 => OpKind::Close,
             7 => OpKind::Compaction,
-            8 => OpKind::GroupRead,
-            9 => OpKind::Room(dir),
+            8 => OpKind::CoordinatorRead,
+            9 => OpKind::DiskSpace(dir),
             10 => OpKind::Relocation,
-            11 => OpKind::Aside,
-            other => panic!("X1: no operation of the shard has the owner {other}"),
+            11 => OpKind::SetAside,
+            other => panic!("no operation of the shard has the owner {other}"),
         }
     }
 }
 
-/// For which partition an operation was begun.
+/// An operation for a partition, which may be gone by the time it completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BegunFor {
+pub(crate) struct PartitionOp {
     kind: OpKind,
-    /// The partition's slot.
+    pub number: u64,
     pub slot: u32,
     pub generation: u32,
     /// The log directory, which a failure is attributed to even if the partition is gone.
     pub dir: usize,
 }
 
-/// Operations in flight that were begun for partitions.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct InFlight(BTreeMap<u64, BegunFor>);
+/// Numbers operations, fetches and calls, and tracks the operations in flight for partitions.
+#[derive(Clone, Debug)]
+pub(crate) struct Operations {
+    last: u64,
+    for_partitions: BTreeMap<u64, PartitionOp>,
+    /// Allocates the handles of the shard's own files.
+    pub names: Names,
+}
 
-impl InFlight {
-    /// How many there are of a kind.
-    pub(crate) fn count(&self, kind: OpKind) -> usize {
-        self.0.values().filter(|begun| begun.kind == kind).count()
+impl Default for Operations {
+    fn default() -> Operations {
+        Operations {
+            last: 0,
+            for_partitions: BTreeMap::new(),
+            names: Names::new(OWN),
+        }
     }
 }
 
-impl Shard {
-    /// The number of an operation that begins now for the partition in this slot.
-    pub(crate) fn begin_for(&mut self, slot: u32, kind: OpKind) -> u64 {
-        let number = self.number();
-        let begun = BegunFor {
-            kind,
-            slot,
-            generation: self.partitions.generation(slot),
-            dir: self.partitions[slot].dir,
-        };
-        self.in_flight.0.insert(number, begun);
+impl Operations {
+    pub fn next_number(&mut self) -> u64 {
+        self.reserve(1)
+    }
+
+    /// Reserves `count` consecutive numbers, and returns the first.
+    pub fn reserve(&mut self, count: u64) -> u64 {
+        let first = self.last + 1;
+        self.last += count;
+        first
+    }
+
+    /// Issues a disk operation, and returns its number.
+    pub fn disk(&mut self, kind: OpKind, op: DiskOp, fx: &mut impl Emit) -> u64 {
+        let number = self.next_number();
+        fx.disk(kind.owner().op(number), op);
         number
     }
 
-    /// An operation has ended that was begun for a partition.
-    pub(crate) fn ended(&mut self, number: u64) -> BegunFor {
-        let begun = self.in_flight.0.remove(&number);
-        begun.expect("X1: an operation ends once")
+    /// Registers an operation for a partition.
+    pub fn begin(&mut self, kind: OpKind, slot: u32, generation: u32, dir: usize) -> Op {
+        let number = self.next_number();
+        self.for_partitions.insert(
+            number,
+            PartitionOp {
+                kind,
+                number,
+                slot,
+                generation,
+                dir,
+            },
+        );
+        kind.owner().op(number)
     }
 
-    /// Whether the partition is still there.
-    pub(crate) fn lives(&self, begun: BegunFor) -> bool {
-        self.partitions.lives(begun.slot, begun.generation)
+    /// Removes an operation that [`Operations::begin`] has registered.
+    pub fn complete(&mut self, number: u64) -> PartitionOp {
+        self.for_partitions
+            .remove(&number)
+            .expect("an operation completes once")
+    }
+
+    /// The number of registered operations of this kind.
+    pub fn in_flight(&self, kind: OpKind) -> usize {
+        self.for_partitions
+            .values()
+            .filter(|op| op.kind == kind)
+            .count()
     }
 }
 
@@ -136,7 +169,7 @@ mod tests {
     use super::OpKind;
 
     #[test]
-    fn every_kind_is_found_by_its_owner() {
+    fn owner_round_trips_every_kind() {
         for kind in [
             OpKind::DirectoryRead(3),
             OpKind::Sync,
@@ -146,10 +179,10 @@ mod tests {
             OpKind::Removal(2),
             OpKind::Close,
             OpKind::Compaction,
-            OpKind::GroupRead,
-            OpKind::Room(4),
+            OpKind::CoordinatorRead,
+            OpKind::DiskSpace(4),
             OpKind::Relocation,
-            OpKind::Aside,
+            OpKind::SetAside,
         ] {
             assert_eq!(OpKind::of(kind.owner()), kind);
         }

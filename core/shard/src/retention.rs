@@ -5,68 +5,88 @@
 //! The log decides what to delete: never data at or above the high watermark, and nothing by age or
 //! size in a compact-only topic.
 
-use ottla_machine::{Effects, Emit, Now, Spend, plant};
-use ottla_replica::Promise;
+use std::ops::Range;
 
-use crate::partition::Partition;
-use crate::{Shard, Timer, limits};
+use ottla_log::LogEvent;
+use ottla_machine::{Emit, Now, plant};
 
-impl Shard {
-    /// Whether a pass needs another settle at once. One that falls due before the directories are read waits for that; one that falls
-    /// due while the shard stops is not made.
-    pub(crate) fn retention_goes_on(&self) -> bool {
-        self.stage == crate::Stage::Running && self.schedule.retaining.is_some()
+use crate::log_dir::LogDirs;
+use crate::partition::Partitions;
+use crate::timers::{ShardTimer, ShardTimers};
+use crate::{ShardEffects, Start, limits};
+
+/// The progress of the retention check.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Retention {
+    interval_ms: i64,
+    /// The slot at which the current pass resumes.
+    next: Option<u32>,
+    /// Whether a log had to postpone a deletion in this pass.
+    postponed: bool,
+}
+
+impl Retention {
+    pub fn start(&mut self, now: Now, start: &Start, timers: &mut ShardTimers) {
+        self.interval_ms = start.retention_check_interval_ms;
+        timers.set(
+            ShardTimer::Retention,
+            Some(now.mono.after_ms(self.interval_ms)),
+        );
     }
 
-    /// A slice of the pass that is under way.
-    pub(crate) fn retain_some(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        let Some(from) = self.schedule.retaining.filter(|_| self.retention_goes_on()) else {
-            return;
-        };
-        let until = from
-            .saturating_add(limits::SLICE.of(self.switch) as u32)
-            .min(self.partitions.bound());
-        for slot in from..until {
-            fx.spend(Spend::Partitions, 1);
-            let Some(partition) = self
-                .partitions
-                .get_mut(slot)
-                .filter(|partition| partition.is_open())
-            else {
-                continue;
-            };
-            if self.dirs[partition.dir].offline || partition.leaving {
-                continue;
-            }
-            let mut events = Vec::new();
-            if let Some(replica) = Partition::replica_mut(partition) {
-                replica.log_mut().retain(now, fx, &mut events);
-                self.schedule.retention_waits |= replica.log().retention_waits();
-                // With acks=1 nobody else may ever want it durable; the next pass finds it below the high watermark.
-                let taken = replica.taken();
-                if replica.promise() == Promise::Flushed {
-                    partition.unflushed.want(taken);
-                }
-            }
-            if !events.is_empty() {
-                self.on_log_events(now, slot, events, fx);
-            }
-            self.mark_dirty(slot);
-        }
-        self.schedule.retaining = (until < self.partitions.bound()).then_some(until);
+    /// Starts a pass from the first slot.
+    pub fn restart(&mut self) {
+        self.next = Some(0);
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.next.is_some()
+    }
+
+    /// The slots to check in this settle, if a pass is in progress.
+    pub fn slice(&self, partitions: &Partitions, fx: &ShardEffects) -> Option<Range<u32>> {
+        Some(partitions.slice(self.next?, limits::SLICE.of(fx.switch())))
+    }
+
+    /// Lets a log delete its expired segments. Returns its events, or `None` if it is not in service.
+    pub fn check(
+        &mut self,
+        now: Now,
+        slot: u32,
+        partitions: &mut Partitions,
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) -> Option<Vec<LogEvent>> {
+        let partition = partitions.get_mut(slot);
+        let partition = partition.filter(|it| it.is_open() && !dirs[it.dir].offline)?;
+        let replica = partition.replica_mut()?;
+        let mut events = Vec::new();
+        replica.log_mut().retain(now, fx, &mut events);
+        self.postponed |= replica.log().retention_waits();
+        // With acks=1, nothing else may ever flush these records. The next pass then finds them
+        // below the high watermark.
+        let accepted = replica.accepted_end();
+        partition.request_promise(accepted);
+        Some(events)
+    }
+
+    /// Records that the slots below `end` are checked. Schedules the next pass after the last one.
+    pub fn on_checked(
+        &mut self,
+        now: Now,
+        end: u32,
+        partitions: &Partitions,
+        timers: &mut ShardTimers,
+        fx: &ShardEffects,
+    ) {
+        self.next = (end < partitions.bound()).then_some(end);
         plant!(fx, "retention-looks-once" => return);
-        if self.schedule.retaining.is_none()
-            && let Some(start) = &self.start
-        {
-            let interval = match std::mem::take(&mut self.schedule.retention_waits) {
-                true => start
-                    .retention_check_interval_ms
-                    .min(limits::RETENTION_PAUSE_MS),
-                false => start.retention_check_interval_ms,
+        if self.next.is_none() {
+            let delay_ms = match std::mem::take(&mut self.postponed) {
+                true => self.interval_ms.min(limits::RETENTION_BACKOFF_MS),
+                false => self.interval_ms,
             };
-            self.schedule
-                .timers
-                .set(Timer::Retention, Some(now.mono.after_ms(interval)));
+            timers.set(ShardTimer::Retention, Some(now.mono.after_ms(delay_ms)));
         }
     }
 }

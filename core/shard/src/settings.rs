@@ -10,46 +10,56 @@ use ottla_machine::NodeId;
 use ottla_metadata::config::{Layers, StaticConfig, TopicConfig};
 use ottla_record::Compression;
 
-use crate::Start;
+use crate::PartitionId;
 
 /// The topic whose partitions hold the groups.
 pub(crate) const GROUPS_TOPIC: &str = "__consumer_offsets";
 /// The topic whose partitions hold the transactions.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// What holds for one topic.
+/// Whether the partitions of this topic host a coordinator.
+pub(crate) fn has_coordinator(topic: &str) -> bool {
+    [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic)
+}
+
+/// The broker settings that apply to every topic, and that no topic can override.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeSettings {
+    pub id: NodeId,
+    pub strict_validation: bool,
+    pub producer_id_expiration_ms: i64,
+}
+
+/// The effective configuration of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
-    /// For its logs.
+pub(crate) struct TopicSettings {
+    /// The configuration of its logs; see [`TopicSettings::log_config`].
     pub log: Arc<LogConfig>,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
-    /// `flush.messages`: so many offsets may be written and not flushed.
+    /// `flush.messages`: the number of unflushed offsets that forces a flush.
     pub flush_messages: i64,
-    /// `flush.ms`: so long may they stay so.
+    /// `flush.ms`: the age of unflushed data that forces a flush.
     pub flush_ms: i64,
-    /// `leader.replication.throttled.replicas`, as far as they are here.
-    pub throttled_leading: Throttled,
-    /// `follower.replication.throttled.replicas`, as far as they are here.
-    pub throttled_following: Throttled,
+    /// `leader.replication.throttled.replicas` on this node.
+    pub throttled_leading: ThrottledReplicas,
+    /// `follower.replication.throttled.replicas` on this node.
+    pub throttled_following: ThrottledReplicas,
 }
 
-/// Partitions of a topic that are held back on this node.
+/// The partitions of a topic that a replication quota applies to on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Throttled {
-    /// These.
+pub(crate) enum ThrottledReplicas {
     Some(BTreeSet<i32>),
-    /// All.
     All,
-    /// None.
     #[default]
     Nothing,
 }
 
-impl Throttled {
+impl ThrottledReplicas {
     /// Resolves `leader.replication.throttled.replicas` or its follower equivalent for this node:
     /// `*`, or pairs of partition and broker.
-    pub fn resolve(layers: &Layers<'_>, name: &str, node: NodeId) -> Throttled {
+    pub fn resolve(layers: &Layers<'_>, name: &str, node: NodeId) -> ThrottledReplicas {
         let value = layers.text(name).unwrap_or_default();
         let here = |pair: &str| {
             let (index, broker) = pair.trim().split_once(':')?;
@@ -57,37 +67,36 @@ impl Throttled {
             index.parse().ok().filter(|_| is_here)
         };
         match value.trim() {
-            "" => Throttled::Nothing,
-            "*" => Throttled::All,
-            pairs => Throttled::Some(pairs.split(',').filter_map(here).collect()),
+            "" => ThrottledReplicas::Nothing,
+            "*" => ThrottledReplicas::All,
+            pairs => ThrottledReplicas::Some(pairs.split(',').filter_map(here).collect()),
         }
     }
 
-    /// Whether a partition is one of them.
-    pub fn names(&self, index: i32) -> bool {
+    pub fn contains(&self, index: i32) -> bool {
         match self {
-            Throttled::Some(indexes) => indexes.contains(&index),
-            Throttled::All => true,
-            Throttled::Nothing => false,
+            ThrottledReplicas::Some(indexes) => indexes.contains(&index),
+            ThrottledReplicas::All => true,
+            ThrottledReplicas::Nothing => false,
         }
     }
 }
 
-impl Settings {
+impl TopicSettings {
     /// Resolves the layers of the topic of this name.
-    pub fn resolve(name: &str, layers: &Layers<'_>, start: &Start) -> Settings {
+    pub fn resolve(name: &str, layers: &Layers<'_>, node: &NodeSettings) -> TopicSettings {
         let topic = TopicConfig::resolve(layers);
-        let whole = |number: i32| u32::try_from(number).unwrap_or(0);
+        let unsigned = |number: i32| u32::try_from(number).unwrap_or(0);
         let log = LogConfig {
-            segment_bytes: u64::from(whole(topic.segment_bytes)),
-            // What is overdue for compaction must not stay in the active segment.
+            segment_bytes: u64::from(unsigned(topic.segment_bytes)),
+            // Records that are overdue for compaction must not stay in the active segment.
             segment_ms: match topic.compact {
                 true => topic.segment_ms.min(topic.max_compaction_lag_ms),
                 false => topic.segment_ms,
             },
             segment_jitter_ms: topic.segment_jitter_ms,
-            segment_index_bytes: whole(topic.segment_index_bytes),
-            index_interval_bytes: whole(topic.index_interval_bytes),
+            segment_index_bytes: unsigned(topic.segment_index_bytes),
+            index_interval_bytes: unsigned(topic.index_interval_bytes),
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
             delete: topic.delete,
@@ -96,28 +105,41 @@ impl Settings {
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
             delete_retention_ms: topic.delete_retention_ms,
-            max_message_bytes: whole(topic.max_message_bytes) as usize,
+            max_message_bytes: unsigned(topic.max_message_bytes) as usize,
             append_time: topic.append_time,
             timestamp_before_max_ms: topic.timestamp_before_max_ms,
             timestamp_after_max_ms: topic.timestamp_after_max_ms,
             compression: compression(&topic),
-            strict_validation: start.strict_validation,
-            producer_id_expiration_ms: start.producer_id_expiration_ms,
+            strict_validation: node.strict_validation,
+            producer_id_expiration_ms: node.producer_id_expiration_ms,
             one_epoch_per_run: false,
             owner_checks_end: false,
             writes_without_preallocation: false,
             keeps_corrupt_batches: name == GROUPS_TOPIC,
             was_durable: false,
         };
-        let throttled = |name| Throttled::resolve(layers, name, start.node);
-        Settings {
+        let throttled = |name| ThrottledReplicas::resolve(layers, name, node.id);
+        TopicSettings {
             log: Arc::new(log),
-            min_insync_replicas: whole(topic.min_insync_replicas) as usize,
+            min_insync_replicas: unsigned(topic.min_insync_replicas) as usize,
             flush_messages: layers.integer("flush.messages"),
             flush_ms: layers.integer("flush.ms"),
             throttled_leading: throttled("leader.replication.throttled.replicas"),
             throttled_following: throttled("follower.replication.throttled.replicas"),
         }
+    }
+
+    /// The log configuration of one partition, with its own segment jitter.
+    pub fn log_config(&self, id: PartitionId) -> Arc<LogConfig> {
+        // A larger jitter would roll a segment for every batch.
+        let most = self.log.segment_jitter_ms.min(self.log.segment_ms);
+        if most <= 0 {
+            return self.log.clone();
+        }
+        Arc::new(LogConfig {
+            segment_jitter_ms: jitter(&id.topic_id.0, id.index, most),
+            ..LogConfig::clone(&self.log)
+        })
     }
 }
 
@@ -136,7 +158,8 @@ fn compression(topic: &TopicConfig) -> Option<(Compression, Option<i32>)> {
     }
 }
 
-/// The operator's settings as the resolver takes them. What is not in the catalogue was validated by whoever read it.
+/// Builds the static layer. The caller has validated the values, and may pass settings that are not
+/// in the catalog.
 pub(crate) fn statics(map: &BTreeMap<String, String>) -> StaticConfig {
     let mut statics = StaticConfig::new();
     for (name, value) in map {
@@ -145,11 +168,9 @@ pub(crate) fn statics(map: &BTreeMap<String, String>) -> StaticConfig {
     statics
 }
 
-/// The jitter of one partition, below `most`: partitions of a topic roll at different times, each always at the same.
-pub(crate) fn jitter(topic_id: &[u8; 16], index: i32, most: i64) -> i64 {
-    if most <= 0 {
-        return 0;
-    }
+/// A partition's fixed jitter below `most`, so that the partitions of a topic roll at different
+/// times.
+fn jitter(topic_id: &[u8; 16], index: i32, most: i64) -> i64 {
     let mut mixed = u128::from_be_bytes(*topic_id) as u64 ^ (index as u64);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -161,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_names_partitions_and_nodes() {
+    fn throttled_replicas_are_resolved_for_this_node() {
         let statics = StaticConfig::new();
         let name = "leader.replication.throttled.replicas";
         let of = |value: &str| {
@@ -170,8 +191,8 @@ mod tests {
                 topic: Some(&topic),
                 ..Layers::of(&statics)
             };
-            let throttled = Throttled::resolve(&layers, name, NodeId(2));
-            [0, 1, 2].map(|index| throttled.names(index))
+            let throttled = ThrottledReplicas::resolve(&layers, name, NodeId(2));
+            [0, 1, 2].map(|index| throttled.contains(index))
         };
         assert_eq!(of(""), [false; 3]);
         assert_eq!(of("*"), [true; 3]);

@@ -1,122 +1,124 @@
-//! Summarizes the partitions found at startup for the operator. It collects opened logs and
-//! unusable partitions, and emits one note of each kind once all are open.
+//! Summarizes what startup found, with one log line for each kind of finding: open transactions,
+//! replicas in missing log directories, and directories that belong to no topic. The last are left
+//! in place; Kafka would rename them and would not serve them either.
 
-use ottla_machine::{Effects, Emit, LeaderEpoch, Level};
-use ottla_metadata::Partition as Metadata;
-use ottla_protocol::Uuid;
+use std::fmt;
+use std::ops::Bound;
 
+use ottla_machine::{Emit, Level, Name, Spend};
+
+use crate::log_dir::LogDirs;
+use crate::metadata_cache::MetadataCache;
+use crate::opener::Opener;
 use crate::partition::Partition;
-use crate::{Shard, limits};
+use crate::{ShardEffects, limits};
 
-/// What was found so far.
+/// The findings so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartupReport {
-    /// Transactions that were open when the last life ended. Readers of committed records wait at the first one.
-    unfinished: Places,
-    /// Partitions that lie in a directory of this node that is not served.
-    elsewhere: Places,
-    told: bool,
+    /// Partitions with a transaction that was open when the previous run ended.
+    open_transactions: Findings,
+    /// Partitions in a log directory that this node does not have now.
+    elsewhere: Findings,
+    logged: bool,
+    orphans: Findings,
+    /// The last directory that the scan for orphans has seen.
+    scanned: Option<Name>,
+    scan_done: bool,
 }
 
-/// Partitions of one kind.
+/// A count, with the first few items by name.
 #[derive(Clone, Debug, Default)]
-struct Places {
+struct Findings {
     count: usize,
     first: Vec<String>,
 }
 
-impl Places {
-    fn add(&mut self, place: String) {
+impl Findings {
+    fn add(&mut self, item: impl fmt::Display) {
         self.count += 1;
         if self.first.len() < limits::NAMED_DIRECTORIES {
-            self.first.push(place);
+            self.first.push(item.to_string());
         }
+    }
+
+    /// The count and the list of names, if there are findings.
+    fn summary(&self) -> Option<(usize, String)> {
+        (self.count > 0).then(|| (self.count, self.first.join(", ")))
     }
 }
 
-impl Shard {
-    /// A log is open: does it end in an unfinished transaction?
-    pub(crate) fn note_opened(&mut self, slot: u32) {
-        let partition = self.partitions.get(slot);
-        let Some((partition, replica)) =
-            partition.and_then(|partition| Some((partition, partition.replica()?)))
-        else {
-            return;
-        };
-        let unstable = replica.log().first_unstable_offset();
-        if let Some(from) = unstable.filter(|_| !self.startup_report.told) {
-            let place = format!("{} from offset {from}", partition.dir_name);
-            self.startup_report.unfinished.add(place);
-        }
-        self.place(slot);
-    }
-
-    /// Whether the metadata place a partition in a directory that is not served. When nothing was found of it, an empty log here would hide it.
-    /// Where a directory has failed, one that had lived before the metadata said where may lie there.
-    pub(crate) fn is_elsewhere(&self, partition: &Partition) -> bool {
-        let placed = self.is_placed(partition, |_| true);
-        let has_lived = partition.metadata.leader_epoch > LeaderEpoch(0);
-        let has_all = self.start.as_ref().is_none_or(|start| start.has_all_dirs);
-        let failed = !has_all || self.dirs.iter().any(|dir| dir.offline);
-        self.is_placed(partition, |id| self.dirs.iter().all(|dir| dir.id != id))
-            || (!placed && has_lived && failed)
-    }
-
-    /// Whether somebody has moved a partition to where it lies.
-    pub(crate) fn was_moved(&self, partition: &Partition) -> bool {
-        self.is_placed(partition, |id| self.dirs[partition.dir].id != id)
-    }
-
-    fn is_placed(&self, partition: &Partition, there: impl Fn(Uuid) -> bool) -> bool {
-        let assigned = self.assigned(&partition.metadata);
-        assigned.is_some_and(|id| ![Uuid::ZERO, Uuid::ONE].contains(&id) && there(id))
-    }
-
-    /// Whether it may lie on a disk that is not there now: it comes back with that.
-    pub(crate) fn may_come_back(&self, partition: &Partition) -> bool {
-        let has_all = self.start.as_ref().is_none_or(|start| start.has_all_dirs);
-        let failed = !has_all || self.dirs.iter().any(|dir| dir.offline);
-        failed
-            && self.assigned(&partition.metadata) != Some(Metadata::LOST)
-            && self.is_elsewhere(partition)
-    }
-
-    pub(crate) fn note_elsewhere(&mut self, slot: u32) {
-        let stays = |it: &&Partition| !it.others_keep_it() || self.may_come_back(it);
-        if let Some(partition) = self.partitions.get(slot).filter(stays) {
-            let place = partition.dir_name.to_string();
-            self.startup_report.elsewhere.add(place);
+impl StartupReport {
+    pub fn on_opened(&mut self, partition: &Partition) {
+        let unstable = partition
+            .replica()
+            .and_then(|it| it.log().first_unstable_offset());
+        if let Some(from) = unstable.filter(|_| !self.logged) {
+            self.open_transactions
+                .add(format_args!("{} from offset {from}", partition.dir_name));
         }
     }
 
-    /// Tells of them, once all that is to be opened is open.
-    pub(crate) fn tell_startup_report(&mut self, fx: &mut Effects<Shard>) {
-        if self.startup_report.told || !self.caught_up || !self.opener.is_idle() {
+    /// Records a replica in a missing log directory, unless it will be fetched again.
+    pub fn on_elsewhere(&mut self, partition: &Partition, dirs: &LogDirs) {
+        if !partition.is_replicated() || partition.may_return(dirs) {
+            self.elsewhere.add(&partition.dir_name);
+        }
+    }
+
+    /// Whether the scan for orphans can continue. It needs a completely applied image.
+    pub fn has_work(&self, metadata: &MetadataCache) -> bool {
+        !self.scan_done && metadata.is_applied()
+    }
+
+    /// Scans one slice of the unopened directories for orphans, and logs them after the last one.
+    pub fn scan_some(&mut self, metadata: &MetadataCache, opener: &Opener, fx: &mut ShardEffects) {
+        if !self.has_work(metadata) {
             return;
         }
-        self.startup_report.told = true;
-        let StartupReport {
-            unfinished,
-            elsewhere,
-            ..
-        } = &self.startup_report;
-        if unfinished.count > 0 {
+        let from = self
+            .scanned
+            .take()
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        let (limit, mut seen) = (limits::SLICE.of(fx.switch()), 0);
+        for (name, is_claimed) in opener.unopened(from).take(limit) {
+            seen += 1;
+            if !is_claimed {
+                self.orphans.add(name);
+            }
+            self.scanned = Some(name.clone());
+        }
+        fx.spend(Spend::Partitions, seen);
+        self.scan_done = seen < limit;
+        if let Some((count, names)) = self.orphans.summary().filter(|_| self.scan_done) {
             let text = format!(
-                "a transaction was open at startup in {} of the partitions ({}); read_committed consumers wait there \
-                 until it commits, aborts or times out. If one stays open, run kafka-transactions.sh find-hanging",
-                unfinished.count,
-                unfinished.first.join(", ")
+                "{count} of the partition directories ({names}) belong to no topic of this cluster. They \
+                 are left in place; move them away if you do not need them"
+            );
+            fx.note(Level::Warn, text);
+        }
+    }
+
+    /// Logs the findings about partitions. The caller waits until all logs are open.
+    pub fn log_once(&mut self, fx: &mut ShardEffects) {
+        if std::mem::replace(&mut self.logged, true) {
+            return;
+        }
+        if let Some((count, names)) = self.open_transactions.summary() {
+            let text = format!(
+                "a transaction was open at startup in {count} of the partitions ({names}); read_committed \
+                 consumers wait there until it commits, aborts or times out. If one stays open, run \
+                 kafka-transactions.sh find-hanging"
             );
             // Not a warning: any restart can find transactions in flight.
             fx.note(Level::Info, text);
         }
-        if elsewhere.count > 0 {
+        if let Some((count, names)) = self.elsewhere.summary() {
             let text = format!(
-                "{} of the partitions lie in a log directory of this node that it does not have now ({}) and are not served: name it in \
-                 log.dirs; or stop the node, and move theirs into another one, with their lines of log-start-offset-checkpoint; an empty \
-                 directory of its name begins a partition anew",
-                elsewhere.count,
-                elsewhere.first.join(", ")
+                "{count} of the partitions ({names}) are assigned to a missing log directory and are not \
+                 served. Add that directory to log.dirs, or stop the node and move the partition \
+                 directories into another one, with their lines of log-start-offset-checkpoint. To \
+                 restart a partition empty, create an empty directory with its name"
             );
             fx.note(Level::Error, text);
         }

@@ -1,19 +1,24 @@
 //! Tracks pending tickets, so that each gets one response and a forgotten one gets none.
 //!
-//! - K1: a claim is redeemed at most once, and never after its ticket was forgotten or reused.
+//! A claim is redeemed at most once, and never after its ticket was forgotten or reused.
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Ticket;
+use ottla_machine::{Offset, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_replica::Released;
 
-/// A waiting question's right to answer. A fetch session asks with the same ticket again and again; the number tells its questions apart.
+use crate::{Answer, Appended, ShardEffects, ShardReply};
+
+/// A parked query's right to respond. A fetch session reuses its ticket, so the number
+/// distinguishes its queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     ticket: Ticket,
     number: u64,
 }
 
-/// Tickets whose answer is still to come.
+/// The tickets that wait for a response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tickets {
     waiting: BTreeMap<Ticket, u64>,
@@ -41,9 +46,37 @@ impl Tickets {
         }
     }
 
-    /// Completes an append's ticket, which is never reused. Returns whether it still waited.
-    pub fn take(&mut self, ticket: Ticket) -> bool {
-        self.waiting.remove(&ticket).is_some()
+    /// Responds to a write or a coordinator request, unless it was cancelled. Their tickets are never
+    /// reused.
+    pub fn respond(&mut self, ticket: Ticket, answer: Answer, fx: &mut ShardEffects) {
+        if self.waiting.remove(&ticket).is_some() {
+            fx.reply(ShardReply::Answer(ticket, answer));
+        }
+    }
+
+    /// Rejects a write that has not reached the log.
+    pub fn reject(&mut self, ticket: Ticket, error: ErrorCode, fx: &mut ShardEffects) {
+        self.respond(ticket, Answer::error(error, None), fx);
+    }
+
+    /// Responds to the producers that a replica has released.
+    pub fn release(
+        &mut self,
+        released: impl IntoIterator<Item = Released>,
+        log_start_offset: Offset,
+        fx: &mut ShardEffects,
+    ) {
+        for Released { ticket, result } in released {
+            let answer = match result {
+                Ok(appended) => Answer::Appended(Appended {
+                    base_offset: appended.base,
+                    log_append_time_ms: appended.append_time_ms,
+                    log_start_offset,
+                }),
+                Err(error) => Answer::error(error, None),
+            };
+            self.respond(ticket, answer, fx);
+        }
     }
 
     /// Whether this claim still waits.
@@ -56,7 +89,7 @@ impl Tickets {
         self.waiting.remove(&ticket);
     }
 
-    /// How many wait.
+    /// The number of waiting tickets.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
@@ -67,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_last_question_of_a_ticket_is_answered_and_only_once() {
+    fn only_the_latest_claim_of_a_ticket_is_redeemed_once() {
         let ticket = Ticket {
             request: 1,
             generation: 0,

@@ -2,7 +2,7 @@
 
 use ottla_log::Appended;
 
-use crate::{Delivered, PartitionId, Shard};
+use crate::Delivered;
 
 /// The client traffic of one replica since this node opened it. Replication is not counted.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,29 +34,12 @@ impl Traffic {
         self.bytes_out += other.bytes_out;
         self.messages_out += other.messages_out;
     }
-}
 
-impl Shard {
     /// Counts records when they are sent, not when they are read: a fetch that waits for
     /// `min_bytes` reads the same records several times.
-    pub(crate) fn count_delivered(&mut self, delivered: Delivered) {
-        if let Some(slot) = self.by_id.get(&delivered.partition) {
-            let traffic = &mut self.partitions[*slot].traffic;
-            traffic.bytes_out += delivered.bytes as u64;
-            traffic.messages_out += distance(delivered.from.0, delivered.next.0);
-        }
-    }
-
-    /// Passes the counters of a replica that leaves this node to another replica of its topic. The
-    /// topic's totals must not drop: Prometheus would take that for a restart and show a spike.
-    pub(crate) fn hand_over_traffic(&mut self, slot: u32) {
-        let leaving = &self.partitions[slot];
-        let (topic_id, traffic) = (leaving.id.topic_id, leaving.traffic);
-        let of_topic = |index| PartitionId { topic_id, index };
-        let siblings = self.by_id.range(of_topic(0)..=of_topic(i32::MAX));
-        if let Some(heir) = siblings.map(|(_, it)| *it).find(|it| *it != slot) {
-            self.partitions[heir].traffic.add(&traffic);
-        }
+    pub fn delivered(&mut self, delivered: Delivered) {
+        self.bytes_out += delivered.bytes as u64;
+        self.messages_out += distance(delivered.from.0, delivered.next.0);
     }
 }
 

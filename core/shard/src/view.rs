@@ -1,20 +1,24 @@
-//! A read-only view of a shard's replicas: the state of each, and which ones the last step or
-//! settle touched.
+//! Read-only access to a shard for its owner and the simulator: the state of its replicas and
+//! coordinators, and checks of its invariants.
 
+use ottla_coordinator::Groups;
+use ottla_coordinator::transaction::Transactions;
 use ottla_log::{Log, LogPhase, ProducerView};
 use ottla_machine::{LeaderEpoch, Offset};
 
-use crate::partition::Partition;
+use crate::coordinator::CoordinatorRuntime;
+use crate::log_dir::LogDir;
+use crate::partition::{Partition, PartitionStage};
 use crate::{PartitionId, Shard};
 
 /// One replica of this node.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaView<'a> {
-    /// Which partition.
+    /// The partition.
     pub id: PartitionId,
     /// Its topic's name.
     pub topic: &'a str,
-    /// The topic is deleted; the replica is on its way out.
+    /// Whether the replica is being removed from this node.
     pub leaving: bool,
     /// Whether the replica is unavailable until an operator inspects its files.
     pub damaged: bool,
@@ -28,11 +32,11 @@ pub struct ReplicaView<'a> {
     pub last_stable_offset: Offset,
     /// The first offset that may be read.
     pub log_start: Offset,
-    /// Everything below is durable.
+    /// The offset below which all records are durable.
     pub flushed: Offset,
-    /// Everything below is written.
+    /// The offset below which all records are written.
     pub written: Offset,
-    /// The next offset to be given.
+    /// The log end offset.
     pub assigned: Offset,
     log: Option<&'a Log>,
 }
@@ -79,34 +83,78 @@ impl Shard {
             .map(|(_, partition)| ReplicaView::of(partition))
     }
 
-    /// The replicas that settled last, and those that are dirty since.
+    /// The replicas that the last settle visited, and those that have changed since.
     pub fn touched(&self) -> impl Iterator<Item = ReplicaView<'_>> {
-        self.dirty_slots()
-            .filter_map(|slot| self.partitions.get(slot).map(ReplicaView::of))
+        self.partitions
+            .touched()
+            .map(|(_, partition)| ReplicaView::of(partition))
     }
 
-    fn dirty_slots(&self) -> impl Iterator<Item = u32> {
-        // Who settled and is dirty again stands on both lists.
-        let again = |slot: &u32| {
-            self.partitions
-                .get(*slot)
-                .is_some_and(|partition| partition.dirty)
-        };
-        let visited = self
-            .schedule
-            .settled
-            .iter()
-            .filter(move |slot| !again(slot));
-        visited.chain(&self.schedule.dirty).copied()
+    /// The groups of each loaded partition that this node leads, with the end offset of the replay.
+    pub fn groups(&self) -> impl Iterator<Item = (PartitionId, &Groups, Offset)> {
+        self.active_coordinators()
+            .filter_map(|(id, it)| Some((id, it.groups()?, it.end_offset())))
+    }
+
+    /// The transactions of each loaded partition that this node leads, with the end offset of the
+    /// replay.
+    pub fn transactions(&self) -> impl Iterator<Item = (PartitionId, &Transactions, Offset)> {
+        self.active_coordinators()
+            .filter_map(|(id, it)| Some((id, it.transactions()?, it.end_offset())))
+    }
+
+    fn active_coordinators(&self) -> impl Iterator<Item = (PartitionId, &CoordinatorRuntime)> {
+        self.partitions.iter().filter_map(|(_, partition)| {
+            let active = partition.coordinator.as_ref().filter(|it| it.is_active())?;
+            Some((partition.id, &active.runtime))
+        })
+    }
+
+    /// Whether any log directory rejects appends for lack of space.
+    pub fn is_full(&self) -> bool {
+        self.dirs.has_full()
+    }
+
+    /// Whether files wait for a [`ShardCommand::ReadsSince`](crate::ShardCommand::ReadsSince).
+    pub fn holds_files(&self) -> bool {
+        self.files_to_close.len() > 0
+    }
+
+    /// Panics if an invariant is violated.
+    pub fn check(&self) {
+        self.check_partitions(self.partitions.iter());
+        let opening = self.partitions.iter().filter(|(_, it)| it.opening).count();
+        assert_eq!(
+            opening,
+            self.opener.opening(),
+            "the opener counts every opening replica"
+        );
     }
 
     /// Panics if a recently touched replica violates an invariant ([`Shard::touched`]).
     pub fn check_touched(&self) {
-        for slot in self.dirty_slots() {
-            if let Some(partition) = self.partitions.get(slot) {
-                self.check_partition(slot, partition);
+        self.check_partitions(self.partitions.touched());
+    }
+
+    fn check_partitions<'a>(&self, partitions: impl Iterator<Item = (u32, &'a Partition)>) {
+        for (slot, partition) in partitions {
+            if let Some(replica) = partition.replica() {
+                replica.check();
+                if let Some(coordinator) = &partition.coordinator {
+                    coordinator.check(replica.log().assigned());
+                }
             }
+            let name = &partition.dir_name;
+            assert!(
+                matches!(partition.stage, PartitionStage::AwaitingName)
+                    || self.opener.owner_of(name) == Some(slot),
+                "{name}: the replica does not own its directory name"
+            );
+            assert!(
+                partition.leaving || self.partitions.slot_of(partition.id) == Some(slot),
+                "{name}: the partition id does not map to the replica's slot"
+            );
         }
-        self.check_dirs();
+        self.dirs.iter().for_each(LogDir::check);
     }
 }

@@ -1,6 +1,5 @@
-//! The log of a coordinator: what was decided becomes batches of its partition.
-//!
-//! L1: all records of a decision are appended, or none.
+//! Appends a coordinator's decisions to its partition as record batches. All records of a decision
+//! are appended, or none.
 
 use std::sync::Arc;
 
@@ -11,9 +10,9 @@ use ottla_record::{Builder, BuilderSettings, Compression};
 use ottla_replica::{Acks, Replica};
 use ottla_replicated::{AppendRejection, Tail};
 
-use crate::coordinator::tenant::Stored;
+use super::kind::LogRecord;
 
-/// The end of one coordinator's log, and what whoever writes there may look at.
+/// The end of one coordinator's log, with the inputs of a decision.
 pub(crate) struct CoordinatorLog<'a> {
     pub replica: &'a mut Replica,
     pub now: Now,
@@ -48,22 +47,22 @@ impl CoordinatorLog<'_> {
     }
 }
 
-impl<R: Stored> Tail<R> for CoordinatorLog<'_> {
+impl<R: LogRecord> Tail<R> for CoordinatorLog<'_> {
     fn append(
         &mut self,
         records: &[R],
         atomic: bool,
         producer: Option<(ProducerId, i16)>,
     ) -> Result<Offset, AppendRejection> {
-        let may = self.replica.validate_append(Acks::All);
-        may.map_err(|error| match error {
+        let allowed = self.replica.validate_append(Acks::All);
+        allowed.map_err(|error| match error {
             ErrorCode::NotEnoughReplicas => AppendRejection::Full,
             _ => AppendRejection::NotLeader,
         })?;
         let base = self.replica.log().assigned();
         let mut encoded = Vec::with_capacity(records.len());
         for record in records {
-            // What cannot be written is longer than a field may be.
+            // Encoding fails only if a field exceeds its maximum length.
             encoded.push(record.encode().map_err(|_| AppendRejection::TooLarge)?);
         }
         let mut batches = Vec::with_capacity(1);
@@ -87,7 +86,7 @@ impl<R: Stored> Tail<R> for CoordinatorLog<'_> {
             let written = self.write(batch);
             assert!(
                 nth == 0 || written.is_ok(),
-                "L1: a log that took one batch takes the next"
+                "a log that accepted a decision's first batch accepts the rest"
             );
             written?;
         }
@@ -95,5 +94,5 @@ impl<R: Stored> Tail<R> for CoordinatorLog<'_> {
     }
 }
 
-/// More than a record's own framing: lengths, deltas, no headers.
+/// An upper bound of a record's framing (lengths and deltas), without headers.
 const RECORD_FRAME: usize = 32;

@@ -1,32 +1,33 @@
-//! Hosted coordinators: one per `__consumer_offsets` or `__transaction_state` partition that this
+//! CoordinatorRuntime coordinators: one per `__consumer_offsets` or `__transaction_state` partition that this
 //! node leads.
 //!
-//! `tenant` defines how groups and transactions differ, `hosted` wraps both in one type, and `log`
-//! writes their logs. `coordinators` delivers requests, deadlines and the high watermark to them,
-//! and `loading` reads their logs.
+//! `kind` defines how groups and transactions differ, `runtime` wraps both in one type, `log` writes
+//! their logs and `replay` applies batches that were read. [`crate::coordinators`] delivers requests,
+//! deadlines and the high watermark to them.
 
-mod hosted;
+mod kind;
 mod log;
-mod tenant;
+mod replay;
+mod runtime;
 
 use bytes::Bytes;
 use ottla_machine::Offset;
 
-pub(crate) use hosted::{Hosted, Outcome, Request};
+pub(crate) use kind::TermStart;
 pub(crate) use log::CoordinatorLog;
-pub(crate) use tenant::Begin;
+pub(crate) use runtime::{CoordinatorOutput, CoordinatorRequest, CoordinatorRuntime};
 
-/// One coordinator, and where it is in its life (the table stands in `coordinators`).
+/// One coordinator and its lifecycle stage.
 #[derive(Clone)]
 pub(crate) struct Coordinator {
-    pub hosted: Hosted,
-    pub stage: Stage,
+    pub runtime: CoordinatorRuntime,
+    pub stage: CoordinatorStage,
 }
 
-/// See above.
+/// See the table in [`crate::coordinators`].
 #[derive(Clone, Debug)]
-pub(crate) enum Stage {
-    Loading(Loading),
+pub(crate) enum CoordinatorStage {
+    Loading(LoadState),
     Active,
     Failed,
 }
@@ -34,57 +35,62 @@ pub(crate) enum Stage {
 impl std::fmt::Debug for Coordinator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Coordinator")
-            .field("end", &self.hosted.end_offset())
+            .field("end", &self.runtime.end_offset())
             .field("stage", &self.stage)
             .finish()
     }
 }
 
 impl Coordinator {
-    pub(crate) fn new(hosted: Hosted) -> Coordinator {
+    pub(crate) fn new(runtime: CoordinatorRuntime) -> Coordinator {
         Coordinator {
-            hosted,
-            stage: Stage::Loading(Loading::default()),
+            runtime,
+            stage: CoordinatorStage::Loading(LoadState::default()),
         }
     }
 
-    /// Whether it decides.
+    /// Whether it serves requests.
     pub(crate) fn is_active(&self) -> bool {
-        matches!(self.stage, Stage::Active)
+        matches!(self.stage, CoordinatorStage::Active)
     }
 
-    /// Panics when an invariant does not hold.
+    /// Whether it is loading, and its next step is a read.
+    pub(crate) fn can_read(&self) -> bool {
+        matches!(self.stage, CoordinatorStage::Loading(LoadState::Ready))
+    }
+
+    /// Panics if an invariant is violated.
     pub(crate) fn check(&self, assigned: Offset) {
-        self.hosted.check();
-        let end = self.hosted.end_offset();
+        self.runtime.check();
+        let end = self.runtime.end_offset();
         assert!(
             !self.is_active() || end == assigned,
-            "O2: {end} of {assigned}"
+            "an active coordinator has applied its log only up to offset {end} of {assigned}"
         );
     }
 }
 
-/// How far loading is.
+/// The progress of a loader.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Loading {
-    /// The next bytes are to be asked for.
+pub(crate) enum LoadState {
+    /// The next read can be issued.
     #[default]
-    Asking,
+    Ready,
     /// The read with this number is in flight. The result of any other read is stale.
-    Waiting(u64),
-    /// There are none below the high watermark.
-    Starved,
-    /// They are here.
-    Held(Bytes),
+    Reading(u64),
+    /// There are no more records below the high watermark.
+    AwaitingHighWatermark,
+    /// These bytes are read and not replayed yet.
+    Replaying(Bytes),
 }
 
-impl Loading {
-    /// The high watermark has moved; whether there is something to do now.
-    pub(crate) fn on_moved(&mut self) -> bool {
-        let starved = matches!(self, Loading::Starved);
-        if starved {
-            *self = Loading::Asking;
+impl LoadState {
+    /// Returns whether the loader was waiting for the high watermark, and can now continue.
+    pub(crate) fn on_high_watermark(&mut self) -> bool {
+        let waited = matches!(self, LoadState::AwaitingHighWatermark);
+        if waited {
+            *self = LoadState::Ready;
         }
-        starved
+        waited
     }
 }

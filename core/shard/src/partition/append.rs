@@ -2,48 +2,61 @@
 //!
 //! | step | code | ends when |
 //! |---|---|---|
-//! | validate | [`Shard::on_append`], `validate_appends` | the log is open; a job has validated it, if it is expensive |
+//! | validate | [`Appender::process`] | the log is open; a job has validated it, if it is expensive |
 //! | append | `append_validated` | immediately: it has its offsets |
-//! | write | `settle_partition` | the turn ends; its appends form one write |
-//! | sync | `sync` (its own file) | it is written, and a waiter needs it durable |
-//! | respond | `advance` | the cursor that its producer waits for has passed it |
+//! | write | `Shard::settle_partition` | the turn ends; its appends form one write |
+//! | sync | [`Partitions::sync`] | it is written, and a waiter needs it durable |
+//! | respond | [`Partitions::advance`] | the cursor that its producer waits for has passed it |
 //!
-//! - A1: a response carries the offsets that the log assigned, and is released by
-//!   `Replica::advance`.
-//! - A2: a validated append at the front of the queue has a replica to append to.
+//! A response carries the offsets that the log assigned, and is released by `Replica::advance`.
+
+use std::collections::{BTreeMap, VecDeque};
 
 use ottla_log::{
     AppendRejection, BeginTransaction, LogJob, Origin, Prepared, Ready, RejectionKind,
 };
-use ottla_machine::{DiskOutput, Effects, Fault, Now, Offset, Owner, Ticket, plant, sometimes};
+use ottla_machine::{Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
-use ottla_replica::{Acks, Promise, Released};
+use ottla_replica::Acks;
 
-use crate::operations::OpKind;
-use crate::partition::read::refused;
-use crate::partition::transactions::{key, lacks_first};
-use crate::partition::verification::Producer;
-use crate::partition::{Partition, Stage, Wait};
-use crate::{Answer, Append, Appended, Refused, Shard, ShardReply, Timer};
+use super::verification::{PendingWrite, Producer, VerificationStep};
+use super::{Partition, Partitions};
+use crate::operations::{OpKind, Operations};
+use crate::tickets::Tickets;
+use crate::{
+    AddPartition, Answer, Append, CallId, EndTransaction, PartitionCall, Refused, ShardEffects,
+    ShardReply, Transactional, limits,
+};
 
-/// What is to be done with the append at the front of a queue.
-enum Next {
-    Refuse(Ticket, ErrorCode),
-    /// It is validated, and right or wrong.
+/// The verification calls in flight, each with its partition's slot and generation.
+pub(crate) type VerificationCalls = BTreeMap<CallId, (u32, u32, Producer)>;
+
+/// The append path, with the shared state that it needs.
+pub(crate) struct Appender<'a> {
+    pub calls: &'a mut VerificationCalls,
+    pub partitions: &'a mut Partitions,
+    pub tickets: &'a mut Tickets,
+    pub operations: &'a mut Operations,
+}
+
+/// The next step for the append at the front of a queue.
+enum AppendStep {
+    Reject(ErrorCode),
+    /// Validation has finished.
     Append(Result<Ready, AppendRejection>),
-    /// It would begin a transaction, of which the coordinator does not know yet.
-    Verify(BeginTransaction),
-    /// Validating it is more than a step's work.
+    /// It starts a transaction that the coordinator has not confirmed yet.
+    Verify(Producer),
+    /// Validation is too expensive for a step.
     Validate(LogJob),
 }
 
 impl Partition {
-    /// `None`: nobody waits at the front, or for something else than us: for the log to open, for a job.
-    fn next_append(&mut self, now: Now) -> Option<Next> {
+    /// Returns `None` if the queue is empty, or if its front waits for the log or for a job.
+    fn next_append(&mut self, now: Now) -> Option<AppendStep> {
         let replica = self
             .replica()
             .filter(|_| self.is_open() && !self.relocating)?;
-        let (ticket, append) = self.appends.front()?;
+        let (_, append) = self.appends.front()?;
         let begin = append.transaction.as_ref();
         let begin = begin.and_then(|_| replica.log().begins_transaction(&append.records));
         if let Some(begin) = &begin {
@@ -51,22 +64,18 @@ impl Partition {
         }
         let replica = self.replica()?;
         if let Err(error) = replica.validate_append(acks(append.acks)) {
-            let ticket = *ticket;
-            self.appends.pop();
-            return Some(Next::Refuse(ticket, error));
+            return Some(AppendStep::Reject(error));
         }
         if let Some(begin) = begin {
-            let producer = key(&begin);
-            let waits = self.verifications.is_asked_for(producer);
+            let producer = producer_of(&begin);
+            let is_pending = self.verifications.is_pending(producer);
             let overtakes = self.admits(producer) && self.verifications.overtakes(&begin);
             plant!(replica.log().switch(), "batch-overtakes-rejected-first" => let overtakes = false);
-            if overtakes || (!waits && lacks_first(append, &begin)) {
-                let ticket = *ticket;
-                self.appends.pop();
-                return Some(Next::Refuse(ticket, ErrorCode::OutOfOrderSequenceNumber));
+            if overtakes || (!is_pending && skips_first_batch(append, &begin)) {
+                return Some(AppendStep::Reject(ErrorCode::OutOfOrderSequenceNumber));
             }
             if !self.admits(producer) {
-                return Some(Next::Verify(begin));
+                return Some(AppendStep::Verify(producer));
             }
         }
         let origin = Origin::Client {
@@ -75,289 +84,279 @@ impl Partition {
         let records = append.records.clone();
         let pins = append.pins.max(records.len());
         Some(match replica.log().prepare(now, records, pins, origin) {
-            Ok(Prepared::Ready(ready)) => Next::Append(Ok(ready)),
-            Ok(Prepared::Job(job)) => Next::Validate(job),
-            Err(refusal) => Next::Append(Err(refusal)),
+            Ok(Prepared::Ready(ready)) => AppendStep::Append(Ok(ready)),
+            Ok(Prepared::Job(job)) => AppendStep::Validate(job),
+            Err(rejection) => AppendStep::Append(Err(rejection)),
         })
     }
 
-    /// Whether this producer's transaction may begin here (Y1 of `verification`).
+    /// Whether the coordinator has confirmed that this producer's transaction may start here.
     fn admits(&self, producer: Producer) -> bool {
         plant!(self.replica().map(|it| it.log().switch()).unwrap_or_default(), "transaction-begun-unverified" => return true);
         self.verifications.admits(producer)
     }
 
-    /// Whether the append that a job has validated may still come in: much may have happened meanwhile.
+    /// Whether a transactional offset commit needs no verification.
+    pub fn admits_offset_commit(&self, producer: Producer) -> bool {
+        let (id, epoch) = producer;
+        let is_open = self
+            .replica()
+            .is_some_and(|it| it.log().is_in_transaction(id, epoch));
+        is_open || self.verifications.admits(producer)
+    }
+
+    /// Repeats the checks whose result may have changed while a job validated the front append.
     fn validate_again(&self) -> Result<(), ErrorCode> {
-        let (_, append) = self.appends.front().expect("L1: its job was the front's");
-        // A log that was refused meanwhile has no replica.
+        let (_, append) = self
+            .appends
+            .front()
+            .expect("a validation job belongs to the front append");
+        // The log may have been found corrupt meanwhile.
         let replica = self.replica().ok_or(ErrorCode::NotLeaderOrFollower)?;
         replica.validate_append(acks(append.acks))
     }
 }
 
-impl Shard {
-    /// A client's batch joins the queue of its partition.
-    pub(crate) fn on_append(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        append: Append,
-        fx: &mut Effects<Shard>,
-    ) {
-        self.tickets.park(ticket);
-        let slot = match self.find(now, append.partition, fx) {
-            Ok(slot) => slot,
-            Err(error) => return self.refuse(ticket, error, fx),
-        };
-        let partition = &mut self.partitions[slot];
-        if self.dirs[partition.dir].offline || partition.is_damaged() {
-            return self.refuse(ticket, ErrorCode::KafkaStorageError, fx);
-        }
-        sometimes!(fx, "an append waited for its log to open", if !partition.is_open());
-        if partition.appends.push(ticket, append).is_err() {
-            return self.refuse(ticket, ErrorCode::NotLeaderOrFollower, fx);
-        }
-        self.open_next(slot);
-        self.validate_appends(now, slot, fx);
-    }
-
-    /// Validates and appends what stands at the front of a queue, as long as nothing holds it up.
-    pub(crate) fn validate_appends(&mut self, now: Now, slot: u32, fx: &mut Effects<Shard>) {
-        while let Some(next) = self.partitions[slot].next_append(now) {
-            match next {
-                Next::Refuse(ticket, error) => self.refuse(ticket, error, fx),
-                Next::Append(validated) => self.append_validated(now, slot, validated, fx),
-                Next::Verify(begin) => self.verify_append(slot, begin, fx),
-                Next::Validate(job) => {
-                    let number = self.begin_for(slot, OpKind::Validation);
-                    self.partitions[slot].appends.validate(number);
-                    return self.work(OpKind::Validation, number, job, fx);
+impl Appender<'_> {
+    /// Validates and appends a partition's queued batches until one has to wait.
+    pub fn process(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        while let Some(step) = self.partitions[slot].next_append(now) {
+            match step {
+                AppendStep::Reject(error) => self.reject_front(slot, error, fx),
+                AppendStep::Append(validated) => self.append_validated(now, slot, validated, fx),
+                // It waits outside the queue, so that other producers continue.
+                AppendStep::Verify(producer) => {
+                    let (ticket, append) = self.take_front(slot);
+                    let claim = append
+                        .transaction
+                        .clone()
+                        .expect("only a transactional batch is verified");
+                    self.verify(
+                        slot,
+                        producer,
+                        &claim,
+                        ticket,
+                        PendingWrite::Append(append),
+                        fx,
+                    );
+                }
+                AppendStep::Validate(job) => {
+                    let op = self
+                        .partitions
+                        .begin_op(slot, OpKind::Validation, self.operations);
+                    self.partitions[slot].appends.begin_validation(op.seq);
+                    return fx.work(op, job);
                 }
             }
         }
     }
 
-    /// A job has validated the append at the front.
-    pub(crate) fn on_validated(
+    /// Handles the result of the validation job with this number.
+    pub fn on_validated(
         &mut self,
         now: Now,
-        job: u64,
+        number: u64,
         validated: Result<Ready, AppendRejection>,
-        fx: &mut Effects<Shard>,
+        fx: &mut ShardEffects,
     ) {
-        let begun = self.ended(job);
-        if !self.lives(begun) {
-            return; // its topic was deleted, and it was refused then
+        let job = self.operations.complete(number);
+        if !self.partitions.is_current(job.slot, job.generation) {
+            return; // the append was rejected when its topic was deleted
         }
-        let slot = begun.slot;
-        let partition = &mut self.partitions[slot];
-        if !partition.appends.is_validating(job) {
-            sometimes!(fx, "a line was sent home while its head was judged");
-            return; // all of its queue was refused meanwhile
+        let partition = &mut self.partitions[job.slot];
+        if !partition.appends.end_validation(number) {
+            sometimes!(
+                fx,
+                "a queue was rejected while its front was being validated"
+            );
+            return;
         }
-        partition.appends.validated();
         match partition.validate_again() {
-            Ok(()) => self.append_validated(now, slot, validated, fx),
-            Err(error) => {
-                let (ticket, _) = partition.appends.pop().expect("L1: it was at the front");
-                self.refuse(ticket, error, fx);
-            }
+            Ok(()) => self.append_validated(now, job.slot, validated, fx),
+            Err(error) => self.reject_front(job.slot, error, fx),
         }
-        self.validate_appends(now, slot, fx);
+        self.process(now, job.slot, fx);
     }
 
-    /// The batch at the front gets its offsets; its producer waits for them to be written, or promised by all (H1).
+    /// Assigns offsets to the front batch. Its producer then waits for the write, or for the high
+    /// watermark.
     fn append_validated(
         &mut self,
         now: Now,
         slot: u32,
         validated: Result<Ready, AppendRejection>,
-        fx: &mut Effects<Shard>,
+        fx: &mut ShardEffects,
     ) {
+        let (ticket, append) = self.take_front(slot);
         let partition = &mut self.partitions[slot];
-        let front = partition.appends.pop();
-        let (ticket, append) = front.expect("A2: somebody was validated");
-        let replica = partition.replica().expect("A2: by the replica's log");
-        let begins = append.transaction.as_ref();
-        let begins = begins.and_then(|_| replica.log().begins_transaction(&append.records));
-        if let Some(producer) = begins.as_ref().map(key)
-            && !partition.admits(producer)
-        {
-            // Y1: its transaction ended while it was validated.
-            return self.refuse(ticket, ErrorCode::InvalidTxnState, fx);
+        let replica = partition.replica().expect("a validated append has a log");
+        let begin = append.transaction.as_ref();
+        let begin = begin.and_then(|_| replica.log().begins_transaction(&append.records));
+        let starting = begin.as_ref().map(producer_of);
+        if starting.is_some_and(|producer| !partition.admits(producer)) {
+            // Its transaction ended during validation.
+            return self.tickets.reject(ticket, ErrorCode::InvalidTxnState, fx);
         }
-        let replica = partition.replica_mut().expect("A2: by the replica's log");
-        let wanted = acks(append.acks);
-        let appended = validated.and_then(|ready| replica.append(now, ready, ticket, wanted, fx));
-        let log_start_offset = replica.log().start_offset();
-        let durable = replica.promise() == Promise::Flushed;
-        match appended {
-            Ok(appended) => {
-                if let Some(begin) = begins {
-                    partition.verifications.on_begun(key(&begin));
+        let replica = partition
+            .replica_mut()
+            .expect("a validated append has a log");
+        let acks = acks(append.acks);
+        let appended =
+            match validated.and_then(|ready| replica.append(now, ready, ticket, acks, fx)) {
+                Ok(appended) => appended,
+                Err(rejection) => {
+                    let answer = error_response(rejection, replica.log().start_offset());
+                    return self.tickets.respond(ticket, answer, fx);
                 }
-                if wanted == Acks::All && durable {
-                    partition.unflushed.want(appended.next);
-                }
-                self.counts.appends += 1;
-                if !appended.duplicate {
-                    partition.cached_at = self.counts.appends;
-                    partition.traffic.appended(&appended, append.records.len());
-                }
-                self.mark_dirty(slot);
-            }
-            Err(refusal) => {
-                let answer = Answer::Refused(refusal_of(refusal, log_start_offset));
-                self.tell_append(ticket, answer, fx);
-            }
+            };
+        if let Some(producer) = starting {
+            partition.verifications.on_begun(producer);
+        }
+        if acks == Acks::All {
+            partition.request_promise(appended.next);
+        }
+        if appended.duplicate {
+            self.partitions.appends += 1;
+            self.partitions.mark_dirty(slot);
+        } else {
+            partition.traffic.appended(&appended, append.records.len());
+            self.partitions.on_appended(slot);
         }
     }
 
-    /// The turn ends: the log writes what was appended in it, what is written by now is synced if somebody needs that, and whoever waited for
-    /// either is answered.
-    pub(crate) fn settle_partition(&mut self, now: Now, slot: u32, fx: &mut Effects<Shard>) {
-        let partition = &mut self.partitions[slot];
-        if self.dirs[partition.dir].offline {
-            return self.settle_offline(slot, fx);
-        }
-        if partition.is_damaged() {
-            return self.settle_damaged(slot, fx);
-        }
-        let Some(replica) = partition.replica_mut() else {
-            return; // it is not opened yet
-        };
-        let mut events = std::mem::take(&mut self.log_events);
-        if let Some(dirty) = replica.log_mut().settle(now, fx, &mut events) {
-            partition.unflushed.dirty(dirty);
-        }
-        self.on_log_events(now, slot, events, fx);
-        self.work_for_cleaner(slot, fx);
-        self.advance(now, slot, fx);
-        self.sync(now, slot, fx);
-        self.count_tail(slot);
-        // What came of all that may be in the log again.
-        let replica = self.partitions.get(slot).and_then(Partition::replica);
-        let deadline = replica.and_then(|replica| replica.log().deadline());
-        self.schedule.timers.set(Timer::Log(slot), deadline);
-    }
-
-    /// An operation on a partition's files ended, most often a write: what it leads to is seen when the turn ends.
-    pub(crate) fn on_log_done(
+    /// Appends a transaction marker to an open log. The response waits for the high watermark.
+    pub fn append_marker(
         &mut self,
         now: Now,
-        owner: Owner,
-        seq: u64,
-        result: Result<DiskOutput, Fault>,
-        fx: &mut Effects<Shard>,
+        slot: u32,
+        ticket: Ticket,
+        end: EndTransaction,
+        fx: &mut ShardEffects,
     ) {
-        let slot = owner.slot;
-        if !self.partitions.lives(slot, owner.generation) {
-            sometimes!(fx, "a completion came for an earlier life of its slot");
-            return; // E1
-        }
         let partition = &mut self.partitions[slot];
-        if self.dirs[partition.dir].offline {
-            return;
+        let replica = partition
+            .replica_mut()
+            .expect("an open partition has a log");
+        if let Err(error) = replica.validate_append(Acks::All) {
+            return self.tickets.reject(ticket, error, fx);
         }
-        match &mut partition.stage {
-            Stage::Looking(look) => {
-                let looked = look.on_done(result, &mut partition.names, fx);
-                self.on_looked(now, slot, looked, fx);
+        let start = replica.log().start_offset();
+        let appended = match replica.end_transaction(now, end, ticket) {
+            Ok(appended) => appended,
+            Err(rejection) => {
+                return self
+                    .tickets
+                    .respond(ticket, error_response(rejection, start), fx);
             }
-            Stage::Held(replica) => {
-                let mut events = std::mem::take(&mut self.log_events);
-                replica.log_mut().on_done(now, seq, result, fx, &mut events);
-                self.on_log_events(now, slot, events, fx);
-                self.mark_dirty(slot);
-            }
-            // Of a look, or of a log, that was given up.
-            Stage::Named | Stage::Queued | Stage::Damaged | Stage::Refused(_) => {}
+        };
+        partition.request_promise(appended.next);
+        // An active coordinator has seen its entire log, including the markers.
+        let coordinator = partition.coordinator.as_mut();
+        plant!(fx, "group-misses-transaction-marker" => let coordinator = None);
+        if let Some(coordinator) = coordinator {
+            let producer = (end.producer_id, end.producer_epoch);
+            coordinator
+                .runtime
+                .load_marker(appended.base, producer, end.commit);
         }
+        self.partitions.on_appended(slot);
+        plant!(fx, "verified-for-the-transaction-before" => return);
+        self.partitions[slot]
+            .verifications
+            .on_ended(end.producer_id);
     }
 
-    /// The log has moved: promises, the high watermark, and everybody who waited for them.
-    pub(crate) fn advance(&mut self, now: Now, slot: u32, fx: &mut Effects<Shard>) {
-        let Some(partition) = self
-            .partitions
-            .get_mut(slot)
-            .filter(|partition| partition.is_open())
-        else {
-            return;
-        };
-        let Some(replica) = partition.replica_mut() else {
-            return;
-        };
-        let mut released = std::mem::take(&mut self.released);
-        let moved = replica.advance(fx, &mut released);
-        let (flushed, written) = (replica.log().flushed(), replica.log().written());
-        let (high_watermark, stable) = (replica.high_watermark(), replica.last_stable_offset());
-        let told = partition.watches.told(high_watermark, stable, written);
-        sometimes!(fx, "several watches of one partition were told together", if told.len() > 1);
-        plant!(fx, "only-one-watch-fires" => let told = told.into_iter().take(1).collect());
-        self.release_all(slot, released, fx);
-        for key in told {
-            fx.reply(ShardReply::Ready(key));
-        }
-        if moved {
-            self.offsets_moved(slot);
-            self.coordinator_committed(slot, fx);
-        }
-        self.wait_for_promise(slot);
-        let over = |wait| matches!(wait, Wait::Flushed(to) if to <= flushed);
-        self.ask_again(now, slot, over, fx);
-    }
-
-    pub(crate) fn release_all(
+    /// Holds a write until the transaction coordinator confirms that it knows of this partition.
+    pub fn verify(
         &mut self,
         slot: u32,
-        mut released: Vec<Released>,
-        fx: &mut Effects<Shard>,
+        producer: Producer,
+        claim: &Transactional,
+        ticket: Ticket,
+        write: PendingWrite,
+        fx: &mut ShardEffects,
     ) {
-        let replica = self
-            .partitions
-            .get(slot)
-            .and_then(|partition| partition.replica());
-        let start = replica.map_or(ottla_machine::Offset(-1), |replica| {
-            replica.log().start_offset()
-        });
-        for released in released.drain(..) {
-            self.release(released, start, fx);
+        let verifications = &mut self.partitions[slot].verifications;
+        if verifications.len() >= limits::APPENDS {
+            self.tickets.respond(
+                ticket,
+                write.error_response(ErrorCode::NotLeaderOrFollower),
+                fx,
+            );
+        } else if verifications.wait(producer, claim, ticket, write) {
+            self.call_coordinator(slot, producer, claim, fx);
         }
-        self.released = released;
     }
 
-    /// What a producer waited for has come, or will not.
-    pub(crate) fn release(
+    /// Handles the result of a verification call. Returns the slot and the writes that it admits.
+    pub fn on_verified(
         &mut self,
-        released: Released,
-        log_start_offset: Offset,
-        fx: &mut Effects<Shard>,
-    ) {
-        let answer = match released.result {
-            Ok(appended) => Answer::Appended(Appended {
-                base_offset: appended.base,
-                log_append_time_ms: appended.append_time_ms,
-                log_start_offset,
-            }),
-            Err(error) => refused(error, None),
-        };
-        self.tell_append(released.ticket, answer, fx);
-    }
-
-    /// Refuses an append before the log.
-    pub(crate) fn refuse(&mut self, ticket: Ticket, error: ErrorCode, fx: &mut Effects<Shard>) {
-        self.tell_append(ticket, refused(error, None), fx);
-    }
-
-    pub(crate) fn tell_append(&mut self, ticket: Ticket, answer: Answer, fx: &mut Effects<Shard>) {
-        if self.tickets.take(ticket) {
-            fx.reply(ShardReply::Answer(ticket, answer));
+        call: CallId,
+        result: Result<(), ErrorCode>,
+        fx: &mut ShardEffects,
+    ) -> Option<(u32, VecDeque<(Ticket, PendingWrite)>)> {
+        let (slot, generation, producer) = self.calls.remove(&call).expect("a call completes once");
+        if !self.partitions.is_current(slot, generation) {
+            return None; // its topic was deleted
         }
+        let verifications = &mut self.partitions[slot].verifications;
+        if let Err(error) = result {
+            for (ticket, write) in verifications.on_rejected(producer, call) {
+                self.tickets
+                    .respond(ticket, write.error_response(error), fx);
+            }
+            return None;
+        }
+        match verifications.on_confirmed(producer, call)? {
+            VerificationStep::Admit(writes) => Some((slot, writes)),
+            VerificationStep::Repeat(claim) => {
+                sometimes!(
+                    fx,
+                    "a transaction ended while the next one was being verified"
+                );
+                self.call_coordinator(slot, producer, &claim, fx);
+                None
+            }
+        }
+    }
+
+    fn call_coordinator(
+        &mut self,
+        slot: u32,
+        producer: Producer,
+        claim: &Transactional,
+        fx: &mut ShardEffects,
+    ) {
+        let id = CallId(self.operations.next_number());
+        self.calls
+            .insert(id, (slot, self.partitions.generation(slot), producer));
+        let partition = &mut self.partitions[slot];
+        partition.verifications.on_call(producer, id);
+        let call = PartitionCall::AddPartition(AddPartition {
+            transactional_id: claim.id.clone(),
+            producer_id: producer.0,
+            producer_epoch: producer.1,
+            topic: partition.topic.clone(),
+            partition: partition.id.index,
+            verify_only: claim.verify_only,
+        });
+        fx.reply(ShardReply::Call(id, call));
+    }
+
+    fn take_front(&mut self, slot: u32) -> (Ticket, Append) {
+        self.partitions[slot]
+            .appends
+            .pop()
+            .expect("the append queue is not empty")
+    }
+
+    fn reject_front(&mut self, slot: u32, error: ErrorCode, fx: &mut ShardEffects) {
+        let (ticket, _) = self.take_front(slot);
+        self.tickets.reject(ticket, error, fx);
     }
 }
 
-/// Kafka's numbers; others were refused by whoever read the request.
+/// Converts the `acks` of a Produce request, which its handler has validated.
 fn acks(number: i16) -> Acks {
     match number {
         0 => Acks::None,
@@ -366,9 +365,23 @@ fn acks(number: i16) -> Acks {
     }
 }
 
-/// Kafka tells the log's start with refusals that came from the records themselves.
-pub(crate) fn refusal_of(refusal: AppendRejection, log_start_offset: Offset) -> Refused {
-    let (error, from_log) = match refusal.kind {
+fn producer_of(begin: &BeginTransaction) -> Producer {
+    (begin.producer_id, begin.producer_epoch)
+}
+
+/// Whether a new producer of transaction version 2 starts with a sequence number other than 0.
+fn skips_first_batch(append: &Append, begin: &BeginTransaction) -> bool {
+    let is_first = begin.unchecked_sequence.is_none_or(|it| it == 0);
+    !is_first
+        && append
+            .transaction
+            .as_ref()
+            .is_some_and(|claim| !claim.verify_only)
+}
+
+/// As in Kafka, errors that the records themselves cause carry the log start offset.
+fn error_response(rejection: AppendRejection, log_start_offset: Offset) -> Answer {
+    let (error, from_log) = match rejection.kind {
         RejectionKind::Corrupt => (ErrorCode::CorruptMessage, false),
         RejectionKind::InvalidRecord => (ErrorCode::InvalidRecord, true),
         RejectionKind::OldFormat => (ErrorCode::UnsupportedForMessageFormat, true),
@@ -383,14 +396,14 @@ pub(crate) fn refusal_of(refusal: AppendRejection, log_start_offset: Offset) -> 
         RejectionKind::FencedCoordinator => (ErrorCode::TransactionCoordinatorFenced, true),
         RejectionKind::Storage => (ErrorCode::KafkaStorageError, false),
     };
-    Refused {
+    Answer::Refused(Refused {
         error,
-        message: Some(refusal.message),
-        record_errors: refusal.record_errors,
+        message: Some(rejection.message),
+        record_errors: rejection.record_errors,
         log_start_offset: if from_log {
             log_start_offset
         } else {
             Offset(-1)
         },
-    }
+    })
 }

@@ -10,8 +10,9 @@
 //! | validating | the job's result | waiting, or empty |
 //! | any | another leader, deletion, a disk fault, stop | empty, all rejected |
 //!
-//! - L1: offsets are assigned in queue order, and the job belongs to the first entry.
-//! - L2: at most [`crate::limits::APPENDS`] appends wait.
+//! Invariants
+//! - Offsets are assigned in queue order, and the job belongs to the first entry.
+//! - At most [`crate::limits::APPENDS`] appends wait.
 
 use std::collections::VecDeque;
 
@@ -28,17 +29,17 @@ pub(crate) struct AppendQueue {
 }
 
 impl AppendQueue {
-    /// Joins the queue; `Err` gives the ticket back when it is full.
+    /// Adds an append. Fails with its ticket if the queue is full.
     pub fn push(&mut self, ticket: Ticket, append: Append) -> Result<(), Ticket> {
         if self.waiting.len() >= limits::APPENDS {
-            return Err(ticket); // L2
+            return Err(ticket);
         }
         self.waiting.push_back((ticket, append));
         Ok(())
     }
 
-    /// These come before all others, but for a front that is being validated.
-    pub fn go_first(&mut self, appends: Vec<(Ticket, Append)>) {
+    /// Puts these appends ahead of all others, except one that is being validated.
+    pub fn push_front(&mut self, appends: Vec<(Ticket, Append)>) {
         let at = usize::from(self.validating.is_some());
         for (nth, append) in appends.into_iter().enumerate() {
             self.waiting.insert(at + nth, append);
@@ -62,22 +63,17 @@ impl AppendQueue {
     }
 
     /// The front waits for this job.
-    pub fn validate(&mut self, job: u64) {
+    pub fn begin_validation(&mut self, job: u64) {
         assert!(
             self.validating.is_none() && !self.waiting.is_empty(),
-            "L1: one head, one job"
+            "only the front append is validated, by one job"
         );
         self.validating = Some(job);
     }
 
-    /// The front's job is done.
-    pub fn validated(&mut self) {
-        self.validating = None;
-    }
-
-    /// Whether the front waits for this job.
-    pub fn is_validating(&self, job: u64) -> bool {
-        self.validating == Some(job)
+    /// Completes a job. Returns `false` if the front no longer waits for it.
+    pub fn end_validation(&mut self, job: u64) -> bool {
+        self.validating.take_if(|it| *it == job).is_some()
     }
 
     /// Removes all entries, for the caller to reject.

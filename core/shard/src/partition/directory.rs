@@ -4,18 +4,18 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | Naming | the directory is named | Reading |
+//! | Opening | the directory has a handle | Reading |
 //! | Reading | this topic's id | (ours) |
 //! | Reading | another topic's id | Renaming |
 //! | Reading | there is no such file | Listing |
-//! | Reading | invalid content, or this topic's id with one wrong character | (damaged) |
+//! | Reading | invalid content, or this topic's id with one wrong character | (untrusted) |
 //! | Listing | no segment has data: the directory was being created | (ours) |
-//! | Listing | a segment has data: the file was lost, so the topic is unknown | (damaged) |
-//! | Renaming | done | Settling |
-//! | Settling | durable | (absent: the name is free) |
+//! | Listing | a segment has data: the file was lost, so the topic is unknown | (untrusted) |
+//! | Renaming | done | Syncing |
+//! | Syncing | durable | (absent: the name is free) |
 //! | any | a fault | (failed) |
 //!
-//! - B1: a directory is renamed only if it certainly does not belong to this partition.
+//! A directory is renamed only if it certainly does not belong to this partition.
 
 use ottla_log::checkpoint::parse_partition_metadata;
 use ottla_log::files::aside_name;
@@ -24,31 +24,37 @@ use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner, pl
 
 use crate::limits;
 
-/// What was found.
+/// The result of a directory check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Checked {
+pub(crate) enum CheckOutcome {
     /// Not finished.
-    Going,
-    /// It is this partition's.
+    Pending,
+    /// The directory belongs to this partition.
     Ours,
-    /// It was another's and is out of the way, under this name.
-    Strayed(Name),
-    /// It cannot be believed, and why.
-    Damaged(String),
+    /// The directory was renamed to this name, so its old name is free.
+    SetAside(Name),
+    /// The directory cannot be trusted, for this reason.
+    Untrusted(String),
     /// The disk failed.
     Failed(Fault),
 }
 
+impl CheckOutcome {
+    pub fn is_ours(&self) -> bool {
+        *self == CheckOutcome::Ours
+    }
+}
+
 #[derive(Clone, Debug)]
-enum Stage {
-    Naming,
+enum CheckStage {
+    Opening,
     Reading(Load),
     Listing,
     Renaming(Name),
-    Settling(Name),
+    Syncing(Name),
 }
 
-/// A look at a partition's directory.
+/// A check of a partition's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct DirectoryCheck {
     owner: Owner,
@@ -57,11 +63,11 @@ pub(crate) struct DirectoryCheck {
     name: Name,
     dir: Dir,
     topic_id: [u8; 16],
-    stage: Stage,
+    stage: CheckStage,
 }
 
 impl DirectoryCheck {
-    /// Begins.
+    /// Starts a check.
     pub fn begin(
         owner: Owner,
         parent: Dir,
@@ -84,11 +90,11 @@ impl DirectoryCheck {
             name,
             dir,
             topic_id,
-            stage: Stage::Naming,
+            stage: CheckStage::Opening,
         }
     }
 
-    /// It is known not to be used any more: it gets another name.
+    /// Starts renaming a directory that is known to be obsolete.
     pub fn set_aside(
         owner: Owner,
         parent: Dir,
@@ -103,112 +109,112 @@ impl DirectoryCheck {
             name,
             dir: parent,
             topic_id: id,
-            stage: Stage::Naming,
+            stage: CheckStage::Opening,
         };
         check.rename(fx);
         check
     }
 
-    /// Takes the end of an operation in.
+    /// Handles a completed operation.
     pub fn on_done(
         &mut self,
         result: Result<DiskOutput, Fault>,
         names: &mut Names,
         fx: &mut impl Emit,
-    ) -> Checked {
+    ) -> CheckOutcome {
         match (&mut self.stage, result) {
-            (Stage::Reading(load), result) => {
+            (CheckStage::Reading(load), result) => {
                 let loading = load.on_done(result, fx);
                 self.on_loaded(loading, fx)
             }
-            (_, Err(fault)) => Checked::Failed(fault),
-            (Stage::Naming, Ok(_)) => {
-                let name = Name::new("partition.metadata").expect("a constant name is a name");
+            (_, Err(fault)) => CheckOutcome::Failed(fault),
+            (CheckStage::Opening, Ok(_)) => {
+                let name =
+                    Name::new("partition.metadata").expect("the constant is a valid file name");
                 let first = self.next_seq;
                 self.next_seq += Load::SEQS;
                 let limit = limits::PARTITION_METADATA_BYTES;
                 let load = Load::begin(self.owner, first, self.dir, name, limit, names, fx);
-                self.stage = Stage::Reading(load);
-                Checked::Going
+                self.stage = CheckStage::Reading(load);
+                CheckOutcome::Pending
             }
-            (Stage::Listing, Ok(DiskOutput::Listed(entries))) => {
+            (CheckStage::Listing, Ok(DiskOutput::Listed(entries))) => {
                 if entries.iter().any(holds_records) {
-                    return Checked::Damaged("it is missing, and there are records".to_owned());
+                    return CheckOutcome::Untrusted(
+                        "it is missing, but the directory has records".to_owned(),
+                    );
                 }
                 match entries.last() {
                     Some(last) if entries.len() == limits::LIST_ENTRIES.of(fx.switch()) => {
                         self.list(Some(last.name.clone()), fx)
                     }
-                    _ => Checked::Ours,
+                    _ => CheckOutcome::Ours,
                 }
             }
-            (Stage::Renaming(away), Ok(_)) => {
-                self.stage = Stage::Settling(away.clone());
+            (CheckStage::Renaming(away), Ok(_)) => {
+                self.stage = CheckStage::Syncing(away.clone());
                 self.emit(DiskOp::SyncDir(self.parent), fx)
             }
-            (Stage::Settling(away), Ok(_)) => Checked::Strayed(away.clone()),
-            (Stage::Listing, Ok(_)) => Checked::Failed(Fault::Broken),
+            (CheckStage::Syncing(away), Ok(_)) => CheckOutcome::SetAside(away.clone()),
+            (CheckStage::Listing, Ok(_)) => CheckOutcome::Failed(Fault::Broken),
         }
     }
 
-    fn on_loaded(&mut self, loading: Loading, fx: &mut impl Emit) -> Checked {
+    fn on_loaded(&mut self, loading: Loading, fx: &mut impl Emit) -> CheckOutcome {
         match loading {
-            Loading::Pending => Checked::Going,
+            Loading::Pending => CheckOutcome::Pending,
             Loading::Done(bytes) => match parse_partition_metadata(&bytes) {
-                Ok(id) if id == self.topic_id => Checked::Ours,
-                Ok(id) if is_nearly(&id, &self.topic_id) => {
-                    Checked::Damaged("a character of the topic's id is another".to_owned())
+                Ok(id) if id == self.topic_id => CheckOutcome::Ours,
+                Ok(id) if is_near_match(&id, &self.topic_id) => {
+                    CheckOutcome::Untrusted("one character of its topic id differs".to_owned())
                 }
                 Ok(_) => {
-                    plant!(fx, "deleted-topic-data-under-recreated-name" => return Checked::Ours);
-                    self.make_way(fx)
+                    plant!(fx, "deleted-topic-data-under-recreated-name" => return CheckOutcome::Ours);
+                    sometimes!(fx, "the directory of an earlier topic was set aside");
+                    self.rename(fx)
                 }
-                Err(why) => Checked::Damaged(why.to_string()),
+                Err(why) => CheckOutcome::Untrusted(why.to_string()),
             },
             Loading::Failed(Fault::Gone) => {
-                sometimes!(fx, "a directory was left half made");
+                sometimes!(fx, "a partition directory was only partly created");
                 self.list(None, fx)
             }
-            Loading::TooLong(len) => Checked::Damaged(format!("it has {len} bytes")),
-            Loading::Failed(fault) => Checked::Failed(fault),
+            Loading::TooLong(len) => CheckOutcome::Untrusted(format!("it has {len} bytes")),
+            Loading::Failed(fault) => CheckOutcome::Failed(fault),
         }
     }
 
-    fn list(&mut self, after: Option<Name>, fx: &mut impl Emit) -> Checked {
+    fn list(&mut self, after: Option<Name>, fx: &mut impl Emit) -> CheckOutcome {
         let list = DiskOp::List {
             dir: self.dir,
             after,
             most: limits::LIST_ENTRIES.of(fx.switch()) as u32,
         };
-        self.stage = Stage::Listing;
+        self.stage = CheckStage::Listing;
         self.emit(list, fx)
     }
 
-    fn make_way(&mut self, fx: &mut impl Emit) -> Checked {
-        sometimes!(fx, "the directory of an earlier topic was in the way");
-        self.rename(fx)
-    }
-
-    fn rename(&mut self, fx: &mut impl Emit) -> Checked {
-        // No two strays of one name share the id of the topic that took its place.
+    fn rename(&mut self, fx: &mut impl Emit) -> CheckOutcome {
+        // The id of the succeeding topic makes the new name unique.
         let away = aside_name(&self.name, &self.topic_id, "stray");
         let rename = DiskOp::Rename {
             from: (self.parent, self.name.clone()),
             to: (self.parent, away.clone()),
         };
-        self.stage = Stage::Renaming(away);
+        self.stage = CheckStage::Renaming(away);
         self.emit(rename, fx)
     }
 
-    fn emit(&mut self, what: DiskOp, fx: &mut impl Emit) -> Checked {
+    fn emit(&mut self, what: DiskOp, fx: &mut impl Emit) -> CheckOutcome {
         fx.disk(self.owner.op(self.next_seq), what);
         self.next_seq += 1;
-        Checked::Going
+        CheckOutcome::Pending
     }
 }
 
-/// Whether an id is another by no more bits than a character stands for. Ids are drawn: two topics' are not that much alike.
-fn is_nearly(found: &[u8; 16], wanted: &[u8; 16]) -> bool {
+/// Whether two ids differ by at most one base64 character's bits. Ids are random, so that indicates
+/// corruption.
+fn is_near_match(found: &[u8; 16], wanted: &[u8; 16]) -> bool {
     let other = u128::from_be_bytes(*found) ^ u128::from_be_bytes(*wanted);
     other.count_ones() <= 6
 }

@@ -3,164 +3,203 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | (free slot) | the image assigns the partition to this node | Named |
-//! | Named | no other partition has the directory's name, on disk or in a checkpoint | Queued |
-//! | Queued | its turn, there is a directory | Looking (checking the topic id) |
-//! | Queued | its turn, there is none; or Looking has ended | Held (its log opens, then is open) |
-//! | Queued | its turn, there is none, and it had records | Damaged |
-//! | Looking | the directory cannot be trusted | Damaged |
-//! | Held and opening | durable log data is corrupt | Refused |
-//! | Refused, Damaged | other nodes have the partition, and this replica is in no ISR or ELR | Looking, then Named ([`lost`]) |
-//! | Held, Refused | the topic is deleted | Held, leaving (its log removes itself), then (free slot) |
-//! | Named, Queued, Damaged | the topic is deleted, no directory of its own | (free slot) |
-//! | Queued, Looking, Held and opening | the topic is deleted | the same, leaving |
+//! | (free slot) | the image assigns the partition to this node | AwaitingName |
+//! | AwaitingName | no other partition has the directory's name, on disk or in a checkpoint | Queued |
+//! | Queued | its turn, there is a directory | Checking (the topic id) |
+//! | Queued | its turn, there is none; or Checking has ended | HasLog (opening, then open) |
+//! | Queued | its turn, there is none, and it had records | Unusable |
+//! | Checking | the directory cannot be trusted | Unusable |
+//! | HasLog, opening | durable log data is corrupt | Corrupt |
+//! | Corrupt, Unusable | other nodes have the partition, and this replica is in no ISR or ELR | Checking, then AwaitingName (`opener::lost`) |
+//! | HasLog, Corrupt | the topic is deleted | HasLog, leaving (its log removes itself), then (free slot) |
+//! | AwaitingName, Queued, Unusable | the topic is deleted, no directory of its own | (free slot) |
+//! | Queued, Checking, HasLog and opening | the topic is deleted | the same, leaving |
 //!
-//! - E1: a completion for an earlier generation of the slot is dropped.
-//! - E2: partitions never share a directory name, unless all but one are Named.
-//! - E3: a partition just looked up by id, or by slot and generation, is present in its slot.
+//! Invariants
+//! - A completion for an earlier generation of the slot is dropped.
+//! - Partitions never share a directory name, unless all but one are AwaitingName.
 
 pub(crate) mod append;
-pub(crate) mod append_queue;
-pub(crate) mod cut;
+mod append_queue;
 pub(crate) mod directory;
-mod log_events;
-mod lost;
-pub(crate) mod open;
+mod offsets;
+pub(crate) mod placement;
 pub(crate) mod read;
+mod role;
 pub(crate) mod sync;
-pub(crate) mod transactions;
+mod table;
+pub(crate) mod truncation;
 pub(crate) mod verification;
-mod waiting;
-pub(crate) mod watches;
+mod watches;
 
-use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 use ottla_log::LogPhase;
-use ottla_machine::{Name, Names, Offset};
+use ottla_machine::{Emit, Level, Name, Names, NodeId, Offset};
+use ottla_metadata::Partition as Metadata;
+use ottla_replica::{Leader, Promise, Replica};
 
-use ottla_replica::Replica;
-
-use crate::PartitionId;
+use crate::checkpoints::CheckpointKey;
 use crate::coordinator::Coordinator;
-use crate::partition::append_queue::AppendQueue;
-use crate::partition::cut::Reopening;
-use crate::partition::directory::DirectoryCheck;
-use crate::partition::sync::Unflushed;
-use crate::partition::verification::Verifications;
-use crate::partition::watches::Watches;
-use crate::question::Asked;
-use crate::settings::Settings;
+use crate::log_dir::LogDirs;
+use crate::query::PendingQuery;
+use crate::settings::TopicSettings;
 use crate::traffic::Traffic;
+use crate::{PartitionId, ShardEffects};
+use append_queue::AppendQueue;
+use directory::DirectoryCheck;
+use sync::Unflushed;
+pub(crate) use table::Partitions;
+use truncation::Truncation;
+use verification::Verifications;
+use watches::Watches;
 
-/// How far a replica is opened.
+/// A replica's lifecycle stage.
 #[derive(Clone, Debug)]
-pub(crate) enum Stage {
+pub(crate) enum PartitionStage {
     /// Its directory's name is not free yet.
-    Named,
+    AwaitingName,
     /// It waits for its turn to open.
     Queued,
-    /// Its directory is looked at.
-    Looking(DirectoryCheck),
-    /// It has a log, opening or open.
-    Held(Box<Replica>),
-    /// Its directory is not what it should be; it is left alone.
-    Damaged,
-    /// Its log is damaged where it had been durable; its files are left alone, but they are known to be its own.
-    Refused(Box<Replica>),
+    /// Its directory is being checked or renamed.
+    Checking(DirectoryCheck),
+    /// It has a log, in any phase.
+    HasLog(Box<Replica>),
+    /// Its directory is missing or cannot be trusted, and is left unchanged.
+    Unusable,
+    /// Its durable data is corrupt. The files are left unchanged, but are known to be its own.
+    Corrupt(Box<Replica>),
 }
 
-/// What a question of this entry waits for.
+/// The event that a parked query waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// For the log to open.
+    /// The log opens.
     Open,
-    /// For everything below to be flushed.
+    /// The records below this offset are flushed.
     Flushed(Offset),
-    /// For the segment with this base to be readable.
+    /// The segment with this base offset becomes readable.
     Warm(Offset),
-    /// For this save of the checkpoints.
+    /// This save of the checkpoints is durable.
     Saved(u64),
-    /// For every copy that is in sync to begin here or later.
+    /// Every in-sync replica starts at or after this offset.
     Deleted(Offset),
 }
 
-/// One replica and whoever waits for it.
+/// One replica and its waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
-    /// Which partition.
     pub id: PartitionId,
-    /// Its topic's name.
     pub topic: Arc<str>,
-    /// Its log directory, by index.
+    /// This node.
+    pub node: NodeId,
+    /// The index of its log directory.
     pub dir: usize,
-    /// Its own directory in it.
+    /// The name of its own directory.
     pub dir_name: Name,
-    /// How far it is opened.
-    pub stage: Stage,
-    /// Names for its files; taken by its log when that opens.
+    pub stage: PartitionStage,
+    /// The handles for its files, which its log takes when it opens.
     pub names: Names,
-    /// The partition's metadata.
-    pub metadata: Arc<ottla_metadata::Partition>,
-    /// Its topic's settings.
-    pub settings: Arc<Settings>,
-    /// Appends in their order.
+    pub metadata: Arc<Metadata>,
+    pub settings: Arc<TopicSettings>,
     pub appends: AppendQueue,
-    /// Transactions that are about to begin here.
+    /// Transactions that are about to start here.
     pub verifications: Verifications,
-    /// The data to sync.
     pub unflushed: Unflushed,
-    /// Readers at the end.
+    /// Readers at the end of the log.
     pub watches: Watches,
     /// Queries that wait for this replica.
-    pub parked: Vec<(Wait, Asked)>,
-    /// The topic is deleted; it is on its way out.
+    pub parked: Vec<(Wait, PendingQuery)>,
+    /// Whether the metadata has taken the partition from this node.
     pub leaving: bool,
-    /// Its log is closed and opened again, with another end.
-    pub reopening: Option<Reopening>,
-    /// Where its log began before its leader deleted something, until that save is durable.
-    pub start_before: Option<(u64, Offset)>,
-    /// It was lost, and begins with nothing.
-    pub anew: bool,
-    /// It is about to open in another log directory: nothing is appended until then.
+    pub truncation: Option<Truncation>,
+    /// A follower's durable log start offset, until this save makes a newer one durable.
+    pub durable_start: Option<(u64, Offset)>,
+    /// Whether it replaces a lost replica, and so starts empty.
+    pub is_replacement: bool,
+    /// Whether it is about to open in another log directory. Appends wait until then.
     pub relocating: bool,
-    /// It is on the list of those that settle when the turn ends.
-    pub dirty: bool,
-    /// It is on the list of those that the next checkpoint looks at.
-    pub offsets_changed: bool,
-    /// It counts among those being opened.
+    /// Whether it counts toward [`crate::limits::OPENING`].
     pub opening: bool,
     /// The bytes of cached recent batches, as last counted.
     pub cached: usize,
-    /// When it was last appended to, by the count of appends.
-    pub cached_at: u64,
-    /// The same, when what it holds was counted.
+    /// The shard's append count at its last append.
+    pub appended_at: u64,
+    /// The value of `appended_at` by which the tail budget orders it.
     pub counted_at: u64,
-    /// The corruption last reported to the operator.
-    pub told: String,
-    /// Whether a deadline of `flush.ms` runs.
-    pub flush_timer: bool,
-    /// Client traffic.
+    /// The problem last logged for it, so that retries do not repeat the message.
+    pub last_report: String,
     pub traffic: Traffic,
     /// The coordinator whose log this is, while this node leads it.
     pub coordinator: Option<Box<Coordinator>>,
+    /// Whether it is queued to settle.
+    dirty: bool,
+    /// Whether it is queued for the next checkpoint.
+    offsets_changed: bool,
+    /// Whether the `flush.ms` timer is set.
+    flush_timer: bool,
 }
 
 impl Partition {
-    /// The replica, once there is a log.
-    pub fn replica(&self) -> Option<&Replica> {
-        match &self.stage {
-            Stage::Held(replica) => Some(replica),
-            _ => None,
+    /// Creates a replica that waits for its directory name.
+    pub fn new(
+        id: PartitionId,
+        topic: Arc<str>,
+        node: NodeId,
+        (dir, dir_name, names): (usize, Name, Names),
+        metadata: Arc<Metadata>,
+        settings: Arc<TopicSettings>,
+    ) -> Partition {
+        Partition {
+            id,
+            topic,
+            node,
+            dir,
+            dir_name,
+            stage: PartitionStage::AwaitingName,
+            names,
+            metadata,
+            settings,
+            appends: AppendQueue::default(),
+            verifications: Verifications::default(),
+            unflushed: Unflushed::default(),
+            watches: Watches::default(),
+            parked: Vec::new(),
+            leaving: false,
+            truncation: None,
+            durable_start: None,
+            is_replacement: false,
+            relocating: false,
+            opening: false,
+            cached: 0,
+            appended_at: 0,
+            counted_at: 0,
+            last_report: String::new(),
+            traffic: Traffic::default(),
+            coordinator: None,
+            dirty: false,
+            offsets_changed: false,
+            flush_timer: false,
         }
     }
 
     /// The replica, once there is a log.
-    pub fn replica_mut(&mut self) -> Option<&mut Replica> {
-        match &mut self.stage {
-            Stage::Held(replica) => Some(replica),
+    pub fn replica(&self) -> Option<&Replica> {
+        match &self.stage {
+            PartitionStage::HasLog(replica) => Some(replica),
             _ => None,
         }
+    }
+
+    pub fn replica_mut(&mut self) -> Option<&mut Replica> {
+        match &mut self.stage {
+            PartitionStage::HasLog(replica) => Some(replica),
+            _ => None,
+        }
+    }
+
+    pub fn leader_mut(&mut self) -> Option<&mut Leader> {
+        self.replica_mut()?.leader_mut()
     }
 
     /// The log's phase; `None` if there is no log yet.
@@ -168,144 +207,126 @@ impl Partition {
         self.replica().map(|replica| replica.log().phase())
     }
 
-    /// Caps flush waits at `from` after later records were rolled back.
-    pub fn wait_no_further(&mut self, from: Offset) {
-        for (wait, _) in &mut self.parked {
-            if let Wait::Flushed(to) = wait {
-                *to = from.min(*to);
-            }
-        }
-    }
-
     /// Whether the log accepts appends and queries.
     pub fn is_open(&self) -> bool {
-        let open = |replica: &Replica| replica.log().phase() == LogPhase::Open;
-        !self.opening && !self.leaving && self.replica().is_some_and(open)
+        !self.opening && !self.leaving && self.phase() == Some(LogPhase::Open)
     }
 
-    /// Whether the replica is unavailable until an operator inspects its files.
+    /// Whether the replica is unavailable until it is replaced or an operator repairs its files.
     pub fn is_damaged(&self) -> bool {
-        matches!(self.stage, Stage::Damaged | Stage::Refused(_))
+        matches!(
+            self.stage,
+            PartitionStage::Unusable | PartitionStage::Corrupt(_)
+        )
     }
 
-    /// Marks the log as unusable.
-    pub fn refuse(&mut self) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Damaged) {
-            Stage::Held(replica) => Stage::Refused(replica),
-            other => other,
-        };
+    /// Whether the replica can serve requests, now or once it is open.
+    pub fn is_available(&self, dirs: &LogDirs) -> bool {
+        !dirs[self.dir].offline && !self.is_damaged()
     }
 
-    /// Takes an unusable log back so that it can be removed.
-    pub fn resume(&mut self) -> Option<&mut Replica> {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Damaged) {
-            Stage::Refused(replica) => Stage::Held(replica),
-            other => other,
-        };
-        self.replica_mut()
+    /// Whether other nodes have replicas.
+    pub fn is_replicated(&self) -> bool {
+        self.metadata.replicas.len() > 1
     }
 
-    /// The key of its offsets in a checkpoint.
-    pub fn key(&self) -> (String, i32) {
+    pub fn key(&self) -> CheckpointKey {
         (self.topic.to_string(), self.id.index)
     }
-}
 
-#[derive(Clone, Debug, Default)]
-struct Slot {
-    generation: u32,
-    partition: Option<Box<Partition>>,
-}
-
-/// All replicas, by slot.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Partitions {
-    slots: Vec<Slot>,
-    free: Vec<u32>,
-    len: usize,
-}
-
-/// For whoever has just found the partition, or marked it: it is there (E3).
-impl Index<u32> for Partitions {
-    type Output = Partition;
-
-    fn index(&self, slot: u32) -> &Partition {
-        self.get(slot).expect("E3: a slot that was found is taken")
-    }
-}
-
-impl IndexMut<u32> for Partitions {
-    fn index_mut(&mut self, slot: u32) -> &mut Partition {
-        self.get_mut(slot)
-            .expect("E3: a slot that was found is taken")
-    }
-}
-
-impl Partitions {
-    /// Gives a slot to a new entry.
-    pub fn insert(&mut self, partition: Partition) -> u32 {
-        let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot::default());
-            (self.slots.len() - 1) as u32
-        });
-        self.slots[slot as usize].partition = Some(Box::new(partition));
-        self.len += 1;
-        slot
-    }
-
-    /// Frees a slot. Its next occupant gets a new generation (E1).
-    pub fn remove(&mut self, slot: u32) -> Option<Box<Partition>> {
-        let life = self.slots.get_mut(slot as usize)?;
-        let partition = life.partition.take()?;
-        life.generation = life.generation.wrapping_add(1);
-        self.free.push(slot);
-        self.len -= 1;
-        Some(partition)
-    }
-
-    /// Moves the entry to a new generation, which drops the completions of the current one.
-    pub fn renew(&mut self, slot: u32) {
-        if let Some(life) = self.slots.get_mut(slot as usize) {
-            life.generation = life.generation.wrapping_add(1);
+    /// Requests a sync of the records below `end`, if promises need one (`log.flush.on.ack`).
+    pub fn request_promise(&mut self, end: Offset) {
+        if self
+            .replica()
+            .is_some_and(|it| it.promise() == Promise::Flushed)
+        {
+            self.unflushed.want(end);
         }
     }
 
-    /// The entry in a slot.
-    pub fn get(&self, slot: u32) -> Option<&Partition> {
-        self.slots.get(slot as usize)?.partition.as_deref()
+    /// Applies the topic's configuration. Returns whether it has changed.
+    pub fn update_settings(&mut self, settings: Arc<TopicSettings>) -> bool {
+        if self.settings == settings {
+            return false;
+        }
+        let config = settings.log_config(self.id);
+        self.settings = settings;
+        if let Some(replica) = self.replica_mut() {
+            replica.log_mut().update(config);
+        }
+        true
     }
 
-    /// The entry in a slot.
-    pub fn get_mut(&mut self, slot: u32) -> Option<&mut Partition> {
-        self.slots.get_mut(slot as usize)?.partition.as_deref_mut()
+    pub fn mark_corrupt(&mut self) {
+        self.stage = match std::mem::replace(&mut self.stage, PartitionStage::Unusable) {
+            PartitionStage::HasLog(replica) => PartitionStage::Corrupt(replica),
+            other => other,
+        };
     }
 
-    /// The slot's generation.
-    pub fn generation(&self, slot: u32) -> u32 {
-        self.slots
-            .get(slot as usize)
-            .map_or(0, |life| life.generation)
+    /// Whether there are files to check or remove before the slot can be freed. `found` is whether
+    /// an unopened directory has its name.
+    pub fn has_own_files(&self, found: bool) -> bool {
+        match self.stage {
+            PartitionStage::AwaitingName | PartitionStage::Unusable => false,
+            PartitionStage::Queued => found,
+            PartitionStage::Checking(_)
+            | PartitionStage::HasLog(_)
+            | PartitionStage::Corrupt(_) => true,
+        }
     }
 
-    /// Whether the slot is occupied in this generation.
-    pub fn lives(&self, slot: u32, generation: u32) -> bool {
-        (self.slots.get(slot as usize))
-            .is_some_and(|life| life.generation == generation && life.partition.is_some())
+    /// Starts removing an open or corrupt log, and returns whether it did. Any other log is removed
+    /// when it has opened.
+    pub fn remove_log(&mut self, fx: &mut ShardEffects) -> bool {
+        let mut replica = match std::mem::replace(&mut self.stage, PartitionStage::Unusable) {
+            PartitionStage::Corrupt(replica) => replica,
+            PartitionStage::HasLog(mut replica) if replica.log().phase() == LogPhase::Open => {
+                let mut released = Vec::new();
+                replica.resign(fx, &mut released);
+                assert!(
+                    released.is_empty(),
+                    "waiters are failed before their log is removed"
+                );
+                replica
+            }
+            other => {
+                self.stage = other;
+                return false;
+            }
+        };
+        replica.log_mut().remove(fx);
+        self.stage = PartitionStage::HasLog(replica);
+        true
     }
 
-    /// The number of slots ever allocated.
-    pub fn bound(&self) -> u32 {
-        self.slots.len() as u32
+    /// Logs a problem, unless it is the one that was logged last.
+    pub fn report_once(&mut self, level: Level, text: String, fx: &mut ShardEffects) {
+        if self.last_report != text {
+            self.last_report.clone_from(&text);
+            fx.note(level, text);
+        }
     }
 
-    /// The number of entries.
-    pub fn len(&self) -> usize {
-        self.len
+    /// Logs corruption that a reader has met, once however often the reader retries.
+    pub fn report_unreadable(&mut self, why: &str, fx: &mut ShardEffects) {
+        let text = format!(
+            "{}/{why}: consumers cannot read past this point; restore the file from a backup, or delete \
+             the records up to the next segment",
+            self.dir_name
+        );
+        self.report_once(Level::Error, text, fx);
     }
 
-    /// All entries with their slots.
-    pub fn iter(&self) -> impl Iterator<Item = (u32, &Partition)> {
-        let numbered = self.slots.iter().enumerate();
-        numbered.filter_map(|(slot, life)| Some((slot as u32, life.partition.as_deref()?)))
+    /// Logs why the replica is out of service.
+    pub fn report_unusable(&self, why: &str, fx: &mut ShardEffects) {
+        let (level, effect) = match self.is_replicated() {
+            true => (
+                Level::Warn,
+                "a replica is unusable, and will be fetched again once another node leads its partition",
+            ),
+            false => (Level::Error, "a partition is offline and is not served"),
+        };
+        fx.note(level, format!("{effect}: {why}"));
     }
 }

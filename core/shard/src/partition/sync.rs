@@ -11,30 +11,32 @@
 //! | syncing | done | clean, or dirty |
 //! | syncing | a fault | (the log directory goes offline: a failed sync is never retried) |
 //!
-//! - D1: data reported as durable was written before a completed Sync, in this file and all earlier
+//! Invariants
+//! - Data reported as durable was written before a completed Sync, in this file and all earlier
 //!   ones.
-//! - D2: at most one Sync per file is in flight.
+//! - At most one Sync per file is in flight.
 
 use std::collections::VecDeque;
 
 use ottla_log::Dirty;
-use ottla_machine::{
-    DiskOp, DiskOutput, Effects, Fault, File, Now, Offset, Time, plant, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Now, Offset, Time, plant, sometimes};
 use ottla_replica::Promise;
 
-use crate::operations::OpKind;
-use crate::partition::Partition;
-use crate::{Shard, Timer};
+use super::{Partition, Partitions};
+use crate::ShardEffects;
+use crate::log_dir::LogDirs;
+use crate::operations::{OpKind, Operations, PartitionOp};
+use crate::timers::{ShardTimer, ShardTimers};
 
-/// What of one log is not durable yet.
+/// The files of one log that have unsynced data, and the offsets that waiters need durable.
 #[derive(Clone, Debug)]
 pub(crate) struct Unflushed {
     /// In the order of their offsets; the last one is being written.
     files: VecDeque<DirtyFile>,
-    /// The nearest end that is wanted and that no Sync covers yet. A Sync before it is written would only hold up the one that is wanted.
+    /// The lowest requested offset that no Sync covers yet. A Sync issued before it is written
+    /// would only delay the needed one.
     nearest: Option<Offset>,
-    /// The furthest end that is wanted.
+    /// The highest requested offset.
     furthest: Offset,
     durable: Offset,
 }
@@ -48,7 +50,7 @@ struct DirtyFile {
 }
 
 impl DirtyFile {
-    /// What a Sync that has begun covers.
+    /// The offset up to which completed and in-flight Syncs cover this file.
     fn covered(&self) -> Offset {
         self.syncing
             .map_or(self.synced, |(_, to)| to.max(self.synced))
@@ -94,7 +96,7 @@ impl Unflushed {
         let files = self.files.iter().enumerate();
         let wanted = files.filter(|(at, file)| {
             let wanted = *at < last || self.nearest.is_some_and(|nearest| nearest <= file.written);
-            wanted && file.syncing.is_none() && file.written > file.synced // D2
+            wanted && file.syncing.is_none() && file.written > file.synced
         });
         wanted.map(|(_, file)| file.file).collect()
     }
@@ -102,9 +104,13 @@ impl Unflushed {
     /// Records that Sync `number` was issued for a file, covering all writes so far.
     pub fn sync(&mut self, file: File, number: u64) {
         let of = |dirty: &&mut DirtyFile| dirty.file == file;
-        let dirty = self.files.iter_mut().find(of).expect("D2: it was wanted");
+        let dirty = self
+            .files
+            .iter_mut()
+            .find(of)
+            .expect("only a dirty file is synced");
         dirty.syncing = Some((number, dirty.written));
-        self.look_further();
+        self.update_nearest();
     }
 
     fn covered(&self) -> Offset {
@@ -119,11 +125,11 @@ impl Unflushed {
         for file in &mut self.files {
             file.synced = file.synced.max(to.min(file.written));
         }
-        self.look_further();
+        self.update_nearest();
     }
 
-    /// What is covered is wanted no more; what is wanted beyond it waits for its own write.
-    fn look_further(&mut self) {
+    /// Drops a request that is now covered. A higher one waits for its own write.
+    fn update_nearest(&mut self) {
         let covered = self.covered();
         if self.nearest.is_some_and(|nearest| nearest <= covered) {
             self.nearest = Some(self.furthest).filter(|furthest| *furthest > covered);
@@ -139,7 +145,7 @@ impl Unflushed {
         }
         let mut durable = self.durable;
         while let Some(first) = self.files.front() {
-            durable = durable.max(first.synced); // D1: all before it are gone from the front
+            durable = durable.max(first.synced); // all earlier files are durable
             if first.synced < first.written || self.files.len() == 1 {
                 break;
             }
@@ -160,7 +166,7 @@ impl Unflushed {
         self.nearest = self.nearest.map(|nearest| nearest.min(from));
         self.furthest = self.furthest.min(from);
         self.durable = self.durable.min(from);
-        self.look_further();
+        self.update_nearest();
     }
 
     /// Drops the files below the new log start offset, which are closed. A file that is still
@@ -185,14 +191,14 @@ impl Unflushed {
 }
 
 impl Partition {
-    /// What of its log somebody wants durable is wanted here, too.
+    /// Requests a sync for watchers and for `flush.messages`.
     fn want_synced(&mut self) {
         let Some(replica) = self.replica() else {
-            return; // it has written nothing
+            return;
         };
         let log = replica.log();
         let (assigned, flushed) = (log.assigned(), log.flushed());
-        // Whoever watches has found the end and waits for what comes now.
+        // A reader with a watch is at the end, and waits for the new records.
         let watched = replica.promise() == Promise::Flushed && !self.watches.is_empty();
         self.unflushed.flushed(flushed);
         let many = assigned.0 - flushed.0 >= self.settings.flush_messages;
@@ -201,7 +207,7 @@ impl Partition {
         }
     }
 
-    /// When `flush.ms` wants what is written synced, if that is not known yet.
+    /// The `flush.ms` deadline of the written data, unless its timer is already set.
     fn flush_due(&mut self, now: Now) -> Option<Time> {
         let log = self.replica()?.log();
         let waits = log.written() > log.flushed() && !self.flush_timer;
@@ -212,8 +218,9 @@ impl Partition {
         })
     }
 
-    /// The log writes to another file now: nobody will ask for the end of this one, yet it keeps it open until it is durable.
-    fn want_left_file(&mut self, fx: &mut Effects<Shard>) {
+    /// Requests a sync of a file that the log has rolled from. No waiter would request it, and the
+    /// log keeps the file open until it is durable.
+    fn want_rolled_file(&mut self, fx: &mut ShardEffects) {
         let written = self.replica().map(|replica| replica.log().written());
         let left = self.unflushed.end().filter(|end| Some(*end) < written);
         sometimes!(fx, "a file was left unsynced by a roll", if left.is_some());
@@ -223,54 +230,69 @@ impl Partition {
     }
 }
 
-impl Shard {
-    /// Syncs what somebody wants durable.
-    pub(crate) fn sync(&mut self, now: Now, slot: u32, fx: &mut Effects<Shard>) {
-        let open = |partition: &&mut Partition| partition.is_open();
-        let Some(partition) = self.partitions.get_mut(slot).filter(open) else {
-            return; // a log that stops or goes does so itself
+impl Partitions {
+    /// Issues the syncs that a partition's waiters and flush settings need.
+    pub fn sync(
+        &mut self,
+        now: Now,
+        slot: u32,
+        operations: &mut Operations,
+        timers: &mut ShardTimers,
+        fx: &mut ShardEffects,
+    ) {
+        let Some(partition) = self.get_mut(slot).filter(|it| it.is_open()) else {
+            return; // a closing log syncs itself
         };
         partition.want_synced();
         if let Some(at) = partition.flush_due(now) {
-            self.schedule.timers.set(Timer::Flush(slot), Some(at));
+            timers.set(ShardTimer::Flush(slot), Some(at));
         }
-        partition.want_left_file(fx);
+        partition.want_rolled_file(fx);
         for file in partition.unflushed.wanted() {
-            let number = self.begin_for(slot, OpKind::Sync);
-            self.partitions[slot].unflushed.sync(file, number);
-            self.counts.syncs += 1;
-            self.disk(OpKind::Sync, number, DiskOp::Sync(file), fx);
+            let op = self.begin_op(slot, OpKind::Sync, operations);
+            self[slot].unflushed.sync(file, op.seq);
+            self.syncs += 1;
+            fx.disk(op, DiskOp::Sync(file));
         }
     }
 
-    /// A Sync is back.
-    pub(crate) fn on_synced(
+    /// Handles a completed Sync. Fails with the reason to take its log directory offline.
+    pub fn on_synced(
         &mut self,
-        number: u64,
+        op: PartitionOp,
         result: Result<DiskOutput, Fault>,
-        fx: &mut Effects<Shard>,
-    ) {
-        let begun = self.ended(number);
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) -> Result<(), String> {
         plant!(fx, "retried-sync" => let result = Ok(DiskOutput::Done));
-        if let Err(fault) = result {
-            let why = format!("a sync failed, what it covered may be lost; {fault}");
-            return self.offline(begun.dir, why, fx); // H3
+        result.map_err(|fault| format!("a sync failed, so recent writes may be lost; {fault}"))?;
+        if !self.is_current(op.slot, op.generation) {
+            sometimes!(fx, "a sync completed for a removed replica");
+            return Ok(());
         }
-        if !self.lives(begun) {
-            sometimes!(fx, "a sync came back for a replica that is gone");
-            return;
+        if dirs[op.dir].offline {
+            return Ok(()); // a failed disk is not trusted
         }
-        if self.dirs[begun.dir].offline {
-            return; // nothing of it is believed
-        }
-        let partition = &mut self.partitions[begun.slot];
-        if let Some(durable) = partition.unflushed.on_synced(number)
+        let partition = &mut self[op.slot];
+        if let Some(durable) = partition.unflushed.on_synced(op.number)
             && let Some(replica) = partition.replica_mut()
         {
             replica.log_mut().on_durable(durable);
         }
-        self.offsets_moved(begun.slot);
-        self.mark_dirty(begun.slot);
+        self.mark_offsets_changed(op.slot);
+        self.mark_dirty(op.slot);
+        Ok(())
+    }
+
+    /// Requests a sync of all written data after `flush.ms`.
+    pub fn on_flush_timer(&mut self, slot: u32) {
+        if let Some(partition) = self.get_mut(slot) {
+            partition.flush_timer = false;
+            if let Some(written) = partition.replica().map(|it| it.log().written()) {
+                partition.unflushed.want(written);
+            }
+        }
+        self.mark_dirty(slot);
     }
 }
 
@@ -294,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_synced_that_nobody_wants() {
+    fn nothing_is_synced_without_a_request() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 10));
         assert_eq!(syncs(&mut of, 0), []);
@@ -306,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_made_durable_itself_is_not_synced_again() {
+    fn data_that_the_log_synced_is_not_synced_again() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 10));
         of.dirty(dirty(2, 20));
@@ -321,28 +343,28 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_covers_what_was_written_before_it_and_the_next_one_the_rest() {
+    fn sync_covers_only_earlier_writes() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 10));
         of.want(Offset(10));
         assert_eq!(syncs(&mut of, 1), [(1, File(1))]);
         of.dirty(dirty(1, 20));
         of.want(Offset(20));
-        assert_eq!(syncs(&mut of, 2), [], "D2");
+        assert_eq!(syncs(&mut of, 2), [], "one sync per file at a time");
         assert_eq!(of.on_synced(1), Some(Offset(10)));
         assert_eq!(syncs(&mut of, 2), [(2, File(1))]);
         assert_eq!(of.on_synced(2), Some(Offset(20)));
     }
 
     #[test]
-    fn a_sync_waits_for_the_write_of_what_is_wanted_and_not_for_what_comes_after() {
+    fn sync_waits_only_for_the_write_of_the_nearest_request() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 10));
         of.want(Offset(20));
         assert_eq!(
             syncs(&mut of, 1),
             [],
-            "what is wanted is still being written"
+            "the requested offset is not written yet"
         );
         of.want(Offset(30));
         of.dirty(dirty(1, 20));
@@ -365,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_left_behind_is_synced_without_being_wanted() {
+    fn rolled_file_is_synced_without_a_request() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 10));
         of.dirty(dirty(2, 20));
@@ -375,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_is_not_synced_again() {
+    fn deleted_file_is_not_synced_again() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 5));
         of.want(Offset(5));
@@ -391,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_given_again_are_not_durable_by_an_older_sync() {
+    fn older_sync_does_not_cover_reassigned_offsets() {
         let mut of = Unflushed::default();
         of.dirty(dirty(1, 10));
         of.want(Offset(10));

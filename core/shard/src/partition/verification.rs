@@ -1,64 +1,76 @@
-//! Transactions that are about to begin in a partition. Their coordinator must know of the partition first, or nobody would ever end them
-//! there (KIP-890): what a producer wants to write waits beside the queue for the coordinator's word, in its order.
+//! Transaction verification (KIP-890). The coordinator must know of a partition before a transaction
+//! starts there, or it would never write the marker. Until it confirms that, the producer's writes
+//! wait outside the append queue, in order.
 //!
-//! | a producer is | on | becomes |
+//! | a producer is | event | next |
 //! |---|---|---|
-//! | (unknown) | the first write of its transaction | asked for |
-//! | asked for | yes | admitted; who waits goes on |
-//! | asked for | no | (unknown); who waits is refused |
-//! | asked for | the end of a transaction of this producer | asked for again: the answer may be about that one |
+//! | (unknown) | the first write of its transaction | pending |
+//! | pending | the coordinator confirms | admitted; its writes continue |
+//! | pending | an error | (unknown); its writes are rejected |
+//! | pending | a transaction of this producer ends | pending again: the result may refer to that one |
 //! | admitted | its write, or the end of a transaction | (unknown) |
 //!
-//! Y1: no transaction begins here that its coordinator does not know to be here.
-//! Y2: a batch does not overtake an earlier one that was rejected and will be retried.
+//! Invariants
+//! - No transaction starts here unless its coordinator knows of this partition.
+//! - A batch does not overtake an earlier one that was rejected and will be retried.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_log::BeginTransaction;
 use ottla_machine::{ProducerId, Ticket};
+use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 
-use crate::coordinator::Request;
-use crate::{Append, Transactional, limits};
+use crate::coordinator::CoordinatorRequest;
+use crate::{Answer, Append, CallId, Transactional, limits};
 
 /// A producer's id and epoch.
 pub(crate) type Producer = (ProducerId, i16);
 
-/// What waits.
+/// A write that waits for verification.
 #[derive(Clone, Debug)]
-pub(crate) enum Write {
+pub(crate) enum PendingWrite {
     /// A batch.
     Append(Append),
-    /// Offsets that are committed with the transaction, as the coordinator of the group is asked for it.
-    Commit(Box<Request>),
+    /// A transactional offset commit.
+    Commit(Box<CoordinatorRequest>),
 }
 
-/// A producer that is asked for or admitted.
+impl PendingWrite {
+    pub fn error_response(&self, error: ErrorCode) -> Answer {
+        match self {
+            PendingWrite::Append(_) => Answer::error(error, None),
+            PendingWrite::Commit(request) => request.error_response(error),
+        }
+    }
+}
+
+/// A producer that is pending or admitted.
 #[derive(Clone, Debug)]
 struct Verification {
     claim: Transactional,
-    /// The call that asks; `None`: admitted.
-    call: Option<u64>,
-    /// A transaction has ended since it was asked.
+    /// The call in flight, or `None` once the producer is admitted.
+    call: Option<CallId>,
+    /// Whether a transaction of the producer has ended since the call was made.
     stale: bool,
-    waiting: VecDeque<(Ticket, Write)>,
+    waiting: VecDeque<(Ticket, PendingWrite)>,
 }
 
-/// Every producer of this partition that is asked for or admitted.
+/// The pending and admitted producers of one partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verifications {
     producers: BTreeMap<Producer, Verification>,
     /// For producers that the log does not know yet: the newest epoch seen, and the lowest sequence
-    /// number seen in it (Y2).
+    /// number seen in it.
     first_sequences: BTreeMap<ProducerId, (i16, i32)>,
 }
 
-/// What follows from an answer.
-pub(crate) enum Verified {
-    /// Ask again.
-    Again(Transactional),
-    /// These go on.
-    Admitted(VecDeque<(Ticket, Write)>),
+/// The next step after the coordinator has confirmed a partition.
+pub(crate) enum VerificationStep {
+    /// Repeat the call.
+    Repeat(Transactional),
+    /// Continue these writes.
+    Admit(VecDeque<(Ticket, PendingWrite)>),
 }
 
 impl Verifications {
@@ -100,7 +112,7 @@ impl Verifications {
         }
     }
 
-    /// Whether a batch with a lower sequence number was seen and has not been appended (Y2).
+    /// Whether a batch with a lower sequence number was seen and has not been appended.
     pub fn overtakes(&self, begin: &BeginTransaction) -> bool {
         let first = self.first_sequences.get(&begin.producer_id);
         first.is_some_and(|(epoch, first)| {
@@ -108,24 +120,24 @@ impl Verifications {
         })
     }
 
-    /// Whether this producer may begin.
+    /// Whether this producer's transaction may start.
     pub fn admits(&self, producer: Producer) -> bool {
         let known = self.producers.get(&producer);
         known.is_some_and(|known| known.call.is_none())
     }
 
-    /// Whether others of this producer wait.
-    pub fn is_asked_for(&self, producer: Producer) -> bool {
+    /// Whether earlier writes of this producer wait for verification.
+    pub fn is_pending(&self, producer: Producer) -> bool {
         self.producers.contains_key(&producer) && !self.admits(producer)
     }
 
-    /// A write waits. Whether its producer is to be asked for.
+    /// Holds a write. Returns whether its producer needs a call to the coordinator.
     pub fn wait(
         &mut self,
         producer: Producer,
         claim: &Transactional,
         ticket: Ticket,
-        write: Write,
+        write: PendingWrite,
     ) -> bool {
         let is_new = !self.producers.contains_key(&producer);
         let verification = self
@@ -141,27 +153,31 @@ impl Verifications {
         is_new
     }
 
-    /// This call asks for a producer.
-    pub fn ask(&mut self, producer: Producer, call: u64) {
+    /// Records the call that verifies a producer.
+    pub fn on_call(&mut self, producer: Producer, call: CallId) {
         if let Some(known) = self.producers.get_mut(&producer) {
             known.call = Some(call);
             known.stale = false;
         }
     }
 
-    /// The coordinator says yes.
-    pub fn on_yes(&mut self, producer: Producer, call: u64) -> Option<Verified> {
+    /// Handles a successful call. Returns `None` if the producer no longer waits for it.
+    pub fn on_confirmed(&mut self, producer: Producer, call: CallId) -> Option<VerificationStep> {
         let known = self.producers.get_mut(&producer);
         let known = known.filter(|known| known.call == Some(call))?;
         if known.stale {
-            return Some(Verified::Again(known.claim.clone()));
+            return Some(VerificationStep::Repeat(known.claim.clone()));
         }
         known.call = None;
-        Some(Verified::Admitted(std::mem::take(&mut known.waiting)))
+        Some(VerificationStep::Admit(std::mem::take(&mut known.waiting)))
     }
 
-    /// The coordinator says no, or nothing.
-    pub fn on_no(&mut self, producer: Producer, call: u64) -> VecDeque<(Ticket, Write)> {
+    /// Handles a failed call. Returns the writes to reject.
+    pub fn on_rejected(
+        &mut self,
+        producer: Producer,
+        call: CallId,
+    ) -> VecDeque<(Ticket, PendingWrite)> {
         let is_it = |known: &mut Verification| known.call == Some(call);
         match self.producers.get_mut(&producer).is_some_and(is_it) {
             true => self
@@ -196,7 +212,7 @@ impl Verifications {
         }
     }
 
-    /// How many writes wait.
+    /// The number of waiting writes.
     pub fn len(&self) -> usize {
         self.producers
             .values()
@@ -204,8 +220,8 @@ impl Verifications {
             .sum()
     }
 
-    /// Takes everybody out: they will be refused.
-    pub fn clear(&mut self) -> Vec<(Ticket, Write)> {
+    /// Removes all writes, for the caller to reject.
+    pub fn clear(&mut self) -> Vec<(Ticket, PendingWrite)> {
         let all = std::mem::take(self).producers;
         all.into_values().flat_map(|known| known.waiting).collect()
     }

@@ -1,7 +1,7 @@
 //! One-shot watches on a partition. A reader at the end of the log is notified once when more data
 //! arrives or the partition's state changes.
 //!
-//! W2 (see `messages`): a watch fires at most once. The next read with the same key rearms it.
+//! A watch fires at most once. The next read with the same key rearms it.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use ottla_machine::Offset;
 
 use crate::{Isolation, WatchKey};
 
-/// What readers of one partition wait for.
+/// The armed watches of one partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watches {
-    /// By key, the end that was seen.
+    /// The end offset that each reader has seen.
     armed: BTreeMap<WatchKey, (Isolation, Offset)>,
 }
 
@@ -22,7 +22,7 @@ impl Watches {
         self.armed.insert(key, (isolation, seen));
     }
 
-    /// The watch is given up.
+    /// Cancels a watch.
     pub fn disarm(&mut self, key: WatchKey) {
         self.armed.remove(&key);
     }
@@ -33,7 +33,7 @@ impl Watches {
     }
 
     /// Takes the watches that have more to see than when they were armed.
-    pub fn told(
+    pub fn take_fired(
         &mut self,
         high_watermark: Offset,
         last_stable_offset: Offset,
@@ -44,26 +44,26 @@ impl Watches {
             Isolation::ReadCommitted => last_stable_offset > *seen,
             Isolation::Replica(_) => written > *seen,
         };
-        let told: Vec<WatchKey> = (self.armed.iter())
+        let fired: Vec<WatchKey> = (self.armed.iter())
             .filter(|(_, armed)| more(armed))
             .map(|(key, _)| *key)
             .collect();
-        for key in &told {
+        for key in &fired {
             self.armed.remove(key);
         }
-        told
+        fired
     }
 
-    /// Takes those of other replicas.
-    pub fn of_replicas(&mut self) -> impl Iterator<Item = WatchKey> {
+    /// Takes the watches of followers.
+    pub fn take_followers(&mut self) -> impl Iterator<Item = WatchKey> {
         let replicates = |_: &WatchKey, (isolation, _): &mut (Isolation, Offset)| {
             matches!(isolation, Isolation::Replica(_))
         };
         self.armed.extract_if(.., replicates).map(|(key, _)| key)
     }
 
-    /// Takes all: the partition is in another state.
-    pub fn all(&mut self) -> Vec<WatchKey> {
+    /// Takes all watches, after the partition's state has changed.
+    pub fn take_all(&mut self) -> Vec<WatchKey> {
         std::mem::take(&mut self.armed).into_keys().collect()
     }
 }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_isolation_waits_for_its_own_end_and_is_told_once() {
+    fn watch_fires_once_when_its_isolation_level_has_more_data() {
         let key = |slot| WatchKey {
             session: 1,
             generation: 1,
@@ -85,11 +85,17 @@ mod tests {
         watches.arm(key(3), Isolation::ReadUncommitted, Offset(9));
         watches.arm(key(4), Isolation::ReadUncommitted, Offset(5));
         watches.disarm(key(4));
-        assert_eq!(watches.told(Offset(5), Offset(5), Offset(5)), []);
-        assert_eq!(watches.told(Offset(7), Offset(5), Offset(7)), [key(1)]);
-        assert_eq!(watches.told(Offset(7), Offset(5), Offset(7)), []);
-        assert_eq!(watches.told(Offset(7), Offset(6), Offset(7)), [key(2)]);
-        assert_eq!(watches.all(), [key(3)]);
+        assert_eq!(watches.take_fired(Offset(5), Offset(5), Offset(5)), []);
+        assert_eq!(
+            watches.take_fired(Offset(7), Offset(5), Offset(7)),
+            [key(1)]
+        );
+        assert_eq!(watches.take_fired(Offset(7), Offset(5), Offset(7)), []);
+        assert_eq!(
+            watches.take_fired(Offset(7), Offset(6), Offset(7)),
+            [key(2)]
+        );
+        assert_eq!(watches.take_all(), [key(3)]);
         assert!(watches.is_empty());
     }
 }

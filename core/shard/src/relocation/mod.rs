@@ -7,39 +7,68 @@
 //! | Copying | a pass that copied much | Copying, the new data |
 //! | Copying | a pass that copied little | Draining: appends wait in their queue |
 //! | Draining | no producer waits for other replicas | Closing; Copying again after a pause, if that takes long |
-//! | Closing | the log is closed | Finishing: what is missing is copied |
+//! | Closing | the log is closed | Finishing: the remaining data is copied |
 //! | Finishing | done | Saving: the checkpoints of the new log directory list the partition |
-//! | Saving | durable | Naming: the new directory has the partition's name |
-//! | Naming | durable | Leaving: the old one has a name that ends in `-delete` |
-//! | Leaving | durable | (done: the log opens in its new place) |
-//! | any but the last two | a fault | GivingUp: the copy is removed, the log opens where it was |
+//! | Saving | durable | RenamingTarget, SyncingTarget: the new directory gets the partition's name |
+//! | SyncingTarget | done | RenamingSource, SyncingSource: the old one gets a name that ends in `-delete` |
+//! | SyncingSource | done | (done: the log opens in its new place) |
+//! | up to RenamingTarget | a fault | Abandoned: the log resumes where it was; then Discarding the copy |
 //!
-//! - Z1: there is always one complete directory with the partition's name, or two identical ones.
+//! There is always one complete directory with the partition's name, or two identical ones.
 
+mod directory_copy;
 mod stages;
 
 use std::collections::BTreeMap;
 
-use ottla_log::files::aside_name;
-use ottla_machine::{Dir, DiskOp, Effects, Emit, Level, Name, Now, Time};
+use ottla_machine::{Dir, DiskOp, Name, Now, Rng, Time};
+use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
 
-use crate::directory_copy::DirectoryCopy;
-use crate::operations::OpKind;
-use crate::{PartitionId, Shard, Timer, limits};
+use crate::PartitionId;
+use crate::log_dir::LogDirs;
+use crate::operations::Operations;
+use crate::partition::Partitions;
+use crate::throttle::Throttle;
+use crate::timers::ShardTimers;
+use directory_copy::DirectoryCopy;
 
-/// What moves, and what is to.
+/// The move in progress and the requested ones. A `usize` is the index of a log directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Relocations {
-    /// Where to, by index of the log directory.
-    wanted: BTreeMap<PartitionId, usize>,
-    /// Where partitions begin that are not here yet.
+    requested: BTreeMap<PartitionId, usize>,
+    /// The log directories requested for replicas that this node does not have yet.
     preferred: BTreeMap<PartitionId, usize>,
-    /// Directories of moves that an earlier life had begun, by the partition's directory: in which log directory, and its name.
+    /// The `-future` directories of an earlier run, by the name of their partition's directory.
     found: BTreeMap<Name, (usize, Name)>,
     current: Option<Relocation>,
-    /// Not before this.
-    rests_until: Option<Time>,
+    paused_until: Option<Time>,
+    /// `replica.alter.log.dirs.io.max.bytes.per.second`.
+    quota: Throttle,
+    /// Generates directory names. `None` until the shard is started.
+    rng: Option<Rng>,
+}
+
+/// The moves, with the shared state that they need.
+pub(crate) struct Relocator<'a> {
+    pub state: &'a mut Relocations,
+    pub partitions: &'a mut Partitions,
+    pub dirs: &'a mut LogDirs,
+    pub operations: &'a mut Operations,
+    pub timers: &'a mut ShardTimers,
+}
+
+/// A request to another subsystem. The shard performs it, and then calls
+/// [`Relocator::discard_abandoned`].
+pub(crate) enum RelocationAction {
+    /// The log in this slot is closing.
+    StopFetching(u32),
+    /// The closed log in this slot can be opened in its log directory.
+    Reopen(u32),
+    /// The appends that were held in this slot's queue can continue.
+    ResumeAppends(u32),
+    /// This log directory has failed.
+    TakeOffline(usize, String),
 }
 
 #[derive(Clone, Debug)]
@@ -49,61 +78,102 @@ struct Relocation {
     generation: u32,
     from: usize,
     to: usize,
-    stage: Stage,
+    stage: RelocationStage,
     copy: DirectoryCopy,
-    /// The next operation, which waits for its turn.
+    /// The operation to issue when the pause ends.
     next: Option<DiskOp>,
-    /// Somebody wants it to stay, or to go elsewhere.
+    /// Whether a later request has named another log directory.
     cancelled: bool,
-    /// What the old directory is called when it has made way.
-    away: Option<Name>,
+    /// The source directory's `-delete` name.
+    deleted_name: Option<Name>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum RelocationStage {
     Copying,
+    /// Until this deadline.
     Draining(Time),
     Closing,
     Finishing,
+    /// Waits for this save of the checkpoints.
     Saving(Option<u64>),
-    Naming,
-    Named,
-    Leaving,
-    Left,
-    GivingUp,
+    RenamingTarget,
+    SyncingTarget,
+    RenamingSource,
+    SyncingSource,
+    Abandoned,
+    Discarding,
 }
 
 impl Relocations {
+    pub fn start(&mut self, rng: Rng) {
+        self.rng = Some(rng);
+    }
+
+    pub fn reconfigure(&mut self, now: Now, config: &StaticConfig) {
+        self.quota.configure(
+            now.mono,
+            config,
+            "replica.alter.log.dirs.io.max.bytes.per.second",
+        );
+    }
+
     /// Registers the directory of a move from an earlier run.
-    pub fn found(&mut self, at: usize, name: Name) {
+    pub fn on_found(&mut self, name: Name, dir: usize) {
         let partition = name
             .as_str()
             .rsplit_once('.')
             .map(|(partition, _)| partition);
         if let Some(Ok(partition)) = partition.map(Name::new) {
-            self.found.insert(partition, (at, name));
+            self.found.insert(partition, (dir, name));
         }
     }
 
-    /// Where a partition is to begin.
-    pub fn preferred(&self, id: &PartitionId) -> Option<usize> {
-        self.preferred.get(id).copied()
+    /// Requests a move to log directory `to`. A replica that does not exist yet is created there.
+    pub fn request(
+        &mut self,
+        id: PartitionId,
+        to: Dir,
+        partitions: &Partitions,
+        dirs: &LogDirs,
+    ) -> Result<(), ErrorCode> {
+        let to = dirs.index_of(to).ok_or(ErrorCode::LogDirNotFound)?;
+        if dirs[to].offline {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let Some(slot) = partitions.slot_of(id) else {
+            self.preferred.insert(id, to);
+            return Err(ErrorCode::ReplicaNotAvailable);
+        };
+        if let Some(current) = self.current.as_mut().filter(|it| it.id == id) {
+            current.cancelled = current.to != to;
+            if !current.cancelled {
+                return Ok(());
+            }
+            self.paused_until = None;
+        }
+        match partitions[slot].dir == to {
+            true => self.requested.remove(&id),
+            false => self.requested.insert(id, to),
+        };
+        Ok(())
     }
 
-    /// It has begun somewhere.
-    pub fn forget_preferred(&mut self, id: &PartitionId) {
-        self.preferred.remove(id);
+    /// Takes the log directory that was requested for a new replica.
+    pub fn take_preferred(&mut self, id: PartitionId) -> Option<usize> {
+        self.preferred.remove(&id)
     }
 
-    /// Whether the files of this partition are being copied: nothing but its end may change.
-    pub fn takes(&self, slot: u32) -> bool {
-        self.current.as_ref().is_some_and(|it| it.slot == slot)
+    /// The slot whose files are being copied. They may change only by growing.
+    pub fn moving_slot(&self) -> Option<u32> {
+        self.current.as_ref().map(|it| it.slot)
     }
 
-    /// Whether a move waits for these checkpoints.
-    pub fn saves(&self, at: usize) -> bool {
-        let saves = |it: &Relocation| matches!(it.stage, Stage::Saving(_)) && it.to == at;
-        self.current.as_ref().is_some_and(saves)
+    /// Whether a move waits for the checkpoints of this log directory.
+    pub fn waits_for_save(&self, dir: usize) -> bool {
+        let waits =
+            |it: &Relocation| matches!(it.stage, RelocationStage::Saving(_)) && it.to == dir;
+        self.current.as_ref().is_some_and(waits)
     }
 
     /// Handles the rollback of a log's latest writes.
@@ -114,145 +184,29 @@ impl Relocations {
     }
 
     /// The target log directory of a move, and the bytes copied.
-    pub fn future(&self, id: &PartitionId) -> Option<(Dir, u64)> {
-        let current = self.current.as_ref().filter(|it| it.id == *id)?;
-        Some((current.copy.place().0, current.copy.size()))
-    }
-}
-
-impl Shard {
-    /// Somebody wants a partition in this log directory. One that is not here yet will begin there.
-    pub(crate) fn relocate(&mut self, id: PartitionId, to: Dir) -> Result<(), ErrorCode> {
-        let at = self.dirs.iter().position(|dir| dir.dir == to);
-        let at = at.ok_or(ErrorCode::LogDirNotFound)?;
-        if self.dirs[at].offline {
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        let Some(slot) = self.by_id.get(&id) else {
-            self.relocations.preferred.insert(id, at);
-            return Err(ErrorCode::ReplicaNotAvailable);
-        };
-        let current = self.relocations.current.as_mut();
-        if let Some(current) = current.filter(|it| it.id == id) {
-            current.cancelled = current.to != at;
-            if !current.cancelled {
-                return Ok(());
-            }
-            self.relocations.rests_until = None;
-        }
-        match self.partitions[*slot].dir == at {
-            // It stays, or does not go where it was to.
-            true => self.relocations.wanted.remove(&id),
-            false => self.relocations.wanted.insert(id, at),
-        };
-        Ok(())
+    pub fn future(&self, id: PartitionId) -> Option<(Dir, u64)> {
+        let current = self.current.as_ref().filter(|it| it.id == id)?;
+        Some((current.copy.target().0, current.copy.size()))
     }
 
-    /// A log is open: a move that an earlier life had begun goes on.
-    pub(crate) fn relocate_again(&mut self, slot: u32, fx: &mut Effects<Shard>) {
-        let partition = &self.partitions[slot];
-        let (id, dir) = (partition.id, partition.dir);
-        let Some((at, name)) = self.relocations.found.remove(&partition.dir_name) else {
-            return;
-        };
-        self.dirs[at].remove_later(name);
-        self.remove_deleted(at, fx);
-        if at != dir {
-            self.relocations.wanted.insert(id, at);
-        }
+    pub fn is_paused(&self) -> bool {
+        self.paused_until.is_some()
     }
 
-    /// A partition has several directories: one is served, the others get other names.
-    pub(crate) fn put_doubles_aside(
-        &mut self,
-        id: &PartitionId,
-        name: &Name,
-        metadata: &ottla_metadata::Partition,
-        fx: &mut Effects<Shard>,
-    ) {
-        let assigned = self.assigned(metadata);
-        let assigned = self.dirs.iter().position(|dir| Some(dir.id) == assigned);
-        for at in self.opener.keep_one(name, assigned) {
-            let away = aside_name(name, &id.topic_id.0, "stray");
-            let text = format!(
-                "{name} lies in another log directory, too: the one in {} is {away} now and is not used",
-                self.dirs[at].name
-            );
-            fx.note(Level::Warn, text);
-            let dir = self.dirs[at].dir;
-            let rename = DiskOp::Rename {
-                from: (dir, name.clone()),
-                to: (dir, away),
-            };
-            let number = self.number();
-            self.disk(OpKind::Aside, number, rename, fx);
-        }
+    /// Whether a move can start immediately.
+    pub fn has_work(&self) -> bool {
+        self.current.is_none() && !self.requested.is_empty() && !self.is_paused()
     }
 
-    /// Whether a move can begin or go on at once.
-    pub(crate) fn relocation_goes_on(&self) -> bool {
-        let rests = self.relocations.rests_until.is_some();
-        let waits = self.relocations.current.is_none() && !self.relocations.wanted.is_empty();
-        self.stage == crate::Stage::Running && waits && !rests
+    pub fn on_timer(&mut self) {
+        self.paused_until = None;
     }
 
-    /// The time has come.
-    pub(crate) fn wake_relocation(&mut self) {
-        self.relocations.rests_until = None;
-    }
-
-    fn rest_relocation(&mut self, until: Time) {
-        self.relocations.rests_until = Some(until);
-        self.schedule.timers.set(Timer::Relocation, Some(until));
-    }
-
-    /// What a move waits for may never come: its log is gone, or a log directory has failed.
-    fn leave_lost(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        let lost = |it: &mut Relocation| {
-            let [from, to] = [it.from, it.to].map(|at| self.dirs[at].offline);
-            let gone = from || !self.partitions.lives(it.slot, it.generation);
-            match it.stage {
-                Stage::Closing => gone,
-                Stage::Saving(_) => gone || to,
-                _ => false,
-            }
-        };
-        if let Some(it) = self.relocations.current.take_if(lost) {
-            self.give_relocation_up(now, it, None, fx);
-        }
-    }
-
-    /// Begins a move, or looks whether one can go on.
-    pub(crate) fn relocate_some(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        if self.stage != crate::Stage::Running || self.relocations.rests_until.is_some() {
-            return;
-        }
-        self.leave_lost(now, fx);
-        if let Some(current) = &mut self.relocations.current {
-            if current.cancelled && matches!(current.stage, Stage::Draining(_)) {
-                let it = self.relocations.current.take().expect("it was just seen");
-                return self.give_relocation_up(now, it, None, fx);
-            }
-            if let Some(op) = current.next.take() {
-                return self.move_on(op, fx);
-            }
-            if let Stage::Draining(until) = current.stage {
-                self.drain(now, until, fx);
-            }
-            return;
-        }
-        let Some((id, to)) = self.relocations.wanted.pop_first() else {
-            return;
-        };
-        let slot = self.by_id.get(&id).copied();
-        let Some(slot) = slot.filter(|slot| self.partitions[*slot].dir != to) else {
-            return;
-        };
-        let ready = self.partitions[slot].is_open() && !self.is_compacting(slot);
-        if !ready {
-            self.relocations.wanted.insert(id, to);
-            return self.rest_relocation(now.mono.after_ms(limits::RELOCATION_PAUSE_MS));
-        }
-        self.begin_relocation(slot, to, fx);
+    /// Generates a directory name's id. A directory of an earlier move may not be removed yet.
+    fn unique_id(&mut self) -> [u8; 16] {
+        self.rng
+            .as_mut()
+            .expect("a shard is started before it moves a replica")
+            .next_16()
     }
 }

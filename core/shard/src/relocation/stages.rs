@@ -2,310 +2,394 @@
 //! [`super`].
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, DiskOutput, Effects, Emit, Fault, Level, Now, Time};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Now, Time};
+use ottla_replica::Leader;
 
-use ottla_replica::{Leader, Replica};
-
-use super::{Relocation, Stage};
-use crate::checkpoints::Known;
-use crate::directory_copy::{Copying, DirectoryCopy};
+use super::directory_copy::{CopyProgress, DirectoryCopy};
+use super::{Relocation, RelocationAction, RelocationStage, Relocator};
+use crate::checkpoints::CheckpointedOffsets;
 use crate::operations::OpKind;
-use crate::{Shard, Timer, limits};
+use crate::timers::ShardTimer;
+use crate::{ShardEffects, limits};
 
-impl Shard {
-    pub(super) fn begin_relocation(&mut self, slot: u32, to: usize, fx: &mut Effects<Shard>) {
+impl Relocator<'_> {
+    /// Restarts the move that an earlier run had started for a log that has now opened.
+    pub fn on_opened(&mut self, slot: u32, fx: &mut ShardEffects) {
+        let partition = &self.partitions[slot];
+        if let Some((dir, name)) = self.state.found.remove(&partition.dir_name) {
+            self.dirs.remove_directory(dir, name, self.operations, fx);
+            if dir != partition.dir {
+                self.state.requested.insert(partition.id, dir);
+            }
+        }
+    }
+
+    /// Abandons a move whose next event cannot arrive, because its log or a disk is gone.
+    pub fn abandon_if_stuck(&mut self, fx: &mut ShardEffects) -> Option<RelocationAction> {
+        let is_stuck = |it: &mut Relocation| {
+            let [from, to] = [it.from, it.to].map(|dir| self.dirs[dir].offline);
+            let gone = from || !self.partitions.is_current(it.slot, it.generation);
+            match it.stage {
+                RelocationStage::Closing => gone,
+                RelocationStage::Saving(_) => gone || to,
+                _ => false,
+            }
+        };
+        let it = self.state.current.take_if(is_stuck)?;
+        self.abandon(it, None, fx)
+    }
+
+    /// Resumes the current move or starts the next. The log in slot `compacting` has to wait.
+    pub fn relocate_some(
+        &mut self,
+        now: Now,
+        compacting: Option<u32>,
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
+        if let Some(mut it) = self.state.current.take() {
+            match (it.stage, it.next.take()) {
+                (RelocationStage::Draining(_), _) if it.cancelled => {
+                    return self.abandon(it, None, fx);
+                }
+                (_, Some(op)) => self.issue(it, op, fx),
+                (RelocationStage::Draining(until), None) => return self.drain(now, it, until, fx),
+                (_, None) => self.state.current = Some(it),
+            }
+            return None;
+        }
+        let (id, to) = self.state.requested.pop_first()?;
+        let slot = self
+            .partitions
+            .slot_of(id)
+            .filter(|slot| self.partitions[*slot].dir != to)?;
+        if self.partitions[slot].is_open() && compacting != Some(slot) {
+            self.begin(slot, to, fx);
+        } else {
+            self.state.requested.insert(id, to);
+            self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS));
+        }
+        None
+    }
+
+    fn begin(&mut self, slot: u32, to: usize, fx: &mut ShardEffects) {
         let partition = &self.partitions[slot];
         let (id, from, name) = (partition.id, partition.dir, partition.dir_name.clone());
-        let future = aside_name(&name, &self.drawn(), "future");
-        let text = format!("{name} moves to {}", self.dirs[to].name);
-        fx.note(Level::Info, text);
-        let (from_dir, to_dir) = (self.dirs[from].dir, self.dirs[to].dir);
-        let (copy, op) = DirectoryCopy::begin((from_dir, name), (to_dir, future), &mut self.names);
-        self.relocations.current = Some(Relocation {
+        let future = aside_name(&name, &self.state.unique_id(), "future");
+        fx.note(
+            Level::Info,
+            format!("{name}: moving to log directory {}", self.dirs[to].name),
+        );
+        let (source, target) = ((self.dirs[from].dir, name), (self.dirs[to].dir, future));
+        let (copy, op) = DirectoryCopy::begin(source, target, &mut self.operations.names);
+        let it = Relocation {
             id,
             slot,
             generation: self.partitions.generation(slot),
             from,
             to,
-            stage: Stage::Copying,
+            stage: RelocationStage::Copying,
             copy,
             next: None,
             cancelled: false,
-            away: None,
-        });
-        self.move_on(op, fx);
+            deleted_name: None,
+        };
+        self.issue(it, op, fx);
     }
 
-    /// For the name of a directory: what has an earlier one may still be on its way out.
-    fn drawn(&mut self) -> [u8; 16] {
-        let start = self.start.as_mut();
-        start
-            .expect("a shard that serves was started")
-            .rng
-            .next_16()
-    }
-
-    pub(super) fn move_on(&mut self, op: DiskOp, fx: &mut Effects<Shard>) {
-        let number = self.number();
-        self.disk(OpKind::Relocation, number, op, fx);
-    }
-
-    /// An operation of a move has ended.
-    pub(crate) fn on_relocation_done(
+    /// Handles a completed operation. If the shard is no longer `running`, the move ends here and
+    /// the next start removes its copy.
+    pub fn on_done(
         &mut self,
         now: Now,
         result: Result<DiskOutput, Fault>,
-        fx: &mut Effects<Shard>,
-    ) {
-        // The next start removes what was copied.
-        let Some(mut it) = self.relocations.current.take() else {
-            return;
-        };
-        if self.stage != crate::Stage::Running {
-            return;
+        running: bool,
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
+        let mut it = self.state.current.take().filter(|_| running)?;
+        if it.stage == RelocationStage::Discarding {
+            self.pause(now.mono);
+            return None;
         }
-        let gone = !self.partitions.lives(it.slot, it.generation);
-        let offline = self.dirs[it.from].offline || self.dirs[it.to].offline;
-        let cancelled = it.cancelled && it.stage == Stage::Copying;
-        if it.stage == Stage::GivingUp {
-            return self.end_relocation(now);
-        }
-        if gone || offline || cancelled {
-            if matches!(it.stage, Stage::Copying | Stage::Finishing) {
-                let _ = it.copy.on_done(result, &mut self.names); // it knows which files are open
-            }
-            return self.give_relocation_up(now, it, None, fx);
-        }
-        match it.stage {
-            Stage::Copying | Stage::Finishing => match it.copy.on_done(result, &mut self.names) {
-                Copying::Next(op, bytes) => {
-                    let until = self.throttle_relocation(now, bytes);
-                    it.next = Some(op);
-                    self.relocations.current = Some(it);
-                    match until {
-                        Some(until) => self.rest_relocation(until),
-                        None => self.relocate_some(now, fx),
-                    }
+        let must_abandon = !self.partitions.is_current(it.slot, it.generation)
+            || self.dirs[it.from].offline
+            || self.dirs[it.to].offline
+            || (it.cancelled && it.stage == RelocationStage::Copying);
+        if matches!(
+            it.stage,
+            RelocationStage::Copying | RelocationStage::Finishing
+        ) {
+            // An abandoned copy needs the result too, to know which of its files are open.
+            return match it.copy.on_done(result, &mut self.operations.names) {
+                _ if must_abandon => self.abandon(it, None, fx),
+                CopyProgress::Next(op, bytes) => {
+                    self.issue_within_quota(now, it, op, bytes, fx);
+                    None
                 }
-                Copying::Over(bytes) => self.on_pass(now, it, bytes, fx),
-                Copying::Failed(fault) => self.give_relocation_up(now, it, Some(fault), fx),
-            },
-            _ => match result {
-                Ok(_) => self.name_relocated(now, it, fx),
-                Err(fault) if matches!(it.stage, Stage::Naming) => {
-                    self.give_relocation_up(now, it, Some(fault), fx);
-                }
-                // Two equal directories: the next start keeps one of them.
-                Err(fault) => {
-                    let why = format!("a partition's directory cannot be renamed ({fault:?})");
-                    self.offline(it.from, why, fx);
-                    self.end_relocation(now);
-                }
-            },
+                CopyProgress::PassDone(bytes) => self.on_pass_done(now, it, bytes, fx),
+                CopyProgress::Failed(fault) => self.abandon(it, Some(fault), fx),
+            };
         }
-    }
-
-    fn on_pass(&mut self, now: Now, mut it: Relocation, bytes: u64, fx: &mut Effects<Shard>) {
-        if it.stage == Stage::Finishing {
-            let known = self.known_of(it.slot);
-            let key = self.partitions[it.slot].key();
-            let checkpoints = &mut self.dirs[it.to].checkpoints;
-            checkpoints.put(&key, known);
-            it.stage = Stage::Saving(checkpoints.next_save());
-            self.schedule.checkpointing = true;
-            let (at, saved) = (it.to, it.stage == Stage::Saving(None));
-            self.relocations.current = Some(it);
-            if saved {
-                self.relocation_saved(now, at, fx);
+        match result {
+            _ if must_abandon => self.abandon(it, None, fx),
+            Ok(_) => self.on_renamed(now, it, fx),
+            Err(fault) if it.stage == RelocationStage::RenamingTarget => {
+                self.abandon(it, Some(fault), fx)
             }
-            return;
-        }
-        if bytes > limits::COPY_REST_BYTES {
-            let op = it.copy.again(false);
-            self.relocations.current = Some(it);
-            return self.move_on(op, fx);
-        }
-        let until = now.mono.after_ms(limits::DRAINING_MS);
-        self.partitions[it.slot].relocating = true;
-        it.stage = Stage::Draining(until);
-        self.relocations.current = Some(it);
-        self.drain(now, until, fx);
-    }
-
-    /// Nothing is appended any more. Who waits for other replicas is answered first.
-    pub(super) fn drain(&mut self, now: Now, until: Time, fx: &mut Effects<Shard>) {
-        let Some(it) = &mut self.relocations.current else {
-            return;
-        };
-        let slot = it.slot;
-        if !self.partitions.lives(slot, it.generation) || !self.partitions[slot].is_open() {
-            let it = self.relocations.current.take().expect("it was just seen");
-            return self.give_relocation_up(now, it, None, fx);
-        }
-        let partition = &mut self.partitions[slot];
-        let known = partition.metadata.partition_epoch;
-        let replica = partition.replica_mut().expect("an open one has a log");
-        // The leader begins again as the image says: whoever is in sync must be so there.
-        let settled = |leader: &Leader| !leader.proposes() && leader.partition_epoch() <= known;
-        if Replica::awaited(replica).is_none() && replica.leader().is_none_or(settled) {
-            it.stage = Stage::Closing;
-            replica.log_mut().stop(now, fx);
-            self.follow_nobody(slot);
-            return self.mark_dirty(slot);
-        }
-        if until <= now.mono {
-            partition.relocating = false;
-            it.stage = Stage::Copying;
-            it.next = Some(it.copy.again(false));
-            self.rest_relocation(now.mono.after_ms(limits::RELOCATION_PAUSE_MS));
-            return self.validate_appends(now, slot, fx);
-        }
-        self.schedule.timers.set(Timer::Relocation, Some(until));
-    }
-
-    /// The log that moves is closed, and everybody who waited for it was answered.
-    pub(crate) fn finish_relocation(&mut self, slot: u32, fx: &mut Effects<Shard>) {
-        let current = self.relocations.current.as_mut();
-        let Some(it) = current.filter(|it| it.slot == slot && it.stage == Stage::Closing) else {
-            return self.open_in_place(slot);
-        };
-        it.stage = Stage::Finishing;
-        let op = it.copy.again(true);
-        self.move_on(op, fx);
-    }
-
-    /// Checkpoints of a log directory are durable.
-    pub(crate) fn relocation_saved(&mut self, now: Now, at: usize, fx: &mut Effects<Shard>) {
-        if !self.relocations.saves(at) {
-            return;
-        }
-        let ended = self.dirs[at].checkpoints.ended();
-        let Some(it) = self.relocations.current.take() else {
-            return;
-        };
-        if let Stage::Saving(Some(save)) = it.stage
-            && save > ended
-        {
-            self.relocations.current = Some(it);
-            self.schedule.checkpointing = true;
-            return;
-        }
-        self.name_relocated(now, it, fx);
-    }
-
-    /// The names of the two directories, each durable before the next step (Z1).
-    fn name_relocated(&mut self, now: Now, mut it: Relocation, fx: &mut Effects<Shard>) {
-        let name = self.partitions[it.slot].dir_name.clone();
-        let (from, to) = (self.dirs[it.from].dir, self.dirs[it.to].dir);
-        let (stage, op) = match it.stage {
-            Stage::Saving(_) => {
-                let from = it.copy.place().clone();
-                let to = (to, name);
-                (Stage::Naming, DiskOp::Rename { from, to })
+            // There are two identical directories now. The next start keeps one of them.
+            Err(fault) => {
+                self.pause(now.mono);
+                let why = format!("cannot rename the directory of a moved partition: {fault}");
+                Some(RelocationAction::TakeOffline(it.from, why))
             }
-            Stage::Naming => (Stage::Named, DiskOp::SyncDir(to)),
-            Stage::Named => {
-                let away = aside_name(&name, &self.drawn(), "delete");
-                it.away = Some(away.clone());
-                let rename = DiskOp::Rename {
-                    from: (from, name),
-                    to: (from, away),
-                };
-                (Stage::Leaving, rename)
-            }
-            Stage::Leaving => (Stage::Left, DiskOp::SyncDir(from)),
-            _ => {
-                it.away
-                    .take()
-                    .into_iter()
-                    .for_each(|away| self.dirs[it.from].remove_later(away));
-                self.remove_deleted(it.from, fx);
-                return self.relocated(now, &it, fx);
-            }
-        };
-        it.stage = stage;
-        self.relocations.current = Some(it);
-        self.move_on(op, fx);
-    }
-
-    fn relocated(&mut self, now: Now, it: &Relocation, fx: &mut Effects<Shard>) {
-        let partition = &mut self.partitions[it.slot];
-        partition.dir = it.to;
-        let (key, leaving) = (partition.key(), partition.leaving);
-        let text = format!(
-            "{} lies in {} now",
-            partition.dir_name, self.dirs[it.to].name
-        );
-        fx.note(Level::Info, text);
-        self.dirs[it.from].replicas -= 1;
-        self.dirs[it.to].replicas += 1;
-        self.dirs[it.from].checkpoints.forget(&key);
-        if leaving {
-            self.dirs[it.to].checkpoints.forget(&key); // its topic was deleted meanwhile
         }
-        self.open_in_place(it.slot);
-        self.end_relocation(now);
     }
 
-    /// What was copied goes, and the log opens where it was.
-    pub(super) fn give_relocation_up(
+    fn on_pass_done(
         &mut self,
         now: Now,
         mut it: Relocation,
+        bytes: u64,
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
+        let partition = &mut self.partitions[it.slot];
+        if it.stage == RelocationStage::Finishing {
+            let replica = partition
+                .replica()
+                .expect("a moving partition keeps its closed log");
+            let checkpoints = &mut self.dirs[it.to].checkpoints;
+            checkpoints.put(&partition.key(), CheckpointedOffsets::of(replica));
+            it.stage = RelocationStage::Saving(checkpoints.next_save());
+            self.dirs.request_checkpoint();
+            match it.stage {
+                RelocationStage::Saving(None) => self.rename_target(it, fx),
+                _ => self.state.current = Some(it),
+            }
+            return None;
+        }
+        if bytes > limits::FINAL_PASS_BYTES {
+            let op = it.copy.next_pass(false);
+            self.issue(it, op, fx);
+            return None;
+        }
+        let until = now.mono.after_ms(limits::DRAINING_MS);
+        partition.relocating = true;
+        it.stage = RelocationStage::Draining(until);
+        self.drain(now, it, until, fx)
+    }
+
+    /// Closes the log once no producer waits for other replicas. New appends wait in their queue.
+    fn drain(
+        &mut self,
+        now: Now,
+        mut it: Relocation,
+        until: Time,
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
+        let slot = it.slot;
+        if !self.partitions.is_current(slot, it.generation) || !self.partitions[slot].is_open() {
+            return self.abandon(it, None, fx);
+        }
+        let partition = &mut self.partitions[slot];
+        let image_epoch = partition.metadata.partition_epoch;
+        let replica = partition
+            .replica_mut()
+            .expect("an open partition has a log");
+        // The reopened leader takes its ISR from the image, so the image must be current.
+        let is_current = |it: &Leader| !it.has_proposal() && it.partition_epoch() <= image_epoch;
+        let action = if replica.awaited().is_none() && replica.leader().is_none_or(is_current) {
+            it.stage = RelocationStage::Closing;
+            replica.log_mut().stop(now, fx);
+            self.partitions.mark_dirty(slot);
+            Some(RelocationAction::StopFetching(slot))
+        } else if until <= now.mono {
+            partition.relocating = false;
+            it.stage = RelocationStage::Copying;
+            it.next = Some(it.copy.next_pass(false));
+            self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS));
+            Some(RelocationAction::ResumeAppends(slot))
+        } else {
+            self.timers.set(ShardTimer::Relocation, Some(until));
+            None
+        };
+        self.state.current = Some(it);
+        action
+    }
+
+    /// Starts the final pass over a log that has closed, or reopens it if its move was abandoned.
+    pub fn on_closed(&mut self, slot: u32, fx: &mut ShardEffects) -> Option<RelocationAction> {
+        let is_closing =
+            |it: &mut Relocation| it.slot == slot && it.stage == RelocationStage::Closing;
+        let Some(mut it) = self.state.current.take_if(is_closing) else {
+            return Some(RelocationAction::Reopen(slot));
+        };
+        it.stage = RelocationStage::Finishing;
+        let op = it.copy.next_pass(true);
+        self.issue(it, op, fx);
+        None
+    }
+
+    pub fn on_checkpoint_saved(&mut self, dir: usize, fx: &mut ShardEffects) {
+        if !self.state.waits_for_save(dir) {
+            return;
+        }
+        let ended = self.dirs[dir].checkpoints.ended();
+        let is_saved = |it: &mut Relocation| !matches!(it.stage, RelocationStage::Saving(Some(save)) if save > ended);
+        match self.state.current.take_if(is_saved) {
+            Some(it) => self.rename_target(it, fx),
+            None => self.dirs.request_checkpoint(),
+        }
+    }
+
+    fn rename_target(&mut self, mut it: Relocation, fx: &mut ShardEffects) {
+        let from = it.copy.target().clone();
+        let to = (
+            self.dirs[it.to].dir,
+            self.partitions[it.slot].dir_name.clone(),
+        );
+        it.stage = RelocationStage::RenamingTarget;
+        self.issue(it, DiskOp::Rename { from, to }, fx);
+    }
+
+    /// Makes each rename durable before the next step.
+    fn on_renamed(
+        &mut self,
+        now: Now,
+        mut it: Relocation,
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
+        let (source, target) = (self.dirs[it.from].dir, self.dirs[it.to].dir);
+        let (stage, op) = match it.stage {
+            RelocationStage::RenamingTarget => {
+                (RelocationStage::SyncingTarget, DiskOp::SyncDir(target))
+            }
+            RelocationStage::SyncingTarget => {
+                let name = self.partitions[it.slot].dir_name.clone();
+                let deleted = aside_name(&name, &self.state.unique_id(), "delete");
+                it.deleted_name = Some(deleted.clone());
+                let (from, to) = ((source, name), (source, deleted));
+                (RelocationStage::RenamingSource, DiskOp::Rename { from, to })
+            }
+            RelocationStage::RenamingSource => {
+                (RelocationStage::SyncingSource, DiskOp::SyncDir(source))
+            }
+            _ => return Some(self.finish(now, it, fx)),
+        };
+        it.stage = stage;
+        self.issue(it, op, fx);
+        None
+    }
+
+    fn finish(&mut self, now: Now, it: Relocation, fx: &mut ShardEffects) -> RelocationAction {
+        if let Some(name) = it.deleted_name {
+            self.dirs
+                .remove_directory(it.from, name, self.operations, fx);
+        }
+        let partition = &mut self.partitions[it.slot];
+        partition.dir = it.to;
+        let (name, key) = (&partition.dir_name, partition.key());
+        fx.note(
+            Level::Info,
+            format!("{name}: moved to log directory {}", self.dirs[it.to].name),
+        );
+        self.dirs[it.from].replicas -= 1;
+        self.dirs[it.to].replicas += 1;
+        self.dirs[it.from].checkpoints.forget(&key);
+        if partition.leaving {
+            self.dirs[it.to].checkpoints.forget(&key); // its topic was deleted meanwhile
+        }
+        self.pause(now.mono);
+        RelocationAction::Reopen(it.slot)
+    }
+
+    /// Returns the log to service where it was. [`Relocator::discard_abandoned`] removes the copy.
+    fn abandon(
+        &mut self,
+        mut it: Relocation,
         fault: Option<Fault>,
-        fx: &mut Effects<Shard>,
-    ) {
-        let (dir, name) = it.copy.place().clone();
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
         if let Some(fault) = fault {
             let text = format!(
-                "{name} could not be made ({fault:?}): the partition stays where it is; ask for its move again"
+                "cannot create {} in log directory {}: {fault}. The replica stays where it is; request the move again",
+                it.copy.target().1,
+                self.dirs[it.to].name
             );
             fx.note(Level::Warn, text);
         }
-        if self.partitions.lives(it.slot, it.generation) {
-            let partition = &mut self.partitions[it.slot];
-            let key = partition.key();
-            if matches!(
-                it.stage,
-                Stage::Finishing | Stage::Saving(_) | Stage::Naming
-            ) {
-                self.dirs[it.to].checkpoints.forget(&key);
-                self.open_in_place(it.slot);
-            } else {
-                partition.relocating = false;
-                self.validate_appends(now, it.slot, fx);
+        let is_closed = matches!(
+            it.stage,
+            RelocationStage::Finishing
+                | RelocationStage::Saving(_)
+                | RelocationStage::RenamingTarget
+        );
+        let action = if !self.partitions.is_current(it.slot, it.generation) {
+            if self.partitions.slot_of(it.id).is_some() && !it.cancelled {
+                // The log was truncated meanwhile, so the move starts again.
+                self.state.requested.entry(it.id).or_insert(it.to);
             }
-        } else if self.by_id.contains_key(&it.id) && !it.cancelled {
-            // Its log was cut meanwhile.
-            self.relocations.wanted.entry(it.id).or_insert(it.to);
-        }
+            None
+        } else if is_closed {
+            self.dirs[it.to]
+                .checkpoints
+                .forget(&self.partitions[it.slot].key());
+            Some(RelocationAction::Reopen(it.slot))
+        } else {
+            self.partitions[it.slot].relocating = false;
+            Some(RelocationAction::ResumeAppends(it.slot))
+        };
+        it.stage = RelocationStage::Abandoned;
+        self.state.current = Some(it);
+        action
+    }
+
+    /// Closes and removes the copy of a move that was just abandoned, if there is one.
+    pub fn discard_abandoned(&mut self, now: Now, fx: &mut ShardEffects) {
+        let Some(mut it) = self
+            .state
+            .current
+            .take_if(|it| it.stage == RelocationStage::Abandoned)
+        else {
+            return;
+        };
         if self.dirs[it.to].offline {
-            return self.end_relocation(now);
+            return self.pause(now.mono);
         }
         for file in it.copy.open_files() {
-            let number = self.number();
-            self.disk(OpKind::Close, number, DiskOp::Close(file), fx);
+            self.operations.disk(OpKind::Close, DiskOp::Close(file), fx);
         }
-        it.stage = Stage::GivingUp;
-        self.relocations.current = Some(it);
-        self.move_on(DiskOp::Remove { dir, name }, fx);
+        let (dir, name) = it.copy.target().clone();
+        it.stage = RelocationStage::Discarding;
+        self.issue(it, DiskOp::Remove { dir, name }, fx);
     }
 
-    fn end_relocation(&mut self, now: Now) {
-        self.rest_relocation(now.mono);
+    /// Charges `bytes` to the quota, and issues `op` now or when the pause ends.
+    fn issue_within_quota(
+        &mut self,
+        now: Now,
+        mut it: Relocation,
+        op: DiskOp,
+        bytes: usize,
+        fx: &mut ShardEffects,
+    ) {
+        self.state.quota.record(now.mono, bytes);
+        if let Some(until) = self.state.quota.exceeded_until(now.mono) {
+            self.pause(until);
+        }
+        if self.state.is_paused() {
+            it.next = Some(op);
+            self.state.current = Some(it);
+        } else {
+            self.issue(it, op, fx);
+        }
     }
 
-    /// What the checkpoints are to say of a closed log.
-    fn known_of(&self, slot: u32) -> Known {
-        let replica = self.partitions[slot]
-            .replica()
-            .expect("a closed log is kept");
-        let log = replica.log();
-        Known {
-            recovery_point: log.recovery_point(),
-            high_watermark: replica.high_watermark(),
-            log_start: log.start_offset(),
-            cleaned: log.cleaned(),
-        }
+    fn issue(&mut self, it: Relocation, op: DiskOp, fx: &mut ShardEffects) {
+        self.state.current = Some(it);
+        self.operations.disk(OpKind::Relocation, op, fx);
+    }
+
+    fn pause(&mut self, until: Time) {
+        self.state.paused_until = Some(until);
+        self.timers.set(ShardTimer::Relocation, Some(until));
     }
 }

@@ -219,7 +219,9 @@ fn directories_that_are_nobodys_are_left_alone() {
             .any(|(_, text)| text.contains("lost+found"))
     );
     let strays = world.notes.iter().map(|(_, text)| text);
-    let strays: Vec<_> = strays.filter(|text| text.contains("claims 1 of")).collect();
+    let strays: Vec<_> = strays
+        .filter(|text| text.contains("1 of the partition directories"))
+        .collect();
     assert!(
         matches!(&strays[..], [text] if text.contains("gone-0")),
         "{strays:?}"
@@ -254,8 +256,7 @@ fn what_lies_in_another_directory_is_not_begun_anew_here() {
     assert_eq!(world.moved, [partition(1, 1)]);
     let mut notes = world.notes.iter();
     assert!(
-        notes
-            .any(|(_, text)| text.starts_with("1 of the partitions lie") && text.contains("(u-1)"))
+        notes.any(|(_, text)| text.starts_with("1 of the partitions") && text.contains("(u-1)"))
     );
 }
 
@@ -404,7 +405,7 @@ fn a_full_disk_is_told_of_when_it_begins_and_when_it_ends() {
         assert_eq!(answer, Some(Err(ErrorCode::KafkaStorageError)));
         assert!(world.shard.is_full());
     }
-    world.pass(limits::ROOM_PAUSE_MS);
+    world.pass(limits::DISK_SPACE_CHECK_MS);
     assert!(!world.shard.is_full());
     let told = world
         .notes
@@ -414,7 +415,7 @@ fn a_full_disk_is_told_of_when_it_begins_and_when_it_ends() {
     assert!(
         told.len() == 2
             && told[0].starts_with("the disk is full")
-            && told[1].contains("room again"),
+            && told[1].contains("space again"),
         "{told:?}"
     );
 }

@@ -279,7 +279,7 @@ fn old_records_are_found_by_offset_and_by_time_after_a_restart() {
             .iter()
             .filter(|name| name.ends_with(".timeindex"))
             .collect();
-        assert!(indexes.len() > 2 * ottla_shard::limits::FAULTS as usize);
+        assert!(indexes.len() > 2 * ottla_shard::limits::CACHE_MISSES as usize);
         if seed == 4 {
             // Without time indexes every segment has to be opened before it is known how new it is.
             for name in indexes {

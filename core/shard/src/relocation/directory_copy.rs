@@ -7,8 +7,8 @@
 //! | while the log is open | segments, up to their current size, and the indexes of all but the two newest |
 //! | when it is closed | missing data, and every small file again; files the log has deleted are removed |
 //!
-//! - K1: data copied while the log was open is trusted only if its file can have changed only by
-//!   growing.
+//! Data copied while the log was open is trusted only if its file can have changed only by
+//! growing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,20 +17,20 @@ use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, 
 
 use crate::limits;
 
-/// What comes after an operation.
+/// The state of a copy after an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Copying {
-    /// This is next; so many bytes have been written since the last one.
+pub(crate) enum CopyProgress {
+    /// The next operation, and the bytes that it writes.
     Next(DiskOp, usize),
-    /// The pass is over, having written so many bytes in all.
-    Over(u64),
-    /// It cannot go on.
+    /// The pass is complete, and has written this many bytes.
+    PassDone(u64),
+    /// The copy has failed.
     Failed(Fault),
 }
 
-/// A file on its way.
+/// The file that is being copied.
 #[derive(Clone, Debug)]
-struct Part {
+struct FileCopy {
     name: Name,
     at: u64,
     len: u64,
@@ -39,35 +39,35 @@ struct Part {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
-    Making,
-    Finding,
+enum CopyStep {
+    CreatingTarget,
+    OpeningSource,
     Listing,
-    OpeningFrom(Part),
-    OpeningTo(Part),
-    Reading(Part),
-    Writing(Part),
-    Syncing(Part),
-    ClosingFrom(Part),
-    ClosingTo(Part),
+    OpeningFrom(FileCopy),
+    OpeningTo(FileCopy),
+    Reading(FileCopy),
+    Writing(FileCopy),
+    Syncing(FileCopy),
+    ClosingFrom(FileCopy),
+    ClosingTo(FileCopy),
     Removing,
-    Naming,
+    SyncingTarget,
 }
 
-/// See above.
+/// A copy of one partition directory.
 #[derive(Clone, Debug)]
 pub(crate) struct DirectoryCopy {
     from: (Dir, Name),
     to: (Dir, Name),
-    /// The two directories themselves.
+    /// The handles of the two directories.
     source: Dir,
     target: Dir,
-    /// What is there of each file, in bytes.
+    /// The bytes copied of each file.
     copied: BTreeMap<Name, u64>,
     entries: Vec<DirEntry>,
     left: VecDeque<(Name, u64, u64)>,
-    step: Step,
-    /// Nobody writes to the source any more.
+    step: CopyStep,
+    /// Whether the source log is closed.
     closed: bool,
     written: u64,
 }
@@ -89,7 +89,7 @@ impl DirectoryCopy {
             copied: BTreeMap::new(),
             entries: Vec::new(),
             left: VecDeque::new(),
-            step: Step::Making,
+            step: CopyStep::CreatingTarget,
             closed: false,
             written: 0,
         };
@@ -102,38 +102,38 @@ impl DirectoryCopy {
     }
 
     /// The target log directory and name.
-    pub fn place(&self) -> &(Dir, Name) {
+    pub fn target(&self) -> &(Dir, Name) {
         &self.to
     }
 
-    /// It ends here: the files that are open.
+    /// The files to close if the copy is abandoned now.
     pub fn open_files(&self) -> Vec<File> {
         match &self.step {
-            Step::OpeningTo(part) => vec![part.from],
-            Step::Reading(part)
-            | Step::Writing(part)
-            | Step::Syncing(part)
-            | Step::ClosingFrom(part) => vec![part.from, part.to],
-            Step::ClosingTo(part) => vec![part.to],
+            CopyStep::OpeningTo(part) => vec![part.from],
+            CopyStep::Reading(part)
+            | CopyStep::Writing(part)
+            | CopyStep::Syncing(part)
+            | CopyStep::ClosingFrom(part) => vec![part.from, part.to],
+            CopyStep::ClosingTo(part) => vec![part.to],
             _ => Vec::new(),
         }
     }
 
-    /// The newest segment may have lost its end.
+    /// Copies the newest segment again, because a rollback may have changed its end.
     pub fn forget_end(&mut self) {
         let newest = segments(self.copied.keys()).next_back().cloned();
         newest.map(|newest| self.copied.remove(&newest));
     }
 
-    /// Another pass, the last one if the log is closed.
-    pub fn again(&mut self, closed: bool) -> DiskOp {
+    /// Starts another pass, which is the last one if the log is `closed`.
+    pub fn next_pass(&mut self, closed: bool) -> DiskOp {
         (self.closed, self.written) = (closed, 0);
         self.entries.clear();
         self.list()
     }
 
     fn list(&mut self) -> DiskOp {
-        self.step = Step::Listing;
+        self.step = CopyStep::Listing;
         DiskOp::List {
             dir: self.source,
             after: self.entries.last().map(|entry| entry.name.clone()),
@@ -141,62 +141,69 @@ impl DirectoryCopy {
         }
     }
 
-    /// Takes the end of an operation in.
-    pub fn on_done(&mut self, result: Result<DiskOutput, Fault>, names: &mut Names) -> Copying {
+    /// Handles a completed operation.
+    pub fn on_done(
+        &mut self,
+        result: Result<DiskOutput, Fault>,
+        names: &mut Names,
+    ) -> CopyProgress {
         let output = match result {
             Ok(output) => output,
-            // Retention was faster.
-            Err(Fault::Gone) if matches!(self.step, Step::OpeningFrom(_)) => {
+            // Retention deleted the file.
+            Err(Fault::Gone) if matches!(self.step, CopyStep::OpeningFrom(_)) => {
                 return self.next_file(names);
             }
-            Err(fault) => return Copying::Failed(fault),
+            Err(fault) => return CopyProgress::Failed(fault),
         };
         let mut written = 0;
-        let next = match (std::mem::replace(&mut self.step, Step::Making), output) {
-            (Step::Making, _) => {
-                self.step = Step::Finding;
+        let next = match (
+            std::mem::replace(&mut self.step, CopyStep::CreatingTarget),
+            output,
+        ) {
+            (CopyStep::CreatingTarget, _) => {
+                self.step = CopyStep::OpeningSource;
                 let (dir, name) = self.from.clone();
                 let made = self.source;
                 DiskOp::MakeDir { dir, name, made }
             }
-            (Step::Finding, _) => self.list(),
-            (Step::Listing, DiskOutput::Listed(entries)) => {
-                let whole = entries.len() < limits::COPY_ENTRIES as usize;
+            (CopyStep::OpeningSource, _) => self.list(),
+            (CopyStep::Listing, DiskOutput::Listed(entries)) => {
+                let is_last = entries.len() < limits::COPY_ENTRIES as usize;
                 self.entries.extend(entries);
-                if whole {
+                if is_last {
                     self.plan();
                     return self.next_file(names);
                 }
                 self.list()
             }
-            (Step::OpeningFrom(part), _) => self.open(part),
-            (Step::OpeningTo(part), _) => self.read(part),
-            (Step::Reading(part), DiskOutput::Read(bytes)) if !bytes.is_empty() => {
+            (CopyStep::OpeningFrom(part), _) => self.open(part),
+            (CopyStep::OpeningTo(part), _) => self.read(part),
+            (CopyStep::Reading(part), DiskOutput::Read(bytes)) if !bytes.is_empty() => {
                 written = bytes.len();
                 self.write(part, bytes)
             }
-            // It has come to be shorter since.
-            (Step::Reading(part), _) => self.sync(part),
-            (Step::Writing(part), _) => self.read(part),
-            (Step::Syncing(part), _) => {
+            // The file has become shorter.
+            (CopyStep::Reading(part), _) => self.sync(part),
+            (CopyStep::Writing(part), _) => self.read(part),
+            (CopyStep::Syncing(part), _) => {
                 self.copied.insert(part.name.clone(), part.at);
                 let close = DiskOp::Close(part.from);
-                self.step = Step::ClosingFrom(part);
+                self.step = CopyStep::ClosingFrom(part);
                 close
             }
-            (Step::ClosingFrom(part), _) => {
+            (CopyStep::ClosingFrom(part), _) => {
                 let close = DiskOp::Close(part.to);
-                self.step = Step::ClosingTo(part);
+                self.step = CopyStep::ClosingTo(part);
                 close
             }
-            (Step::ClosingTo(_) | Step::Removing, _) => return self.next_file(names),
-            (Step::Naming, _) => return Copying::Over(self.written),
-            (Step::Listing, _) => return Copying::Failed(Fault::Broken),
+            (CopyStep::ClosingTo(_) | CopyStep::Removing, _) => return self.next_file(names),
+            (CopyStep::SyncingTarget, _) => return CopyProgress::PassDone(self.written),
+            (CopyStep::Listing, _) => return CopyProgress::Failed(Fault::Broken),
         };
-        Copying::Next(next, written)
+        CopyProgress::Next(next, written)
     }
 
-    /// K1: what this pass takes, and from where on.
+    /// Selects the files of this pass, and the position at which each resumes.
     fn plan(&mut self) {
         let newest: Vec<Name> = segments(self.entries.iter().map(|it| &it.name))
             .rev()
@@ -209,19 +216,19 @@ impl DirectoryCopy {
             let grows = name.ends_with(".log");
             let of_segment = grows || name.ends_with("index");
             let settled = of_segment && base(&entry.name) < open_from;
-            let there = self.copied.get(&entry.name).copied();
-            let there = there.filter(|there| (grows || settled) && *there <= entry.len);
-            let passes = there == Some(entry.len) || !(self.closed || grows || settled);
+            let present = self.copied.get(&entry.name).copied();
+            let present = present.filter(|present| (grows || settled) && *present <= entry.len);
+            let passes = present == Some(entry.len) || !(self.closed || grows || settled);
             if !passes && !name.ends_with(".deleted") {
-                let from = there.filter(|_| grows).unwrap_or(0);
+                let from = present.filter(|_| grows).unwrap_or(0);
                 self.left.push_back((entry.name.clone(), from, entry.len));
             }
         }
     }
 
-    fn next_file(&mut self, names: &mut Names) -> Copying {
+    fn next_file(&mut self, names: &mut Names) -> CopyProgress {
         if let Some((name, at, len)) = self.left.pop_front() {
-            let part = Part {
+            let part = FileCopy {
                 name,
                 at,
                 len,
@@ -234,24 +241,24 @@ impl DirectoryCopy {
                 file: part.from,
                 mode: Mode::Read,
             };
-            self.step = Step::OpeningFrom(part);
-            return Copying::Next(open, 0);
+            self.step = CopyStep::OpeningFrom(part);
+            return CopyProgress::Next(open, 0);
         }
         if !self.closed {
-            return Copying::Over(self.written);
+            return CopyProgress::PassDone(self.written);
         }
-        let there = |name: &&Name| self.entries.iter().any(|entry| entry.name == **name);
-        if let Some(gone) = self.copied.keys().find(|name| !there(name)).cloned() {
-            self.copied.remove(&gone);
-            self.step = Step::Removing;
-            let (dir, name) = (self.target, gone);
-            return Copying::Next(DiskOp::Remove { dir, name }, 0);
+        let present = |name: &&Name| self.entries.iter().any(|entry| entry.name == **name);
+        if let Some(deleted) = self.copied.keys().find(|name| !present(name)).cloned() {
+            self.copied.remove(&deleted);
+            self.step = CopyStep::Removing;
+            let (dir, name) = (self.target, deleted);
+            return CopyProgress::Next(DiskOp::Remove { dir, name }, 0);
         }
-        self.step = Step::Naming;
-        Copying::Next(DiskOp::SyncDir(self.target), 0)
+        self.step = CopyStep::SyncingTarget;
+        CopyProgress::Next(DiskOp::SyncDir(self.target), 0)
     }
 
-    fn open(&mut self, part: Part) -> DiskOp {
+    fn open(&mut self, part: FileCopy) -> DiskOp {
         let open = DiskOp::Open {
             dir: self.target,
             name: part.name.clone(),
@@ -261,15 +268,15 @@ impl DirectoryCopy {
                 _ => Mode::Write,
             },
         };
-        self.step = Step::OpeningTo(part);
+        self.step = CopyStep::OpeningTo(part);
         open
     }
 
-    fn write(&mut self, part: Part, bytes: Bytes) -> DiskOp {
+    fn write(&mut self, part: FileCopy, bytes: Bytes) -> DiskOp {
         let len = bytes.len() as u64;
         let (file, at) = (part.to, part.at);
         self.written += len;
-        self.step = Step::Writing(Part {
+        self.step = CopyStep::Writing(FileCopy {
             at: at + len,
             ..part
         });
@@ -280,7 +287,7 @@ impl DirectoryCopy {
         }
     }
 
-    fn read(&mut self, part: Part) -> DiskOp {
+    fn read(&mut self, part: FileCopy) -> DiskOp {
         let left = part.len.saturating_sub(part.at);
         if left == 0 {
             return self.sync(part);
@@ -290,18 +297,18 @@ impl DirectoryCopy {
             at: part.at,
             len: left.min(limits::COPY_BYTES) as u32,
         };
-        self.step = Step::Reading(part);
+        self.step = CopyStep::Reading(part);
         read
     }
 
-    fn sync(&mut self, part: Part) -> DiskOp {
+    fn sync(&mut self, part: FileCopy) -> DiskOp {
         let sync = DiskOp::Sync(part.to);
-        self.step = Step::Syncing(part);
+        self.step = CopyStep::Syncing(part);
         sync
     }
 }
 
-/// The files of segments, in the order of their bases.
+/// The segment files, ordered by base offset.
 fn segments<'a>(
     names: impl Iterator<Item = &'a Name>,
 ) -> impl DoubleEndedIterator<Item = &'a Name> {
@@ -310,7 +317,7 @@ fn segments<'a>(
     logs.into_iter()
 }
 
-/// The digits before the dot: a segment's files share them.
+/// The base offset in a file name, which all files of a segment share.
 fn base(name: &Name) -> &str {
     name.as_str().split('.').next().unwrap_or_default()
 }

@@ -1,0 +1,68 @@
+//! A partition's entries in the offset checkpoints, and the log start offset that a follower adopts
+//! from its leader. The follower reports a new start offset only once it is durable, because any
+//! replica may lead after all have crashed.
+
+use ottla_log::LogPhase;
+use ottla_machine::{Offset, plant};
+
+use super::{Partition, Partitions, Wait};
+use crate::ShardEffects;
+use crate::checkpoints::CheckpointedOffsets;
+use crate::log_dir::LogDirs;
+
+impl Partition {
+    /// Puts the replica's current offsets into its log directory's checkpoints.
+    pub fn record_offsets(&mut self, dirs: &mut LogDirs, fx: &ShardEffects) {
+        self.offsets_changed = false;
+        // A truncation has already recorded the offsets that the log will have.
+        if self.leaving || self.truncation.is_some() || self.phase() == Some(LogPhase::Opening) {
+            return;
+        }
+        if let Some(replica) = self.replica() {
+            let offsets = CheckpointedOffsets::of(replica);
+            plant!(fx, "checkpoint-before-sync" => let offsets = CheckpointedOffsets { recovery_point: replica.log().written(), ..offsets });
+            dirs[self.dir].checkpoints.put(&self.key(), offsets);
+        }
+    }
+
+    /// Whether a DeleteRecords request waits for a save of the checkpoints.
+    pub fn waits_for_save(&self) -> bool {
+        self.parked
+            .iter()
+            .any(|(wait, _)| matches!(wait, Wait::Saved(_)))
+    }
+
+    /// Raises a follower's log start offset to the leader's.
+    pub fn follow_log_start(&mut self, start: Offset, dirs: &mut LogDirs, fx: &ShardEffects) {
+        let log = self.replica_mut().expect("a follower has a log").log_mut();
+        let before = log.start_offset();
+        log.advance_start(start);
+        if log.start_offset() == before {
+            return;
+        }
+        self.record_offsets(dirs, fx);
+        let checkpoints = &dirs[self.dir].checkpoints;
+        let unsaved = self
+            .durable_start
+            .filter(|(save, _)| !checkpoints.has_saved(*save));
+        let durable = unsaved.map_or(before, |(_, durable)| durable);
+        self.durable_start = checkpoints.next_save().map(|save| (save, durable));
+        if self.durable_start.is_some() {
+            dirs.request_checkpoint();
+        }
+    }
+}
+
+impl Partitions {
+    /// Lets the followers in log directory `dir` report the start offsets that a save has made
+    /// durable, and requests another save for the rest.
+    pub fn publish_saved_starts(&mut self, dir: usize, dirs: &mut LogDirs) {
+        for slot in self.slots_where(|it| it.dir == dir && it.durable_start.is_some()) {
+            let is_saved = |(save, _): &mut (u64, Offset)| dirs[dir].checkpoints.has_saved(*save);
+            match self[slot].durable_start.take_if(is_saved) {
+                Some(_) => self.mark_dirty(slot),
+                None => dirs.request_checkpoint(),
+            }
+        }
+    }
+}

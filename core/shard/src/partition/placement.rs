@@ -1,0 +1,79 @@
+//! Compares a replica's location with the log directory that the metadata assigns to it (KIP-858).
+
+use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_metadata::Partition as Metadata;
+use ottla_protocol::Uuid;
+
+use super::Partition;
+use crate::log_dir::LogDirs;
+
+/// The id of the log directory that the metadata assigns to the replica on `node`.
+pub(crate) fn assigned_dir(metadata: &Metadata, node: NodeId) -> Option<Uuid> {
+    let position = metadata
+        .replicas
+        .iter()
+        .position(|replica| *replica == node)?;
+    metadata.directories.get(position).copied()
+}
+
+impl Partition {
+    /// Whether an operator has moved the replica here from its assigned log directory.
+    pub fn was_moved(&self, dirs: &LogDirs) -> bool {
+        self.placed_dir().is_some_and(|id| id != dirs[self.dir].id)
+    }
+
+    /// Whether the replica may be in a log directory that this node does not have now. An empty
+    /// log here would hide it. That includes a replica that is older than directory assignments.
+    pub fn is_elsewhere(&self, dirs: &LogDirs) -> bool {
+        match self.placed_dir() {
+            Some(id) => dirs.index_of_id(id).is_none(),
+            None => self.metadata.leader_epoch > LeaderEpoch(0) && dirs.has_failed(),
+        }
+    }
+
+    /// Whether the replica may be on a disk that is absent now, and so may return with that disk.
+    pub fn may_return(&self, dirs: &LogDirs) -> bool {
+        dirs.has_failed() && self.assigned_dir() != Some(Metadata::LOST) && self.is_elsewhere(dirs)
+    }
+
+    /// Whether the replica is permanently unusable, and other nodes have its partition.
+    pub fn is_lost(&self, dirs: &LogDirs) -> bool {
+        let is_here = !self.leaving && !dirs[self.dir].offline;
+        is_here && self.is_damaged() && self.is_replicated() && !self.may_return(dirs)
+    }
+
+    /// Whether the metadata marks the replica as lost. Older metadata versions have no directory
+    /// assignments, and only remove it from the ISR and ELR.
+    pub fn is_marked_lost(&self) -> bool {
+        match self.assigned_dir() {
+            Some(dir) => dir == Metadata::LOST,
+            None => !self.is_in_isr_or_elr(),
+        }
+    }
+
+    /// Whether the replica may be elected, or producers wait for it.
+    pub fn is_in_isr_or_elr(&self) -> bool {
+        self.metadata.isr.contains(&self.node) || self.metadata.elr.contains(&self.node)
+    }
+
+    /// The directory id to report to the controller, if the metadata has another one.
+    pub fn unreported_dir(&self, dirs: &LogDirs) -> Option<Uuid> {
+        if self.is_damaged() {
+            return (self.is_replicated() && !self.is_marked_lost()).then_some(Metadata::LOST);
+        }
+        let (actual, assigned) = (dirs[self.dir].id, self.assigned_dir()?);
+        // With one log directory, an unassigned replica is known to be in it.
+        let is_needed = dirs.len() > 1 || self.was_moved(dirs);
+        (self.is_open() && assigned != actual && is_needed).then_some(actual)
+    }
+
+    fn assigned_dir(&self) -> Option<Uuid> {
+        assigned_dir(&self.metadata, self.node)
+    }
+
+    /// The assigned directory, unless it is a placeholder.
+    fn placed_dir(&self) -> Option<Uuid> {
+        self.assigned_dir()
+            .filter(|id| ![Uuid::ZERO, Uuid::ONE].contains(id))
+    }
+}

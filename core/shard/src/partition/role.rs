@@ -1,0 +1,139 @@
+//! A partition's role, and the waiters that a role change, log progress or a rollback completes.
+
+use ottla_machine::{LeaderEpoch, Now, Offset, plant, sometimes};
+use ottla_protocol::ErrorCode;
+use ottla_replica::{Leader, LeaderTerm, Replica};
+
+use super::{Partition, Partitions, Wait};
+use crate::tickets::Tickets;
+use crate::{Isolation, Read, ReadAnswer, ShardEffects, ShardReply};
+
+impl Partition {
+    /// Makes an open replica leader or follower, as its metadata specifies, and fails the writes
+    /// that it can no longer complete. Returns the epoch in which it led before and leads now, or
+    /// [`LeaderEpoch::NONE`].
+    pub fn apply_role(
+        &mut self,
+        now: Now,
+        tickets: &mut Tickets,
+        fx: &mut ShardEffects,
+    ) -> (LeaderEpoch, LeaderEpoch) {
+        let metadata = &self.metadata;
+        let term = LeaderTerm {
+            node: self.node,
+            epoch: metadata.leader_epoch,
+            isr: metadata.isr.clone(),
+            partition_epoch: metadata.partition_epoch,
+            replicas: metadata.replicas.clone(),
+            min_insync_replicas: self.min_insync_replicas(),
+        };
+        let leads = metadata.leader == self.node;
+        let replica = self.replica_mut().expect("an open partition has a log");
+        sometimes!(fx, "a log was opened with an open transaction", if replica.log().first_unstable_offset().is_some());
+        let epoch = |replica: &Replica| replica.leader().map_or(LeaderEpoch::NONE, Leader::epoch);
+        let before = epoch(replica);
+        let mut released = Vec::new();
+        if leads {
+            replica.lead(now, term, fx, &mut released);
+        } else {
+            replica.follow(term.epoch, fx, &mut released);
+        }
+        let (after, start) = (epoch(replica), replica.log().start_offset());
+        if after == LeaderEpoch::NONE {
+            self.reject_writes(ErrorCode::NotLeaderOrFollower, tickets, fx);
+        }
+        tickets.release(released, start, fx);
+        (before, after)
+    }
+
+    /// `min.insync.replicas`, capped at the replication factor.
+    pub fn min_insync_replicas(&self) -> usize {
+        self.settings
+            .min_insync_replicas
+            .min(self.metadata.replication_factor())
+    }
+
+    /// Rejects the writes that are queued or wait for transaction verification.
+    pub fn reject_writes(
+        &mut self,
+        error: ErrorCode,
+        tickets: &mut Tickets,
+        fx: &mut ShardEffects,
+    ) {
+        for ticket in self.appends.clear() {
+            tickets.reject(ticket, error, fx);
+        }
+        for (ticket, write) in self.verifications.clear() {
+            tickets.respond(ticket, write.error_response(error), fx);
+        }
+    }
+
+    /// Fires the watches of caught-up followers after a change of the ISR or the log start offset.
+    pub fn wake_followers(&mut self, fx: &mut ShardEffects) {
+        for key in self.watches.take_followers() {
+            fx.reply(ShardReply::Ready(key));
+        }
+    }
+
+    /// Fails the producers of the appends that were rolled back, and caps flush waits at `from`.
+    pub fn on_undone(&mut self, from: Offset, tickets: &mut Tickets, fx: &mut ShardEffects) {
+        self.unflushed.on_undone(from);
+        for (wait, _) in &mut self.parked {
+            if let Wait::Flushed(to) = wait {
+                *to = from.min(*to);
+            }
+        }
+        if let Some(replica) = self.replica_mut() {
+            let mut released = Vec::new();
+            replica.on_undone(from, fx, &mut released);
+            tickets.release(released, replica.log().start_offset(), fx);
+        }
+    }
+}
+
+impl Partitions {
+    /// Updates the high watermark of an open log, completes the producers that it has passed, and
+    /// fires watches. Returns whether it advanced, and the flushed offset.
+    pub fn advance(
+        &mut self,
+        slot: u32,
+        tickets: &mut Tickets,
+        fx: &mut ShardEffects,
+    ) -> Option<(bool, Offset)> {
+        self.get(slot).filter(|it| it.is_open())?;
+        let mut released = std::mem::take(&mut self.released);
+        let partition = &mut self[slot];
+        let replica = partition
+            .replica_mut()
+            .expect("an open partition has a log");
+        let moved = replica.advance(fx, &mut released);
+        let log = replica.log();
+        let (start, flushed, written) = (log.start_offset(), log.flushed(), log.written());
+        let (high_watermark, stable) = (replica.high_watermark(), replica.last_stable_offset());
+        let fired = partition
+            .watches
+            .take_fired(high_watermark, stable, written);
+        sometimes!(fx, "several watches of one partition fired together", if fired.len() > 1);
+        plant!(fx, "only-one-watch-fires" => let fired = fired.into_iter().take(1).collect());
+        tickets.release(released.drain(..), start, fx);
+        self.released = released;
+        for key in fired {
+            fx.reply(ShardReply::Ready(key));
+        }
+        Some((moved, flushed))
+    }
+
+    /// Arms the watch of a completed read, if it has one.
+    pub fn watch(&mut self, slot: u32, read: &Read, answer: &ReadAnswer) {
+        if let Some(key) = read.watch {
+            let seen = match read.isolation {
+                Isolation::ReadUncommitted => answer.high_watermark,
+                Isolation::ReadCommitted => answer.last_stable_offset,
+                Isolation::Replica(_) => answer.next,
+            };
+            self[slot].watches.arm(key, read.isolation, seen);
+            // The appends of this turn may already exceed what the reader has seen.
+            self.mark_dirty(slot);
+        }
+    }
+}

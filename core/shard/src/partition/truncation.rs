@@ -1,0 +1,78 @@
+//! Truncates a follower's log where it diverges from the leader's, or restarts it at the leader's
+//! higher log start offset. The log is closed, the checkpoints are updated (`truncations`), and the
+//! log is reopened through normal recovery.
+//!
+//! | state | event | next |
+//! |---|---|---|
+//! | following | the leader's log diverges from this one | closing |
+//! | closing | closed | saving (the recovery point is lowered: otherwise the log would look corrupt after a crash) |
+//! | saving | saved, and no pending response uses its files | queued for opening, with its new end |
+//! | queued | its turn | opening: from here on its files are in an intermediate state |
+//! | opening | open | following again |
+//!
+//! A pending response may hold data from when this node was leader while it waits for other
+//! partitions. It never waits for a partition that is being truncated.
+//!
+//! Shutdown waits for a log that is opening and leaves the others unchanged. The next run detects
+//! again that they need truncation.
+
+use ottla_machine::{Emit, Level, Now, Offset, Time};
+
+use super::Partition;
+use crate::ShardEffects;
+
+/// The log that a truncation leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TruncationTarget {
+    /// It ends at or before this offset.
+    EndAt(Offset),
+    /// It is empty and starts at this offset.
+    RestartAt(Offset),
+}
+
+impl TruncationTarget {
+    /// The offset from which the existing records are removed.
+    pub fn end(self) -> Offset {
+        match self {
+            TruncationTarget::EndAt(end) => end,
+            TruncationTarget::RestartAt(_) => Offset(0),
+        }
+    }
+}
+
+/// A truncation in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Truncation {
+    pub target: TruncationTarget,
+    /// The save of the checkpoints that must be durable first.
+    pub save: Option<u64>,
+    /// The time at which the log released its files.
+    pub closed_at: Time,
+    /// Whether the files may have been changed.
+    pub started: bool,
+}
+
+impl Partition {
+    /// Starts a truncation by closing the log.
+    pub fn truncate(&mut self, now: Now, target: TruncationTarget, fx: &mut ShardEffects) {
+        self.truncation = Some(Truncation {
+            target,
+            save: None,
+            closed_at: Time::NEVER,
+            started: false,
+        });
+        if let Some(replica) = self.replica_mut() {
+            replica.log_mut().stop(now, fx);
+        }
+        let name = &self.dir_name;
+        let text = match target {
+            TruncationTarget::EndAt(end) => format!(
+                "{name}: truncating to offset {end}, where the log diverges from the leader's"
+            ),
+            TruncationTarget::RestartAt(start) => format!(
+                "{name}: truncating fully and starting at offset {start}, because the leader has none of this log's records"
+            ),
+        };
+        fx.note(Level::Info, text);
+    }
+}

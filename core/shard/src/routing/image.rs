@@ -1,0 +1,253 @@
+//! Applies metadata changes: creates replicas, changes their roles and removes them, one slice of
+//! changed topics per settle. A request for a partition applies its pending change immediately.
+//!
+//! A log is removed only if the metadata has taken its partition away from this node.
+
+use std::sync::Arc;
+
+use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, sometimes};
+use ottla_metadata::{Image, Partition as Metadata, Topic};
+use ottla_protocol::{ErrorCode, Uuid};
+
+use crate::partition::Partition;
+use crate::partition::placement::assigned_dir;
+use crate::timers::ShardTimer;
+use crate::{PartitionId, Shard, ShardEffects, ShardReply, limits};
+
+impl Shard {
+    pub(crate) fn on_image(&mut self, now: Now, image: Arc<Image>) {
+        let change = self.metadata.update(image);
+        if change.topic_deleted {
+            self.coordinators.on_topic_deleted();
+        }
+        if let Some(config) = &change.broker_config {
+            self.dirs.reconfigure(config);
+            self.relocations.reconfigure(now, config);
+            self.isr.reconfigure(now, config);
+            self.fetchers.reconfigure(now, config, &mut self.timers);
+            self.cleaner.reconfigure(now, config, &mut self.timers);
+        }
+    }
+
+    /// Applies one slice of the pending metadata changes.
+    pub(super) fn apply_some(&mut self, now: Now, fx: &mut ShardEffects) {
+        let mut left = limits::SLICE.of(fx.switch());
+        while left > 0
+            && let Some((id, from)) = self.metadata.take_pending()
+        {
+            let (applied, next) = self.apply_topic(now, id, from, left, fx);
+            fx.spend(Spend::Partitions, applied);
+            left -= applied.clamp(1, left);
+            if let Some(next) = next {
+                self.metadata.defer(id, next);
+            }
+        }
+        self.metadata.on_slice_applied();
+    }
+
+    /// Applies at most `limit` partitions of a topic, starting at index `from`. Returns their
+    /// number, and the index at which to resume.
+    fn apply_topic(
+        &mut self,
+        now: Now,
+        id: Uuid,
+        from: i32,
+        limit: usize,
+        fx: &mut ShardEffects,
+    ) -> (usize, Option<i32>) {
+        let image = self.metadata.image_or_empty();
+        let Some(topic) = image.topic(id) else {
+            self.metadata.forget_settings(id);
+            let deleted: Vec<u32> = self.partitions.slots_of_topic(id).take(limit).collect();
+            for slot in &deleted {
+                self.remove_replica(*slot, fx);
+            }
+            return (deleted.len(), (deleted.len() == limit).then_some(0));
+        };
+        let end = topic.partitions.len() as i32;
+        let until = from.saturating_add(limit as i32).min(end);
+        for index in from..until {
+            self.apply_partition(now, topic, index, fx);
+        }
+        (
+            (until - from).max(0) as usize,
+            (until < end).then_some(until),
+        )
+    }
+
+    /// Finds the slot for a request, after applying any pending change of the partition.
+    pub(super) fn find(
+        &mut self,
+        now: Now,
+        id: PartitionId,
+        fx: &mut ShardEffects,
+    ) -> Result<u32, ErrorCode> {
+        if !self.is_running() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let known = self.partitions.slot_of(id);
+        if let Some(slot) = known.filter(|_| !self.metadata.is_pending(id.topic_id)) {
+            return Ok(slot);
+        }
+        sometimes!(
+            fx,
+            "a request arrived before its partition's change was applied"
+        );
+        let image = self.metadata.image_or_empty();
+        let Some(topic) = image.topic(id.topic_id) else {
+            if let Some(slot) = known {
+                self.remove_replica(slot, fx);
+            }
+            return Err(ErrorCode::UnknownTopicId);
+        };
+        if image.partition(id.topic_id, id.index).is_none() {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
+        self.apply_partition(now, topic, id.index, fx);
+        self.partitions
+            .slot_of(id)
+            .ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    fn apply_partition(&mut self, now: Now, topic: &Topic, index: i32, fx: &mut ShardEffects) {
+        let (topic_id, node) = (topic.id, self.metadata.node());
+        let id = PartitionId { topic_id, index };
+        let metadata = usize::try_from(index).ok();
+        let metadata = metadata.and_then(|index| topic.partitions.get(index));
+        let assigned = metadata.filter(|metadata| metadata.replicas.contains(&node));
+        match (assigned, self.partitions.slot_of(id)) {
+            (None, None) => {}
+            (None, Some(slot)) => self.remove_replica(slot, fx),
+            (Some(metadata), None) => self.add_replica(topic, id, metadata, fx),
+            (Some(metadata), Some(slot)) => {
+                let partition = &mut self.partitions[slot];
+                let before = std::mem::replace(&mut partition.metadata, metadata.clone());
+                self.isr.count_change(node, &before, metadata);
+                if partition.update_settings(self.metadata.settings_of(topic)) {
+                    // An operator who lowers retention wants the disk space now.
+                    self.retention.restart();
+                }
+                self.assume_role(now, slot, fx);
+                self.replace_if_lost(now, slot, fx);
+            }
+        }
+    }
+
+    fn add_replica(
+        &mut self,
+        topic: &Topic,
+        id: PartitionId,
+        metadata: &Arc<Metadata>,
+        fx: &mut ShardEffects,
+    ) {
+        let Ok(name) = Name::new(&format!("{}-{}", topic.name, id.index)) else {
+            let text = format!(
+                "topic {:?} is not served: its name is not a valid directory name",
+                topic.name
+            );
+            return fx.note(Level::Error, text);
+        };
+        let (node, dirs) = (self.metadata.node(), &self.dirs);
+        let assigned = assigned_dir(metadata, node).and_then(|id| dirs.index_of_id(id));
+        self.opener
+            .set_duplicates_aside(id, &name, assigned, dirs, &mut self.operations, fx);
+        let preferred = self.relocations.take_preferred(id);
+        let dir = (self.opener.found_in(&name))
+            .or(preferred.filter(|dir| !dirs[*dir].offline))
+            .or(assigned)
+            .or_else(|| dirs.least_loaded());
+        let Some(dir) = dir else {
+            return;
+        };
+        self.dirs[dir].replicas += 1;
+        let (settings, names) = (self.metadata.settings_of(topic), self.opener.file_names());
+        let place = (dir, name, names);
+        let partition = Partition::new(
+            id,
+            topic.name.clone(),
+            node,
+            place,
+            metadata.clone(),
+            settings,
+        );
+        let slot = self.partitions.insert(partition);
+        self.opener
+            .claim_name(slot, &mut self.partitions, &mut self.dirs);
+    }
+
+    /// Makes the replica leader or follower, as its metadata specifies. A log that is not open gets
+    /// its role when it opens.
+    pub(super) fn assume_role(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        if !partition.is_open() {
+            return;
+        }
+        let (before, after) = partition.apply_role(now, &mut self.tickets, fx);
+        let has_followers =
+            partition.metadata.leader == partition.node && partition.is_replicated();
+        self.isr.on_role(now, slot, partition, &mut self.timers);
+        self.fetchers.on_role(slot, &mut self.partitions, fx);
+        if before == after {
+            self.partitions[slot].wake_followers(fx);
+            self.retry_deletions(now, slot, fx);
+            return self.partitions.mark_dirty(slot);
+        }
+        let partition = &self.partitions[slot];
+        let (topic, index) = (&partition.topic, partition.id.index);
+        let text = match after {
+            LeaderEpoch::NONE => format!("{topic}-{index}: this node is no longer the leader"),
+            epoch => format!("{topic}-{index}: this node is the leader in epoch {epoch}"),
+        };
+        fx.note(Level::Debug, text);
+        self.coordinator_host().reload(slot, fx);
+        // Responses must carry the high watermark of this leader epoch, not a checkpointed one.
+        self.advance(now, slot, fx);
+        if let Some(partition) = self.partitions.get_mut(slot) {
+            for key in partition.watches.take_all() {
+                fx.reply(ShardReply::Ready(key));
+            }
+        }
+        self.retry_parked(now, slot, |_| true, fx);
+        if has_followers {
+            fx.reply(ShardReply::Elected);
+        }
+        self.partitions.mark_dirty(slot);
+    }
+
+    /// Removes a replica that the metadata has taken from this node. Requests no longer find it,
+    /// and its files are deleted.
+    fn remove_replica(&mut self, slot: u32, fx: &mut ShardEffects) {
+        self.partitions.mark_leaving(slot);
+        let topic_id = self.partitions[slot].id.topic_id;
+        let error = match self.metadata.image().and_then(|it| it.topic(topic_id)) {
+            Some(_) => ErrorCode::NotLeaderOrFollower,
+            None => ErrorCode::UnknownTopicOrPartition,
+        };
+        self.fail_waiters(slot, error, fx);
+        let partition = &mut self.partitions[slot];
+        let dir = &mut self.dirs[partition.dir];
+        if dir.offline {
+            return self.free(slot);
+        }
+        dir.checkpoints.forget(&partition.key());
+        if !partition.has_own_files(self.opener.found_in(&partition.dir_name).is_some()) {
+            self.free(slot);
+        } else if partition.remove_log(fx) {
+            self.partitions.mark_dirty(slot);
+        }
+    }
+
+    /// Frees a slot and the name of its directory.
+    pub(super) fn free(&mut self, slot: u32) {
+        let Some(mut partition) = self.partitions.remove(slot) else {
+            return;
+        };
+        self.dirs[partition.dir].replicas -= 1;
+        self.tail_budget.remove(slot, &partition);
+        self.timers.set(ShardTimer::Log(slot), None);
+        self.timers.set(ShardTimer::Flush(slot), None);
+        self.fetchers.unfollow(slot);
+        self.opener
+            .on_freed(slot, &mut partition, &mut self.partitions, &mut self.dirs);
+    }
+}

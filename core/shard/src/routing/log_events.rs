@@ -1,0 +1,285 @@
+//! Routes the completions and events of a partition's log, from opening to closing.
+
+use ottla_log::{LogEvent, LogPhase};
+use ottla_machine::{DiskOutput, Fault, Now, Offset, Op, sometimes};
+
+use crate::opener::OpenFailure;
+use crate::partition::{Partition, PartitionStage, Wait};
+use crate::{Shard, ShardEffects, limits};
+
+impl Shard {
+    /// Handles a completed operation on a partition's files, most often a write. Its waiters are
+    /// completed when the partition settles.
+    pub(crate) fn on_log_done(
+        &mut self,
+        now: Now,
+        op: Op,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) {
+        let slot = op.owner.slot;
+        if !self.partitions.is_current(slot, op.owner.generation) {
+            sometimes!(
+                fx,
+                "a completion arrived for an earlier generation of its slot"
+            );
+            return;
+        }
+        let running = self.is_running();
+        let partition = &mut self.partitions[slot];
+        if self.dirs[partition.dir].offline {
+            return;
+        }
+        match &mut partition.stage {
+            PartitionStage::Checking(check) => {
+                let checked = check.on_done(result, &mut partition.names, fx);
+                // After a stop, the files stay as they are.
+                if !running && checked.is_ours() {
+                    return;
+                }
+                let (partitions, dirs) = (&mut self.partitions, &mut self.dirs);
+                if let Err(failure) = self
+                    .opener
+                    .on_checked(now, slot, checked, partitions, dirs, fx)
+                {
+                    self.on_open_failure(now, slot, failure, fx);
+                }
+            }
+            PartitionStage::HasLog(replica) => {
+                let mut events = std::mem::take(&mut self.log_events);
+                replica
+                    .log_mut()
+                    .on_done(now, op.seq, result, fx, &mut events);
+                self.on_log_events(now, slot, events, fx);
+                self.partitions.mark_dirty(slot);
+            }
+            // The check or the log that issued the operation was abandoned.
+            PartitionStage::AwaitingName
+            | PartitionStage::Queued
+            | PartitionStage::Unusable
+            | PartitionStage::Corrupt(_) => {}
+        }
+    }
+
+    /// Handles a log's events, and keeps their buffer for reuse. An event can free the slot, so
+    /// each handler checks that the partition still exists.
+    pub(super) fn on_log_events(
+        &mut self,
+        now: Now,
+        slot: u32,
+        mut events: Vec<LogEvent>,
+        fx: &mut ShardEffects,
+    ) {
+        for event in events.drain(..) {
+            match event {
+                LogEvent::Opened => self.on_opened(now, slot, fx),
+                // Only the metadata log requests these.
+                LogEvent::Batch(_) => {}
+                LogEvent::Written(_) => self.partitions.mark_dirty(slot),
+                LogEvent::Undone { from } => self.on_undone(now, slot, from, fx),
+                LogEvent::Started(start) => {
+                    if let Some(partition) = self.partitions.get_mut(slot) {
+                        partition.unflushed.on_started(start);
+                    }
+                    self.partitions.mark_offsets_changed(slot);
+                }
+                LogEvent::Warm(base) => {
+                    self.retry_parked(now, slot, |wait| wait == Wait::Warm(base), fx);
+                }
+                LogEvent::Cleaned => self.log_cleaner().on_cleaned(now, slot),
+                LogEvent::Renamed(name) => {
+                    self.opener
+                        .on_renamed(slot, name, &mut self.partitions, &mut self.dirs);
+                }
+                LogEvent::FileToClose(file) => self.files_to_close.add(now.mono, file),
+                LogEvent::Corrupt(why) => self.on_log_corrupt(now, slot, &why, fx),
+                LogEvent::Offline(_, why) => self.on_log_offline(now, slot, why, fx),
+                LogEvent::Closed => self.on_closed(now, slot, fx),
+            }
+        }
+        self.log_events = events;
+    }
+
+    /// Updates the high watermark after log progress, and notifies everything that waits for it.
+    pub(super) fn advance(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let Some((moved, flushed)) = self.partitions.advance(slot, &mut self.tickets, fx) else {
+            return;
+        };
+        if moved {
+            self.partitions.mark_offsets_changed(slot);
+            self.coordinator_host().on_high_watermark(slot, fx);
+        }
+        self.fetchers
+            .on_log_progress(slot, &mut self.partitions, fx);
+        let is_flushed = |wait| matches!(wait, Wait::Flushed(to) if to <= flushed);
+        self.retry_parked(now, slot, is_flushed, fx);
+    }
+
+    fn on_opened(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        self.opener.finish_opening(partition);
+        if partition.leaving {
+            sometimes!(fx, "a topic was deleted while its log was being opened");
+            if let Some(replica) = partition.replica_mut() {
+                replica.log_mut().remove(fx);
+            }
+            return self.partitions.mark_dirty(slot);
+        }
+        partition.truncation = None;
+        if self.shutdown.waits_for(slot) {
+            return self.stop_log(now, slot, fx);
+        }
+        self.startup_report.on_opened(partition);
+        self.assignments.check(slot, partition, &self.dirs);
+        self.relocator().on_opened(slot, fx);
+        self.assume_role(now, slot, fx);
+        self.retry_parked(now, slot, |wait| wait == Wait::Open, fx);
+        if self.partitions.get(slot).is_none() {
+            return; // a retried query found that the topic is deleted
+        }
+        self.appender().process(now, slot, fx);
+        self.partitions.mark_offsets_changed(slot);
+        self.partitions.mark_dirty(slot);
+    }
+
+    pub(super) fn on_open_failure(
+        &mut self,
+        now: Now,
+        slot: u32,
+        failure: OpenFailure,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &mut self.partitions[slot];
+        match failure {
+            OpenFailure::Unusable(why) => partition.report_unusable(&why, fx),
+            OpenFailure::Elsewhere => self.startup_report.on_elsewhere(partition, &self.dirs),
+            OpenFailure::Deleted => return self.free(slot),
+            OpenFailure::DiskFailed(dir, why) => return self.take_offline(dir, why, fx),
+            OpenFailure::Transient(fault) => {
+                self.shutdown.on_log_lost(slot);
+                let (partitions, timers) = (&mut self.partitions, &mut self.timers);
+                return self
+                    .opener
+                    .retry_later(now, slot, fault, partitions, timers, fx);
+            }
+        }
+        partition.stage = PartitionStage::Unusable;
+        self.opener.finish_opening(partition);
+        self.partitions.mark_dirty(slot);
+        self.replace_if_lost(now, slot, fx);
+    }
+
+    /// Reports an unusable replica of a replicated partition to the controller, and restarts it
+    /// empty once the metadata marks it as lost.
+    pub(super) fn replace_if_lost(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let is_lost = |it: &&Partition| self.is_running() && it.is_lost(&self.dirs);
+        match self.partitions.get(slot).filter(is_lost) {
+            Some(partition) if partition.is_marked_lost() => {
+                self.opener
+                    .replace_lost(now, slot, &mut self.partitions, &mut self.dirs, fx);
+            }
+            Some(partition) => self.assignments.check(slot, partition, &self.dirs),
+            None => {}
+        }
+    }
+
+    /// Handles the rollback of the appends from `from` on, after the disk filled up.
+    fn on_undone(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
+        self.relocations.on_undone(slot);
+        self.fetchers
+            .back_off(now, slot, limits::DISK_FULL_BACKOFF_MS, &mut self.timers);
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        let (dir, batch_bytes) = (&mut self.dirs[partition.dir], partition.traffic.last);
+        self.disk_space
+            .on_full(now, dir, batch_bytes, &mut self.timers, fx);
+        partition.on_undone(from, &mut self.tickets, fx);
+        self.coordinator_host().on_undone(slot, from, fx);
+    }
+
+    /// Stops serving a log whose durable data is corrupt. Other logs are unaffected.
+    fn on_log_corrupt(&mut self, now: Now, slot: u32, why: &str, fx: &mut ShardEffects) {
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        self.opener.finish_opening(partition);
+        if let (true, Some(replica)) = (partition.leaving, partition.replica_mut()) {
+            replica.log_mut().remove(fx);
+        } else {
+            sometimes!(fx, "a corrupt log was taken out of service");
+            partition.mark_corrupt();
+            partition.report_unusable(why, fx);
+            self.shutdown.on_log_lost(slot);
+            self.replace_if_lost(now, slot, fx);
+        }
+        self.partitions.mark_dirty(slot);
+    }
+
+    /// Handles a disk failure, or a lack of file descriptors or disk space while opening.
+    fn on_log_offline(&mut self, now: Now, slot: u32, why: String, fx: &mut ShardEffects) {
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        let (dir, leaving) = (partition.dir, partition.leaving);
+        let fault = match partition.phase() {
+            Some(LogPhase::Offline(it @ (Fault::Full | Fault::Busy))) if partition.opening => it,
+            _ => return self.take_offline(dir, why, fx),
+        };
+        if let (true, Some(replica)) = (leaving, partition.replica_mut()) {
+            sometimes!(fx, "a log that could not be opened was removed");
+            replica.log_mut().remove(fx);
+            self.opener.finish_opening(partition);
+            return self.partitions.mark_dirty(slot);
+        }
+        self.on_open_failure(now, slot, OpenFailure::Transient(fault), fx);
+    }
+
+    /// Handles a log that has closed for deletion, truncation, relocation or shutdown.
+    fn on_closed(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let running = self.is_running();
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        if partition.leaving {
+            self.shutdown.on_log_closed(slot);
+            self.free(slot);
+        } else if running && partition.truncation.is_some() {
+            self.truncations
+                .on_closed(now, slot, partition, &mut self.dirs);
+            self.reopen_truncated();
+        } else if running && partition.relocating {
+            self.resign_closed(slot, fx);
+            self.partitions.mark_offsets_changed(slot);
+            let action = self.relocator().on_closed(slot, fx);
+            self.on_relocation_action(now, action, fx);
+        } else {
+            // A log that never finished opening has no offsets to checkpoint.
+            let was_open = !partition.opening && partition.replica().is_some();
+            self.opener.finish_opening(partition);
+            self.resign_closed(slot, fx);
+            if was_open {
+                self.partitions.mark_offsets_changed(slot);
+            }
+        }
+    }
+
+    /// Completes the waiters that the final flush of a closed log has satisfied, and fails the rest.
+    fn resign_closed(&mut self, slot: u32, fx: &mut ShardEffects) {
+        self.shutdown.on_log_closed(slot);
+        let Some(replica) = self.partitions[slot].replica_mut() else {
+            return;
+        };
+        let mut released = Vec::new();
+        replica.advance(fx, &mut released);
+        let start = replica.log().start_offset();
+        self.coordinator_host().on_high_watermark(slot, fx);
+        self.coordinator_host().unload(slot, fx);
+        if let Some(replica) = self.partitions[slot].replica_mut() {
+            replica.resign(fx, &mut released);
+        }
+        self.tickets.release(released, start, fx);
+    }
+}

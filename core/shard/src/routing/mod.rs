@@ -1,0 +1,71 @@
+//! The methods of [`Shard`] for events that concern several subsystems. They fix the order in which
+//! the subsystems act, and leave the decisions to them.
+//!
+//! | file | events |
+//! |---|---|
+//! | `turn` | timers, and the order of a settle |
+//! | `log_dirs` | startup, checkpoints, disk failures and shutdown |
+//! | `image` | metadata changes: replicas are created, change roles and are removed |
+//! | `log_events` | completions and events of a partition's log |
+//! | `requests` | appends, transaction markers and coordinator requests |
+//! | `queries` | reads and other queries, and their waits |
+//! | `replication` | fetch responses, follower fetches and ISR changes |
+//!
+//! This file lends shared state to the subsystems that need too much of it for an argument list.
+
+mod image;
+mod log_dirs;
+mod log_events;
+mod queries;
+mod replication;
+mod requests;
+mod turn;
+
+use crate::Shard;
+use crate::cleaner::LogCleaner;
+use crate::coordinators::CoordinatorHost;
+use crate::partition::append::Appender;
+use crate::relocation::Relocator;
+
+impl Shard {
+    pub(crate) fn appender(&mut self) -> Appender<'_> {
+        Appender {
+            calls: &mut self.verification_calls,
+            partitions: &mut self.partitions,
+            tickets: &mut self.tickets,
+            operations: &mut self.operations,
+        }
+    }
+
+    pub(crate) fn coordinator_host(&mut self) -> CoordinatorHost<'_> {
+        CoordinatorHost {
+            state: &mut self.coordinators,
+            partitions: &mut self.partitions,
+            tickets: &mut self.tickets,
+            operations: &mut self.operations,
+            timers: &mut self.timers,
+            metadata: &self.metadata,
+        }
+    }
+
+    pub(crate) fn log_cleaner(&mut self) -> LogCleaner<'_> {
+        LogCleaner {
+            state: &mut self.cleaner,
+            partitions: &mut self.partitions,
+            timers: &mut self.timers,
+            dirs: &self.dirs,
+            metadata: &self.metadata,
+            moving: self.relocations.moving_slot(),
+        }
+    }
+
+    pub(crate) fn relocator(&mut self) -> Relocator<'_> {
+        Relocator {
+            state: &mut self.relocations,
+            partitions: &mut self.partitions,
+            dirs: &mut self.dirs,
+            operations: &mut self.operations,
+            timers: &mut self.timers,
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! Routes queries. A query that needs an open log, a block or a flush waits and is then executed
+//! again from the start, so its epoch and bounds are validated again.
+//!
+//! A query waits for uncached data at most [`limits::CACHE_MISSES`] times. Opening a segment counts
+//! only if it is the same segment as before, because a log may have many.
+
+use ottla_log::Absent;
+use ottla_machine::{Emit, Fault, Now, Offset, plant, sometimes};
+use ottla_protocol::ErrorCode;
+
+use crate::block_reads::{BlockFailure, BlockStep, BlockWaiter};
+use crate::operations::OpKind;
+use crate::partition::Wait;
+use crate::partition::read::QueryEvaluator;
+use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
+use crate::{Answer, Isolation, Query, Shard, ShardEffects, ShardReply, limits};
+
+impl Shard {
+    /// Responds to a query, or makes it wait.
+    pub(crate) fn execute(&mut self, now: Now, query: PendingQuery, fx: &mut ShardEffects) {
+        if let Requester::Parked(claim) = query.requester
+            && !self.tickets.waits(claim)
+        {
+            return;
+        }
+        let id = query.kind.partition();
+        let found = self.find(now, id, fx);
+        if let QueryKind::Other(_, Query::Relocate(to)) = query.kind {
+            let answer = match self
+                .relocations
+                .request(id, to, &self.partitions, &self.dirs)
+            {
+                Ok(()) => Answer::Relocating,
+                Err(error) => Answer::error(error, None),
+            };
+            return self.respond(query.requester, answer, fx);
+        }
+        let slot = match found {
+            Ok(slot) => slot,
+            Err(error) => return self.respond(query.requester, Answer::error(error, None), fx),
+        };
+        if let QueryKind::Read(read) = &query.kind
+            && let Isolation::Replica(follower) = read.isolation
+        {
+            self.on_follower_fetch(now, slot, follower, read, fx);
+        }
+        let partition = &self.partitions[slot];
+        let evaluator = QueryEvaluator {
+            partition,
+            dir: &self.dirs[partition.dir],
+            blocks: self.block_reads.cache(),
+            image: self.metadata.image(),
+        };
+        let mut answer = match evaluator.evaluate(&query) {
+            Ok(answer) => answer,
+            Err(blocker) => return self.on_blocked(now, slot, query, blocker, fx),
+        };
+        match (&query.kind, &mut answer) {
+            (QueryKind::Read(read), Answer::Read(answer)) => {
+                self.isr.throttle_read(now, partition, read, answer);
+                self.partitions.watch(slot, read, answer);
+            }
+            (_, Answer::Location(location)) => location.future = self.relocations.future(id),
+            _ => {}
+        }
+        self.respond(query.requester, answer, fx);
+    }
+
+    fn on_blocked(
+        &mut self,
+        now: Now,
+        slot: u32,
+        mut query: PendingQuery,
+        blocker: QueryBlocker,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &mut self.partitions[slot];
+        match blocker {
+            QueryBlocker::Error(error, message) => {
+                if let Some(why) = &message {
+                    partition.report_unreadable(why, fx);
+                }
+                self.respond(query.requester, Answer::error(error, message), fx);
+            }
+            QueryBlocker::Open => {
+                self.opener.prioritize(slot, partition);
+                self.park(slot, Wait::Open, query, fx);
+            }
+            QueryBlocker::Flush(to) => {
+                sometimes!(fx, "a reader requested a flush");
+                query.end = Some(to);
+                partition.unflushed.want(to);
+                self.partitions.mark_dirty(slot);
+                self.park(slot, Wait::Flushed(to), query, fx);
+            }
+            QueryBlocker::Delete(before) => self.delete_records(now, slot, before, query, fx),
+            QueryBlocker::Followers(start) => self.park(slot, Wait::Deleted(start), query, fx),
+            QueryBlocker::Uncached(absent) => self.on_cache_miss(now, slot, absent, query, fx),
+        }
+    }
+
+    /// Raises the log start offset for DeleteRecords, immediately for readers. The response waits
+    /// for `log-start-offset-checkpoint`, so that a crash cannot bring the records back. The next
+    /// retention check deletes the segments.
+    fn delete_records(
+        &mut self,
+        now: Now,
+        slot: u32,
+        before: Offset,
+        mut query: PendingQuery,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &mut self.partitions[slot];
+        if let Some(replica) = partition.replica_mut() {
+            replica.log_mut().advance_start(before);
+            query.start = Some(replica.log().start_offset());
+        }
+        partition.record_offsets(&mut self.dirs, fx);
+        partition.wake_followers(fx);
+        let checkpoints = &self.dirs[partition.dir].checkpoints;
+        sometimes!(fx, "records were deleted while checkpoints were saved", if checkpoints.is_saving());
+        self.partitions.mark_dirty(slot);
+        let save = checkpoints.next_save();
+        plant!(fx, "deletion-acked-before-checkpoint" => let save = None);
+        let Some(save) = save else {
+            return self.execute(now, query, fx);
+        };
+        self.checkpointer.add_deletion(slot, &mut self.dirs);
+        self.park(slot, Wait::Saved(save), query, fx);
+    }
+
+    fn on_cache_miss(
+        &mut self,
+        now: Now,
+        slot: u32,
+        absent: Absent,
+        mut query: PendingQuery,
+        fx: &mut ShardEffects,
+    ) {
+        if !query.count_miss(&absent) {
+            let message = "the request needs too many uncached parts of the log".to_owned();
+            let answer = Answer::error(ErrorCode::KafkaStorageError, Some(message));
+            return self.respond(query.requester, answer, fx);
+        }
+        match absent {
+            Absent::Block(key) | Absent::Times(key) => {
+                query.park(&mut self.tickets);
+                let generation = self.partitions.generation(slot);
+                let waiter = BlockWaiter {
+                    slot,
+                    generation,
+                    query,
+                };
+                let step = self
+                    .block_reads
+                    .request(key, waiter, self.operations.next_number());
+                self.on_block(now, step, fx);
+            }
+            Absent::Cold(base) => {
+                if let Some(replica) = self.partitions[slot].replica_mut() {
+                    replica.log_mut().warm(base, fx);
+                }
+                self.partitions.mark_dirty(slot);
+                self.park(slot, Wait::Warm(base), query, fx);
+            }
+            // `QueryBlocker::from` has turned these into errors.
+            Absent::OutOfRange | Absent::Closed | Absent::Corrupt(_) => {}
+        }
+    }
+
+    pub(crate) fn on_block(&mut self, now: Now, step: BlockStep, fx: &mut ShardEffects) {
+        let owner = OpKind::BlockRead.owner();
+        match step {
+            BlockStep::Wait => {}
+            BlockStep::Read(number, op) => fx.disk(owner.op(number), op),
+            BlockStep::Inspect(number, job) => fx.work(owner.op(number), job),
+            BlockStep::Retry(waiters) => {
+                for waiter in waiters {
+                    self.execute(now, waiter.query, fx);
+                }
+            }
+            BlockStep::Fail(waiters, failure) => {
+                for waiter in waiters {
+                    self.on_block_failed(now, waiter, &failure, fx);
+                }
+            }
+        }
+    }
+
+    fn on_block_failed(
+        &mut self,
+        now: Now,
+        waiter: BlockWaiter,
+        failure: &BlockFailure,
+        fx: &mut ShardEffects,
+    ) {
+        let message = match failure {
+            // The segment was deleted or a resource was short, so a retry may succeed.
+            BlockFailure::Fault(Fault::Gone | Fault::Busy | Fault::Full) => {
+                sometimes!(fx, "a block was deleted before it was read");
+                return self.execute(now, waiter.query, fx);
+            }
+            BlockFailure::Fault(Fault::Broken) => {
+                if self.partitions.is_current(waiter.slot, waiter.generation) {
+                    let dir = self.partitions[waiter.slot].dir;
+                    self.take_offline(dir, "cannot read a segment".to_owned(), fx);
+                }
+                None
+            }
+            BlockFailure::Corrupt(why) => Some(why.clone()),
+        };
+        let answer = Answer::error(ErrorCode::KafkaStorageError, message);
+        self.respond(waiter.query.requester, answer, fx);
+    }
+
+    fn respond(&mut self, requester: Requester, answer: Answer, fx: &mut ShardEffects) {
+        let ticket = match requester {
+            Requester::Immediate(ticket) => Some(ticket),
+            Requester::Parked(claim) => self.tickets.take_claimed(claim),
+            Requester::Loader(slot, number) => {
+                return self
+                    .coordinator_host()
+                    .on_log_read(slot, number, answer, fx);
+            }
+        };
+        sometimes!(fx, "a read listed aborted transactions", if lists_aborted(&answer));
+        if let Some(ticket) = ticket {
+            fx.reply(ShardReply::Answer(ticket, answer));
+        }
+    }
+
+    fn park(&mut self, slot: u32, wait: Wait, mut query: PendingQuery, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        if partition.parked.len() >= limits::PARKED {
+            let answer = Answer::error(ErrorCode::NotLeaderOrFollower, None);
+            return self.respond(query.requester, answer, fx);
+        }
+        query.park(&mut self.tickets);
+        partition.parked.push((wait, query));
+    }
+
+    /// Executes the parked queries whose wait is over.
+    pub(super) fn retry_parked(
+        &mut self,
+        now: Now,
+        slot: u32,
+        is_over: impl Fn(Wait) -> bool,
+        fx: &mut ShardEffects,
+    ) {
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        let ready = partition.parked.extract_if(.., |(wait, _)| is_over(*wait));
+        for (_, query) in ready.collect::<Vec<_>>() {
+            self.execute(now, query, fx);
+        }
+    }
+
+    /// Fails everything that waits for a replica: producers, its coordinator, queries and watches.
+    pub(super) fn fail_waiters(&mut self, slot: u32, error: ErrorCode, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        let mut released = Vec::new();
+        if let Some(replica) = partition.replica_mut() {
+            replica.fail_waiters(error, &mut released);
+        }
+        let parked = std::mem::take(&mut partition.parked);
+        let watches = partition.watches.take_all();
+        self.coordinator_host().unload(slot, fx);
+        self.tickets.release(released, Offset(-1), fx);
+        self.partitions[slot].reject_writes(error, &mut self.tickets, fx);
+        for (_, query) in parked {
+            self.respond(query.requester, Answer::error(error, None), fx);
+        }
+        for key in watches {
+            fx.reply(ShardReply::Ready(key));
+        }
+    }
+
+    /// Fails the queries and queued writes of a log that is about to close. Producers that wait for
+    /// a write or a flush are completed when it has closed.
+    pub(super) fn fail_queries(&mut self, slot: u32, fx: &mut ShardEffects) {
+        let Some(partition) = self.partitions.get_mut(slot) else {
+            return;
+        };
+        let (parked, error) = (
+            std::mem::take(&mut partition.parked),
+            ErrorCode::NotLeaderOrFollower,
+        );
+        partition.reject_writes(error, &mut self.tickets, fx);
+        for (_, query) in parked {
+            self.respond(query.requester, Answer::error(error, None), fx);
+        }
+    }
+}
+
+fn lists_aborted(answer: &Answer) -> bool {
+    matches!(answer, Answer::Read(read) if read.aborted.as_ref().is_some_and(|all| !all.is_empty()))
+}

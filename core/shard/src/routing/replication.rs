@@ -1,0 +1,108 @@
+//! Routes replication events: fetch responses and truncation on a follower, and follower fetches
+//! and ISR changes on a leader.
+
+use ottla_machine::{LeaderEpoch, NodeId, Now};
+use ottla_replica::{Leader, Replica};
+
+use crate::fetchers::FetchAction;
+use crate::partition::{Partition, Wait};
+use crate::{Fetched, Follower, IsrOutcome, PartitionId, Read, Shard, ShardEffects, isr};
+
+impl Shard {
+    /// Handles a leader's response, or `None` if the leader is unreachable.
+    pub(crate) fn on_fetched(
+        &mut self,
+        now: Now,
+        leader: NodeId,
+        number: u64,
+        fetched: Option<Vec<Fetched>>,
+        fx: &mut ShardEffects,
+    ) {
+        let (partitions, timers) = (&self.partitions, &mut self.timers);
+        if !self
+            .fetchers
+            .on_response(now, leader, number, fetched.as_deref(), partitions, timers)
+        {
+            return;
+        }
+        for part in fetched.into_iter().flatten() {
+            let (partitions, timers) = (&mut self.partitions, &mut self.timers);
+            match self
+                .fetchers
+                .on_partition(now, leader, part, partitions, timers, fx)
+            {
+                Some((slot, FetchAction::Advance { log_start })) => {
+                    // A session sends the leader's log start offset once, and it applies only up to
+                    // the high watermark of the same response.
+                    self.advance(now, slot, fx);
+                    self.partitions[slot].follow_log_start(log_start, &mut self.dirs, fx);
+                    self.partitions.mark_dirty(slot);
+                }
+                Some((slot, FetchAction::Truncate(target))) => {
+                    self.fetchers.unfollow(slot);
+                    self.fail_queries(slot, fx);
+                    self.partitions[slot].truncate(now, target, fx);
+                    self.partitions.mark_dirty(slot);
+                }
+                None => {}
+            }
+        }
+        self.fetchers
+            .apply_quota(now, &self.partitions, &mut self.timers);
+    }
+
+    /// Reopens the logs that are ready for their truncation.
+    pub(super) fn reopen_truncated(&mut self) {
+        for slot in self
+            .truncations
+            .take_ready(&self.partitions, &self.dirs, &self.files_to_close)
+        {
+            self.opener.reopen(slot, &mut self.partitions);
+        }
+    }
+
+    pub(super) fn on_follower_fetch(
+        &mut self,
+        now: Now,
+        slot: u32,
+        follower: Follower,
+        read: &Read,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &mut self.partitions[slot];
+        if isr::record_fetch(now, partition, follower, read, self.metadata.image(), fx) {
+            self.isr
+                .maybe_expand(now, slot, partition, follower.node, &mut self.timers, fx);
+            self.partitions.mark_dirty(slot);
+            self.retry_deletions(now, slot, fx);
+        }
+    }
+
+    pub(crate) fn on_isr_outcome(
+        &mut self,
+        now: Now,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        outcome: IsrOutcome,
+        fx: &mut ShardEffects,
+    ) {
+        let Some(slot) = self.partitions.slot_of(id) else {
+            return;
+        };
+        let leader = self.partitions[slot].leader_mut();
+        if let Some(leader) = leader.filter(|leader| leader.epoch() == epoch) {
+            self.isr
+                .on_outcome(now, slot, leader, outcome, &mut self.timers);
+            self.partitions.mark_dirty(slot);
+            self.retry_deletions(now, slot, fx);
+        }
+    }
+
+    /// Retries DeleteRecords requests after a follower's log start offset or the ISR has changed.
+    pub(super) fn retry_deletions(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let replica = self.partitions.get(slot).and_then(Partition::replica);
+        let low = replica.and_then(Replica::leader).map(Leader::low_watermark);
+        let is_deleted = |wait| matches!(wait, Wait::Deleted(to) if low >= Some(to));
+        self.retry_parked(now, slot, is_deleted, fx);
+    }
+}

@@ -1,0 +1,69 @@
+//! Bounds the memory that all logs use to cache recent batches. The least recently appended logs
+//! are trimmed first.
+//!
+//! After a settle, at most [`limits::TAIL_BYTES`] are cached, as counted when each partition last
+//! settled.
+
+use std::collections::BTreeSet;
+
+use ottla_machine::Emit;
+
+use crate::partition::{Partition, Partitions};
+use crate::{ShardEffects, limits};
+
+/// The total size of the logs' tail caches.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TailBudget {
+    bytes: usize,
+    /// The slots that have cached batches, ordered by their last append.
+    by_age: BTreeSet<(u64, u32)>,
+}
+
+impl TailBudget {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Forgets a replica that has left its slot.
+    pub fn remove(&mut self, slot: u32, partition: &Partition) {
+        self.bytes -= partition.cached;
+        self.by_age.remove(&(partition.counted_at, slot));
+    }
+
+    /// Updates the total with a log's current cache size.
+    pub fn count(&mut self, slot: u32, partitions: &mut Partitions) {
+        let Some(partition) = partitions.get_mut(slot) else {
+            return;
+        };
+        let cached = partition
+            .replica()
+            .map_or(0, |replica| replica.log().cached_bytes());
+        self.bytes = self.bytes - partition.cached + cached;
+        let stays_listed = partition.cached > 0 && cached > 0;
+        partition.cached = cached;
+        if stays_listed && partition.appended_at - partition.counted_at < limits::AGE_STEP {
+            return;
+        }
+        self.by_age.remove(&(partition.counted_at, slot));
+        partition.counted_at = partition.appended_at;
+        if cached > 0 {
+            self.by_age.insert((partition.counted_at, slot));
+        }
+    }
+
+    /// Empties the oldest caches until the total is within the limit.
+    pub fn trim(&mut self, partitions: &mut Partitions, fx: &ShardEffects) {
+        let limit = limits::TAIL_BYTES.of(fx.switch());
+        for _ in 0..self.by_age.len() {
+            let Some(&(_, slot)) = self.by_age.first().filter(|_| self.bytes > limit) else {
+                return;
+            };
+            // The last log may use the whole budget.
+            let keep = if self.by_age.len() == 1 { limit } else { 0 };
+            if let Some(replica) = partitions.get_mut(slot).and_then(Partition::replica_mut) {
+                replica.log_mut().trim_cache(keep);
+            }
+            self.count(slot, partitions);
+        }
+    }
+}
