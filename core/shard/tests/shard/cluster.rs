@@ -1,4 +1,4 @@
-//! The metadata of these tests: images made by folding real records.
+//! Builds the metadata images of these tests by replaying real records.
 
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ impl Cluster {
         }));
     }
 
-    /// For all brokers.
+    /// Sets a cluster-wide broker config.
     pub fn broker_config(&mut self, name: &str, value: &str) {
         self.apply(MetadataRecord::Config(ConfigRecord {
             resource_type: 4,
@@ -89,7 +89,7 @@ impl Cluster {
         }));
     }
 
-    /// The replica lies in another log directory.
+    /// Assigns the replica to another log directory.
     pub fn place(&mut self, id: u8, index: i32, dir: Uuid) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
             partition_id: index,
@@ -99,7 +99,7 @@ impl Cluster {
         }));
     }
 
-    /// This node's replica, the first one, lies nowhere.
+    /// Marks this node's replica, the first one, as lost.
     pub fn lose(&mut self, id: u8, index: i32) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
             partition_id: index,
@@ -109,7 +109,7 @@ impl Cluster {
         }));
     }
 
-    /// This broker is about to stop.
+    /// Puts a broker into controlled shutdown.
     pub fn stops(&mut self, broker_id: i32) {
         let image = self.image();
         let broker = image.broker(NodeId(broker_id)).expect("a broker");
@@ -133,7 +133,7 @@ impl Cluster {
         }));
     }
 
-    /// Another election: the leader epoch grows by one.
+    /// Elects a leader in the next epoch.
     pub fn elect(&mut self, id: u8, index: i32, leader: i32) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
             partition_id: index,
@@ -155,7 +155,7 @@ impl Cluster {
         }));
     }
 
-    /// Another ISR in the same epoch.
+    /// Changes the ISR within the leader epoch.
     pub fn isr(&mut self, id: u8, index: i32, isr: &[i32]) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
             partition_id: index,

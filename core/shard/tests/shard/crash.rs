@@ -1,4 +1,4 @@
-//! Stops of every kind at every moment, and what the next life shows.
+//! Crashes and shutdowns at every moment, and the state after the restart.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use ottla_media::{Fate, Media};
 use crate::cluster::Cluster;
 use crate::world::{Sent, Setting, World, recovery_points};
 
-/// A life under load that ends in the middle of something: what was sent, the disk, the metadata.
+/// Runs a load and stops with work in flight. Returns the sent records, the disk and the metadata.
 fn life(mut world: World, life: u64, power: bool) -> (Vec<Sent>, Media, Cluster) {
     let steps = world.rng.below(60);
     for n in 0..steps {
@@ -22,11 +22,15 @@ fn life(mut world: World, life: u64, power: bool) -> (Vec<Sent>, Media, Cluster)
         }
     }
     let sent = world.sent.values().cloned().collect();
-    let (media, cluster) = if power { world.cut() } else { world.killed() };
+    let (media, cluster) = if power {
+        world.power_loss()
+    } else {
+        world.killed()
+    };
     (sent, media, cluster)
 }
 
-/// Every acknowledged record is where it was said to be, once, and no offset is there twice.
+/// Checks that every acknowledged record is at its offset, and that no offset occurs twice.
 fn judge(world: &mut World, sent: &[Sent], power: bool, seed: u64) {
     let mut partitions = BTreeMap::new();
     for index in 0..2 {
@@ -65,7 +69,7 @@ fn lives(seed: u64, power: bool) {
             world.run();
             world.follow();
         }
-        // A new life is a new election.
+        // A restart causes an election.
         world.cluster.elect(1, 0, 1);
         world.cluster.elect(1, 1, 1);
         world.follow();
@@ -92,7 +96,7 @@ fn a_power_cut_loses_nothing_that_was_acknowledged_to_acks_all() {
 }
 
 #[test]
-fn a_clean_stop_answers_everybody_and_is_believed() {
+fn clean_shutdown_completes_all_waiters_and_skips_recovery() {
     for seed in 1..30 {
         let mut world = World::new(Setting::seed(seed));
         world.cluster.topic("t", 1, 2);
@@ -115,7 +119,7 @@ fn a_clean_stop_answers_everybody_and_is_believed() {
             .bytes("replication-offset-checkpoint")
             .expect("it is written");
         assert_eq!(&high[..], b"0\n2\nt 0 5\nt 1 5\n");
-        // Everything is durable: no power cut after a clean stop takes anything.
+        // A power loss after a clean shutdown loses nothing.
         let (mut media, cluster) = world.killed();
         media.power_cut(|_| Fate::Old);
         let mut world = World::over(media, cluster, Setting::clean(seed)).up();
@@ -141,7 +145,7 @@ fn a_stop_before_recovery_has_ended_is_not_clean() {
     for _ in 0..20 {
         world.turn();
     }
-    assert!(!world.stop(), "half of the logs were not looked at");
+    assert!(!world.stop(), "half of the logs were not recovered");
     let (media, cluster) = world.killed();
     let mut world = World::over(media, cluster, Setting::seed(8)).up();
     for index in 0..40 {
@@ -151,7 +155,7 @@ fn a_stop_before_recovery_has_ended_is_not_clean() {
 }
 
 #[test]
-fn a_checkpoint_never_claims_what_a_power_cut_takes() {
+fn checkpoint_never_claims_unsynced_data() {
     for seed in 2..60 {
         let mut world = World::new(Setting {
             flush_on_ack: false,

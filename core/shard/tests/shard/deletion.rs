@@ -1,4 +1,4 @@
-//! DeleteRecords: what was answered is durable, whatever happens next.
+//! DeleteRecords: an acknowledged deletion is durable.
 
 use ottla_machine::Fault;
 use ottla_protocol::ErrorCode;
@@ -30,23 +30,23 @@ fn low_watermark(answer: &Answer) -> Option<i64> {
 }
 
 fn earliest(world: &mut World) -> i64 {
-    match world.question(1, 0, list(-2)) {
+    match world.query(1, 0, list(-2)) {
         Answer::Offset { offset, .. } => offset.0,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn everything_below_is_gone_and_segments_follow() {
+fn delete_records_raises_the_start_offset_and_segments_are_deleted() {
     let mut world = filled(1);
     for (before, start) in [(4, 4), (2, 4), (4, 4), (-1, 10)] {
-        let answer = world.question(1, 0, delete(before));
+        let answer = world.query(1, 0, delete(before));
         assert_eq!(low_watermark(&answer), Some(start), "{before}: {answer:?}");
         assert_eq!(earliest(&mut world), start);
         assert_eq!(world.all(1, 0).len() as i64, 10 - start);
     }
     for before in [11, -2] {
-        let answer = world.question(1, 0, delete(before));
+        let answer = world.query(1, 0, delete(before));
         let out_of_range = |answer: &Answer| matches!(answer, Answer::Refused(refused) if refused.error == ErrorCode::OffsetOutOfRange);
         assert!(out_of_range(&answer), "{before}: {answer:?}");
     }
@@ -65,7 +65,7 @@ fn everything_below_is_gone_and_segments_follow() {
     assert_eq!(logs.count(), 1, "{segments:?}");
 }
 
-/// Ten records that a producer was told of with acks=1, and that nobody wants durable.
+/// Produces ten records with acks=1, so that nothing flushes them.
 fn told(retention_ms: &str) -> World {
     let mut world = World::new(Setting::seed(1));
     world.cluster.topic("t", 1, 1);
@@ -79,16 +79,16 @@ fn told(retention_ms: &str) -> World {
 }
 
 #[test]
-fn what_producers_were_told_of_can_be_deleted_before_anybody_reads_it() {
+fn unflushed_acks_1_records_can_be_deleted() {
     for (before, start) in [(-1, 10), (10, 10), (7, 7)] {
         let mut world = told("-1");
-        let answer = world.question(1, 0, delete(before));
+        let answer = world.query(1, 0, delete(before));
         assert_eq!(low_watermark(&answer), Some(start), "{before}: {answer:?}");
     }
 }
 
 #[test]
-fn what_producers_were_told_of_expires_though_nobody_reads_it() {
+fn unflushed_acks_1_records_expire() {
     let mut world = told("1000");
     for _ in 0..3 {
         world.pass(300_000);
@@ -98,26 +98,26 @@ fn what_producers_were_told_of_expires_though_nobody_reads_it() {
 }
 
 #[test]
-fn a_topic_that_is_only_compacted_keeps_its_records() {
+fn delete_records_is_rejected_on_a_compact_only_topic() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 1);
     world.cluster.config("t", "cleanup.policy", "compact");
     let mut world = world.up();
-    match world.question(1, 0, delete(-1)) {
+    match world.query(1, 0, delete(-1)) {
         Answer::Refused(refused) => assert_eq!(refused.error, ErrorCode::PolicyViolation),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn no_crash_brings_back_what_was_answered() {
+fn acknowledged_deletion_survives_a_crash() {
     let mut answered = 0;
     for seed in 1..120 {
         let mut world = filled(seed);
         let mut promised = 0;
         for before in [3, 5] {
             if world.rng.below(3) == 0 {
-                // The first try finds no room; whoever waits is answered by another.
+                // The first save fails on a full disk, and its retry completes the request.
                 world.disk.write_fails = Some((0, Fault::Full));
             }
             let ticket = world.ticket();
@@ -132,7 +132,11 @@ fn no_crash_brings_back_what_was_answered() {
             }
         }
         let power = world.rng.below(2) == 0;
-        let (media, cluster) = if power { world.cut() } else { world.killed() };
+        let (media, cluster) = if power {
+            world.power_loss()
+        } else {
+            world.killed()
+        };
         let mut world = World::over(media, cluster, Setting::seed(seed)).up();
         let start = earliest(&mut world);
         assert!(
@@ -149,7 +153,7 @@ fn no_crash_brings_back_what_was_answered() {
 }
 
 #[test]
-fn who_asks_while_the_checkpoints_are_saved_is_answered_as_well() {
+fn deletion_during_a_checkpoint_save_completes() {
     for seed in 1..60 {
         let mut world = filled(seed);
         let mut tickets = Vec::new();

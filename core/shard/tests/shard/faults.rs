@@ -29,7 +29,7 @@ fn a_failed_sync_takes_the_directory_offline_and_is_never_repeated() {
         assert_eq!(world.offline.len(), 1, "seed {seed}: told once");
         let told: Vec<_> = tickets
             .iter()
-            .map(|ticket| world.told_producer(*ticket))
+            .map(|ticket| world.produce_result(*ticket))
             .collect();
         assert!(
             told.contains(&Some(Err(ErrorCode::KafkaStorageError))),
@@ -37,30 +37,26 @@ fn a_failed_sync_takes_the_directory_offline_and_is_never_repeated() {
         );
         assert!(
             told.iter().all(Option::is_some),
-            "seed {seed}: nobody waits for a dead disk: {told:?}"
+            "seed {seed}: no request waits for a failed disk: {told:?}"
         );
-        assert_eq!(
-            world.ready,
-            [key],
-            "whoever watches is told that nothing is as it was"
-        );
+        assert_eq!(world.ready, [key], "the watch fires");
         assert!(
             world.disk.syncs <= syncs + 2,
-            "H3: at most the one that was in flight besides"
+            "no sync is issued after the failure"
         );
-        // Everybody is refused at once, and nothing is emitted for it again.
+        // Requests fail immediately, and no further operation is emitted for the directory.
         let syncs = world.disk.syncs;
         let ticket = world.produce(1, 1, 1, "refused");
         world.settle();
         assert_eq!(
-            world.told_producer(ticket),
+            world.produce_result(ticket),
             Some(Err(ErrorCode::KafkaStorageError))
         );
         assert_eq!(
             world.answer_read(read_at(1, 0, 0)).err(),
             Some(ErrorCode::KafkaStorageError)
         );
-        let Answer::Refused(refused) = world.question(1, 2, list(-1)) else {
+        let Answer::Refused(refused) = world.query(1, 2, list(-1)) else {
             panic!("refused")
         };
         assert_eq!(refused.error, ErrorCode::KafkaStorageError);
@@ -71,7 +67,7 @@ fn a_failed_sync_takes_the_directory_offline_and_is_never_repeated() {
 }
 
 #[test]
-fn a_full_disk_refuses_stays_readable_and_heals() {
+fn full_disk_rejects_appends_stays_readable_and_recovers() {
     for seed in 1..20 {
         let mut world = World::over(Media::new(220_000), Cluster::new(), Setting::seed(seed));
         world.cluster.topic("t", 1, 1);
@@ -89,7 +85,7 @@ fn a_full_disk_refuses_stays_readable_and_heals() {
                 matches!(answer, Some(Answer::Read(_))),
                 "seed {seed}: it waits for what was undone"
             );
-            match world.told_producer(ticket) {
+            match world.produce_result(ticket) {
                 Some(Ok(offset)) => acknowledged.push((offset, value)),
                 Some(Err(ErrorCode::KafkaStorageError)) => refused += 1,
                 other => panic!("seed {seed}: {other:?}"),
@@ -103,12 +99,12 @@ fn a_full_disk_refuses_stays_readable_and_heals() {
         world.run();
         let next = acknowledged.len() as i64;
         assert_eq!(
-            world.told_producer(ticket),
+            world.produce_result(ticket),
             Some(Ok(next)),
             "seed {seed}: its offset was never given away"
         );
         acknowledged.push((next, "there is room again".to_owned()));
-        // What lay behind the end when the disk was full must not come back.
+        // Data that was rolled back must not reappear.
         let (media, cluster) = world.killed();
         let mut world = World::over(media, cluster, Setting::seed(seed)).up();
         assert_eq!(world.all(1, 0), acknowledged, "seed {seed}");
@@ -116,7 +112,7 @@ fn a_full_disk_refuses_stays_readable_and_heals() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_read_at_start_is_offline_and_nobody_waits() {
+fn unreadable_log_directory_goes_offline_at_startup() {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 1);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
@@ -127,7 +123,7 @@ fn a_directory_that_cannot_be_read_at_start_is_offline_and_nobody_waits() {
     let read = world.read(read_at(1, 0, 0));
     world.run();
     assert_eq!(
-        world.told_producer(ticket),
+        world.produce_result(ticket),
         Some(Err(ErrorCode::KafkaStorageError))
     );
     assert!(
@@ -147,7 +143,7 @@ fn a_directory_that_cannot_be_read_at_start_is_offline_and_nobody_waits() {
 }
 
 #[test]
-fn junk_in_a_checkpoint_is_taken_as_absence() {
+fn corrupt_checkpoint_is_ignored() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 1);
     let mut world = world.up();
@@ -169,12 +165,12 @@ fn junk_in_a_checkpoint_is_taken_as_absence() {
     );
     assert!(!world.issued().any(|op| matches!(op, DiskOp::Remove { .. })));
     assert!(world.stop());
-    let points = recovery_points(&world.disk).expect("it is written anew");
+    let points = recovery_points(&world.disk).expect("the checkpoint is rewritten");
     assert_eq!(points, [("t".to_owned(), 0, 1)]);
 }
 
 #[test]
-fn a_log_that_finds_no_room_while_it_opens_waits_alone() {
+fn full_disk_while_opening_delays_only_that_log() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 4);
     world.cluster.topic("gone", 2, 1);
@@ -194,7 +190,7 @@ fn a_log_that_finds_no_room_while_it_opens_waits_alone() {
         if world.disk.fails.is_some() {
             break;
         }
-        // Who waits is not waited for: the others are open.
+        // The other logs open without waiting for this one.
         let waits = |world: &mut World, id: u8, index: i32| {
             let ticket = world.read(read_at(id, index, 0));
             world.run();
@@ -208,7 +204,7 @@ fn a_log_that_finds_no_room_while_it_opens_waits_alone() {
         );
         refused += waiting;
         removed += usize::from(going);
-        // A topic that is deleted meanwhile goes all the same.
+        // A topic that is deleted meanwhile is still removed.
         world.cluster.remove(2);
         world.follow();
         world.pass(1_000);
@@ -233,7 +229,7 @@ fn a_log_that_finds_no_room_while_it_opens_waits_alone() {
 }
 
 #[test]
-fn a_save_that_began_before_a_stop_and_finds_no_room_does_not_make_it_unclean() {
+fn failed_save_from_before_shutdown_does_not_make_it_unclean() {
     let (mut early, mut at) = (0, 0);
     loop {
         let mut world = World::new(Setting::default());
@@ -241,7 +237,7 @@ fn a_save_that_began_before_a_stop_and_finds_no_room_does_not_make_it_unclean() 
         let mut world = world.up();
         world.produce(1, 0, -1, "kept");
         world.run();
-        // The checkpoints fall due, the first operation of their save is issued, and then the stop comes.
+        // Shutdown starts after the first operation of a checkpoint save.
         world.now = crate::world::at(world.now.wall.0 + 61_000);
         world.settle();
         world.settle();
@@ -253,7 +249,7 @@ fn a_save_that_began_before_a_stop_and_finds_no_room_does_not_make_it_unclean() 
             assert!(clean, "nothing failed");
             break;
         }
-        assert!(at > 0 || clean, "what failed was not the stop's own");
+        assert!(at > 0 || clean, "the failed save started before shutdown");
         at += 1;
     }
     assert!(early > 0 && at > 5, "{early} {at}");

@@ -1,4 +1,4 @@
-//! Groups over a disk: what was told of a commit is there after whatever happens.
+//! The group coordinator on a disk: an acknowledged offset commit survives every failure.
 
 use ottla_coordinator::{CommitOffsets, MemberIdentity, NewCommit, Request, Response};
 use ottla_machine::Ticket;
@@ -77,7 +77,7 @@ impl World {
         )
     }
 
-    /// What is committed for four partitions; -1 for nothing.
+    /// The committed offsets of four partitions, or -1.
     fn committed(&mut self, group: &str) -> Result<Vec<i64>, ErrorCode> {
         let ticket = self.coordinate(Request::FetchOffsets {
             group: group.into(),
@@ -100,14 +100,14 @@ impl World {
 }
 
 #[test]
-fn what_was_told_is_there_after_a_power_cut_at_any_moment() {
+fn acknowledged_commits_survive_a_power_loss_at_any_moment() {
     for seed in 2..60 {
         let mut world = world(seed);
         let mut tickets = Vec::new();
         for offset in 0..40 {
             let at = (offset % 4) as i32;
             tickets.push((at, offset, world.commit("g", at, offset)));
-            // A settle or a few; the power goes in the middle of what is left.
+            // The power fails after a few settles, with work still in flight.
             for _ in 0..world.rng.below(4) {
                 world.turn();
             }
@@ -118,7 +118,7 @@ fn what_was_told_is_there_after_a_power_cut_at_any_moment() {
                 told[*at as usize] = *offset;
             }
         }
-        let (media, cluster) = world.cut();
+        let (media, cluster) = world.power_loss();
         let mut again = World::over(media, cluster, Setting::seed(seed)).up();
         let found = again.committed("g").expect("it is loaded");
         for at in 0..4 {
@@ -131,7 +131,7 @@ fn what_was_told_is_there_after_a_power_cut_at_any_moment() {
 }
 
 #[test]
-fn a_log_is_loaded_in_slices_and_says_so_meanwhile() {
+fn coordinator_loads_in_slices_and_reports_load_in_progress() {
     let mut world = world(1);
     for offset in 0..3_000 {
         world.commit(&format!("g{}", offset % 7), (offset % 4) as i32, offset);
@@ -152,7 +152,7 @@ fn a_log_is_loaded_in_slices_and_says_so_meanwhile() {
         match again.said(ticket) {
             Some(Response::Refused(ErrorCode::CoordinatorLoadInProgress)) => loading += 1,
             Some(answer) => break answer,
-            None => panic!("W1: it is answered at once"),
+            None => panic!("the response is immediate"),
         }
     };
     assert!(loading > 3, "{loading}");
@@ -217,7 +217,7 @@ fn read_of_an_earlier_leader_epoch_is_not_taken_for_the_start_of_the_log() {
 }
 
 #[test]
-fn a_full_disk_refuses_a_commit_and_nothing_that_was_told_is_lost() {
+fn full_disk_rejects_a_commit_and_loses_no_acknowledged_one() {
     let mut world = World::over(Media::new(400_000), cluster(), Setting::seed(1)).up();
     let mut told = 0;
     for offset in 1.. {
@@ -245,7 +245,7 @@ fn a_full_disk_refuses_a_commit_and_nothing_that_was_told_is_lost() {
 }
 
 #[test]
-fn a_topic_that_goes_and_a_stop_send_everybody_away() {
+fn topic_deletion_and_shutdown_fail_pending_requests() {
     let mut world = world(1);
     let ticket = world.commit("g", 0, 5);
     world.cluster.remove(OFFSETS);
@@ -257,9 +257,9 @@ fn a_topic_that_goes_and_a_stop_send_everybody_away() {
     assert_eq!(world.shard.groups().count(), 0);
 }
 
-/// The last batch is looked at when a log is opened after a clean stop; the others when its groups are loaded.
+/// After a clean shutdown, opening checks only the last batch. The loader checks the others.
 #[test]
-fn a_damaged_commit_costs_itself_and_no_other() {
+fn corrupt_commit_loses_only_itself() {
     let mut world = world(1);
     let mut ends = Vec::new();
     let path = "__consumer_offsets-0/00000000000000000000.log";
@@ -284,9 +284,9 @@ fn a_damaged_commit_costs_itself_and_no_other() {
     }
 }
 
-/// What the last records of a sealed segment said was compacted away, and the segment behind it is empty.
+/// Compaction removed the last records of a sealed segment, and the next segment is empty.
 #[test]
-fn a_log_that_ends_in_a_hole_is_loaded() {
+fn log_that_ends_in_a_compaction_gap_is_loaded() {
     let mut world = world(1);
     world.commit("g", 0, 7);
     world.run();

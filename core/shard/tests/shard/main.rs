@@ -1,5 +1,6 @@
-//! One shard over a disk that uses every freedom the contract leaves: operations are performed late and in any order, their ends are
-//! delivered later still, syncs overlap writes, the process is killed, the power goes.
+//! Tests one shard on a disk that uses every freedom of the contract: operations run late and in
+//! any order, completions arrive later still, syncs overlap writes, and the process or the power
+//! fails.
 
 use ottla_testdisk as disk;
 
@@ -7,17 +8,17 @@ mod cluster;
 mod world;
 
 mod acknowledged;
-mod changes;
 mod compaction;
 mod crash;
 mod deletion;
+mod dynamic_configs;
 mod faults;
 mod groups;
 mod health;
-mod life;
+mod lifecycle;
+mod produce_and_fetch;
 mod readers;
 mod relocations;
-mod replicas;
+mod replication;
 mod scale;
-mod serving;
 mod transactions;

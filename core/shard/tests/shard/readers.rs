@@ -1,4 +1,4 @@
-//! Readers at the end: watches, and the flush they ask for.
+//! Readers at the log end: their watches, and the flushes that they request.
 
 use ottla_machine::{DiskOp, LeaderEpoch};
 use ottla_shard::{Answer, Read, ShardCommand};
@@ -12,7 +12,7 @@ fn one_topic(setting: Setting) -> World {
 }
 
 #[test]
-fn a_watch_is_told_once_and_armed_by_the_next_read() {
+fn watch_fires_once_and_is_rearmed_by_the_next_read() {
     for seed in 1..20 {
         let mut world = one_topic(Setting::seed(seed));
         let (read, key) = watching(read_at(1, 0, 0), 4);
@@ -52,7 +52,7 @@ fn a_watch_is_told_once_and_armed_by_the_next_read() {
 }
 
 #[test]
-fn a_watch_given_up_is_silent_and_one_on_a_lost_partition_is_not() {
+fn cancelled_watch_is_silent_and_partition_removal_fires_watches() {
     let mut world = one_topic(Setting::default());
     let (first, key) = watching(read_at(1, 0, 0), 1);
     let (second, other) = watching(read_at(1, 0, 0), 2);
@@ -71,29 +71,29 @@ fn a_watch_given_up_is_silent_and_one_on_a_lost_partition_is_not() {
 }
 
 #[test]
-fn whoever_asks_for_the_end_is_answered_after_the_flush() {
+fn end_offset_query_waits_for_the_flush() {
     for seed in 1..20 {
         let mut world = one_topic(Setting::seed(seed));
         let ticket = world.produce(1, 0, 1, "told acks=1");
         world.run();
-        assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+        assert_eq!(world.produce_result(ticket), Some(Ok(0)));
         let syncs = world.disk.syncs;
         let Ok(answer) = world.answer_read(read_at(1, 0, 0)) else {
             panic!("seed {seed}")
         };
         assert!(
             !answer.records.is_empty(),
-            "its own record is not hidden from whoever was told of it"
+            "an acknowledged record is visible"
         );
         assert_eq!(answer.high_watermark.0, 1);
         assert_eq!(world.disk.syncs, syncs + 1);
         world.produce(1, 0, 1, "another");
         world.run();
-        let Answer::Offset { offset, .. } = world.question(1, 0, list(-1)) else {
+        let Answer::Offset { offset, .. } = world.query(1, 0, list(-1)) else {
             panic!("an offset")
         };
         assert_eq!(offset.0, 2);
-        // Nobody asks: nothing is synced.
+        // Without a reader, nothing is synced.
         let syncs = world.disk.syncs;
         world.produce(1, 0, 1, "nobody asks");
         world.run();
@@ -101,9 +101,9 @@ fn whoever_asks_for_the_end_is_answered_after_the_flush() {
     }
 }
 
-/// What recovery believes counts for whoever waits until it has ended, too.
+/// A query that waits for recovery sees the recovered records.
 #[test]
-fn whoever_asks_a_log_that_is_being_opened_is_told_its_end() {
+fn query_of_an_opening_log_gets_its_recovered_end() {
     for seed in 1..20 {
         let mut world = one_topic(Setting::seed(seed));
         for n in 0..3 {
@@ -115,7 +115,7 @@ fn whoever_asks_a_log_that_is_being_opened_is_told_its_end() {
         world.run();
         world.cluster.elect(1, 0, 1);
         world.follow();
-        let Answer::Offset { offset, .. } = world.question(1, 0, list(-1)) else {
+        let Answer::Offset { offset, .. } = world.query(1, 0, list(-1)) else {
             panic!("seed {seed}: an offset")
         };
         assert_eq!(offset.0, 3, "seed {seed}");
@@ -123,7 +123,7 @@ fn whoever_asks_a_log_that_is_being_opened_is_told_its_end() {
 }
 
 #[test]
-fn nothing_is_seen_before_it_is_flushed() {
+fn unflushed_records_are_not_visible() {
     for seed in 2..40 {
         let mut world = one_topic(Setting::seed(seed));
         world.produce(1, 0, -1, "first");
@@ -157,7 +157,7 @@ fn nothing_is_seen_before_it_is_flushed() {
 }
 
 #[test]
-fn with_the_page_caches_promise_nothing_is_synced_for_producers_or_readers() {
+fn nothing_is_synced_without_flush_on_ack() {
     let setting = Setting {
         flush_on_ack: false,
         ..Setting::default()
@@ -166,7 +166,7 @@ fn with_the_page_caches_promise_nothing_is_synced_for_producers_or_readers() {
     let ticket = world.produce(1, 0, -1, "Kafka's promise");
     world.run();
     let syncs = world.disk.syncs;
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     for n in 0..10 {
         world.produce(1, 0, -1, &format!("more-{n}"));
         world.run();
@@ -176,7 +176,7 @@ fn with_the_page_caches_promise_nothing_is_synced_for_producers_or_readers() {
 }
 
 #[test]
-fn flush_messages_and_flush_ms_hold_all_the_same() {
+fn flush_messages_and_flush_ms_apply_without_flush_on_ack() {
     let setting = Setting {
         flush_on_ack: false,
         ..Setting::default()
@@ -207,7 +207,7 @@ fn flush_messages_and_flush_ms_hold_all_the_same() {
 }
 
 #[test]
-fn a_forgotten_question_is_not_answered() {
+fn cancelled_query_gets_no_response() {
     let mut world = one_topic(Setting::default());
     world.produce(1, 0, 1, "unflushed");
     world.run();

@@ -1,4 +1,5 @@
-//! Partitions move between the log directories of this node while they are written to, and the node ends at any moment of that.
+//! Replicas move between log directories while they are written to, and the node crashes at any
+//! moment of the move.
 
 use std::collections::BTreeMap;
 
@@ -26,18 +27,18 @@ fn cluster() -> Cluster {
 }
 
 fn place(world: &mut World) -> (Dir, bool) {
-    match world.question(1, 0, Query::Location) {
+    match world.query(1, 0, Query::Location) {
         Answer::Location(place) => (place.dir, place.future.is_some()),
         other => panic!("{other:?}"),
     }
 }
 
 fn relocate(world: &mut World, to: Dir) {
-    let answer = world.question(1, 0, Query::Relocate(to));
+    let answer = world.query(1, 0, Query::Relocate(to));
     assert!(matches!(answer, Answer::Relocating), "{answer:?}");
 }
 
-/// Every acknowledged record is where it was said to be, and no offset is there twice.
+/// Checks that every acknowledged record is at its offset, and that no offset occurs twice.
 fn judge(world: &mut World, sent: &[Sent]) {
     let all = world.all(1, 0);
     assert!(all.windows(2).all(|pair| pair[0].0 + 1 == pair[1].0));
@@ -50,7 +51,7 @@ fn judge(world: &mut World, sent: &[Sent]) {
 }
 
 #[test]
-fn a_partition_moves_while_it_is_written_to() {
+fn replica_moves_while_it_is_written_to() {
     for seed in 1..30 {
         let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
         for n in 0..40 {
@@ -81,7 +82,7 @@ fn a_partition_moves_while_it_is_written_to() {
         let sent: Vec<Sent> = world.sent.values().cloned().collect();
         judge(&mut world, &sent);
         assert_eq!(world.all(1, 0).len(), 80);
-        // And back, with nothing left behind.
+        // Moving back leaves nothing behind.
         relocate(&mut world, from);
         world.pass(2_000);
         assert_eq!(place(&mut world), (from, false));
@@ -98,7 +99,7 @@ fn a_partition_moves_while_it_is_written_to() {
 }
 
 #[test]
-fn a_move_that_is_cut_off_loses_nothing_and_goes_on() {
+fn interrupted_move_loses_nothing_and_restarts() {
     let mut moved = 0;
     for seed in 1..120 {
         let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
@@ -121,7 +122,11 @@ fn a_move_that_is_cut_off_loses_nothing_and_goes_on() {
         }
         let sent: Vec<Sent> = world.sent.values().cloned().collect();
         let power = seed % 2 == 0;
-        let (media, cluster) = if power { world.cut() } else { world.killed() };
+        let (media, cluster) = if power {
+            world.power_loss()
+        } else {
+            world.killed()
+        };
         let mut world = World::over(media, cluster, setting(seed + 1_000)).up();
         judge(&mut world, &sent);
         world.pass(5_000);
@@ -133,26 +138,26 @@ fn a_move_that_is_cut_off_loses_nothing_and_goes_on() {
 }
 
 #[test]
-fn answers_to_bad_places() {
+fn move_to_an_invalid_log_directory_is_rejected() {
     let mut world = World::over(Media::new(1 << 30), cluster(), setting(1)).up();
-    let mut refused = |id, to| match world.question(id, 0, Query::Relocate(to)) {
+    let mut refused = |id, to| match world.query(id, 0, Query::Relocate(to)) {
         Answer::Refused(refused) => refused.error,
         other => panic!("{other:?}"),
     };
     assert_eq!(refused(1, Dir(9)), ErrorCode::LogDirNotFound);
     assert_eq!(refused(7, SECOND), ErrorCode::ReplicaNotAvailable);
-    // One that comes later begins where it was wanted.
+    // A replica that is created later starts in the requested log directory.
     world.cluster.topic("later", 7, 1);
     world.follow();
     world.run();
-    let Answer::Location(place) = world.question(7, 0, Query::Location) else {
+    let Answer::Location(place) = world.query(7, 0, Query::Location) else {
         panic!("it is there");
     };
     assert_eq!(place.dir, SECOND);
 }
 
 #[test]
-fn a_move_is_taken_back() {
+fn move_can_be_cancelled() {
     for seed in 1..20 {
         let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
         for n in 0..40 {
@@ -183,7 +188,7 @@ fn a_move_is_taken_back() {
 }
 
 #[test]
-fn a_leader_moves_when_the_others_have_what_was_written() {
+fn leader_moves_after_followers_have_its_records() {
     for seed in 1..20 {
         let mut cluster = Cluster::new();
         cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
@@ -207,22 +212,22 @@ fn a_leader_moves_when_the_others_have_what_was_written() {
         assert_eq!(
             place(&mut world).0,
             from,
-            "somebody waits for the other node"
+            "a producer waits for the follower"
         );
         let second = world.produce(1, 0, -1, "second");
         world.run();
         follow(&mut world, 1);
-        assert_eq!(world.told_producer(first), Some(Ok(0)), "seed {seed}");
+        assert_eq!(world.produce_result(first), Some(Ok(0)), "seed {seed}");
         world.pass(5_000);
         assert_ne!(place(&mut world).0, from, "seed {seed}: {:?}", world.notes);
-        assert_eq!(world.told_producer(second), None);
+        assert_eq!(world.produce_result(second), None);
         follow(&mut world, 2);
-        assert_eq!(world.told_producer(second), Some(Ok(1)));
+        assert_eq!(world.produce_result(second), Some(Ok(1)));
     }
 }
 
 #[test]
-fn of_two_equal_directories_one_is_put_aside() {
+fn duplicate_partition_directory_is_set_aside() {
     let mut met = 0;
     for seed in 1..60 {
         let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
@@ -257,5 +262,5 @@ fn of_two_equal_directories_one_is_put_aside() {
         let (media, cluster) = world.killed();
         judge(&mut World::over(media, cluster, setting(seed)).up(), &sent);
     }
-    assert!(met > 20, "{met} were cut off there");
+    assert!(met > 20, "{met} moves were interrupted");
 }

@@ -1,4 +1,4 @@
-//! A thousand partitions: what a settle visits is what was touched.
+//! With a thousand partitions, a settle visits only those that have changed.
 
 use ottla_machine::limits;
 use ottla_media::Media;
@@ -9,10 +9,10 @@ use crate::world::{Setting, World, recovery_points};
 const PARTITIONS: i32 = 1000;
 
 #[test]
-fn a_settle_visits_what_was_touched_and_no_more_than_a_share_of_it() {
+fn settle_visits_only_dirty_partitions_within_its_budget() {
     let mut cluster = Cluster::new();
     cluster.topic("many", 1, PARTITIONS);
-    // `World` asserts after every step and settle that no more than a step's share was visited.
+    // `World` checks the work budget after every step and settle.
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
     world.every = 500;
     let mut world = world.up();
@@ -32,11 +32,11 @@ fn a_settle_visits_what_was_touched_and_no_more_than_a_share_of_it() {
     world.visited = 0;
     world.produce(1, 500, -1, "only here");
     world.run();
-    assert_eq!(world.visited, 1, "H4: nobody else is visited");
+    assert_eq!(world.visited, 1, "no other partition is visited");
     world.visited = 0;
     world.pass(1000);
-    assert_eq!(world.visited, 0, "nothing to do is nothing done");
-    // A checkpoint visits what moved since the last one.
+    assert_eq!(world.visited, 0, "an idle shard does no work");
+    // A checkpoint visits only the partitions that changed since the last one.
     world.pass(60_000);
     assert!(world.visited <= 2, "{}", world.visited);
     assert!(world.stop());
@@ -45,7 +45,7 @@ fn a_settle_visits_what_was_touched_and_no_more_than_a_share_of_it() {
 }
 
 #[test]
-fn what_somebody_asks_for_is_opened_first() {
+fn requested_log_is_opened_first() {
     let mut cluster = Cluster::new();
     cluster.topic("many", 1, PARTITIONS);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
@@ -60,7 +60,7 @@ fn what_somebody_asks_for_is_opened_first() {
     world.every = 500;
     world.run();
     world.follow();
-    // All are known and queued, and none can get on.
+    // All replicas are queued, and none can open yet.
     for _ in 0..40 {
         world.settle();
     }
@@ -71,10 +71,10 @@ fn what_somebody_asks_for_is_opened_first() {
             done(world)
         })
     };
-    let first = turns_until(&mut world, &|world| world.told_producer(ticket).is_some());
-    assert_eq!(world.told_producer(ticket), Some(Ok(1)));
+    let first = turns_until(&mut world, &|world| world.produce_result(ticket).is_some());
+    assert_eq!(world.produce_result(ticket), Some(Ok(1)));
     let read = world.read(crate::world::read_at(1, PARTITIONS - 2, 0));
-    let all = turns_until(&mut world, &World::is_at_rest);
+    let all = turns_until(&mut world, &World::is_idle);
     assert!(world.answers.contains_key(&read));
     assert!(
         first.map(|turns| turns * 5) < all,
@@ -83,7 +83,7 @@ fn what_somebody_asks_for_is_opened_first() {
 }
 
 #[test]
-fn after_a_clean_stop_what_nobody_asks_for_lets_the_first_clients_go_before() {
+fn background_opening_is_delayed_after_a_clean_shutdown() {
     let mut cluster = Cluster::new();
     cluster.topic("many", 1, 50);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default()).up();
@@ -95,10 +95,10 @@ fn after_a_clean_stop_what_nobody_asks_for_lets_the_first_clients_go_before() {
     let (media, cluster) = world.killed();
     let mut world = World::over(media, cluster, Setting::clean(2)).up();
     let open = |world: &World| world.shard.logs().filter(|log| log.is_open()).count();
-    assert_eq!(open(&world), 0, "nobody has asked");
+    assert_eq!(open(&world), 0, "no log was requested");
     let ticket = world.produce(1, 7, -1, "the first one");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(1)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(1)));
     assert_eq!(open(&world), 1);
     world.pass(1000);
     assert_eq!(open(&world), 50);

@@ -1,4 +1,5 @@
-//! Transactions in partitions: none begins that its coordinator does not know of, and its end reaches records and commits alike.
+//! Transactions in a partition: none starts without verification, and a marker applies to both
+//! records and offset commits.
 
 use ottla_coordinator::transaction::{self, TransactionStatus};
 use ottla_coordinator::{CommitOffsets, MemberIdentity, NewCommit, Request, Response};
@@ -12,7 +13,7 @@ use ottla_shard::{
 };
 
 use crate::cluster::{Cluster, topic_id};
-use crate::replicas::{following, give};
+use crate::replication::{following, give};
 use crate::world::{Setting, World, batch, partition, read_at};
 
 const OFFSETS: u8 = 9;
@@ -79,7 +80,7 @@ impl World {
         self.answers[&ticket].clone()
     }
 
-    /// The call that is out: for which partition.
+    /// The verification call in flight, and its partition.
     fn asked_for(&mut self) -> (CallId, String) {
         assert_eq!(self.calls.len(), 1, "one call for all");
         match self.calls.remove(0) {
@@ -116,16 +117,16 @@ impl World {
 }
 
 #[test]
-fn the_first_batch_waits_for_the_coordinator_and_the_others_behind_it() {
+fn batches_wait_in_order_for_transaction_verification() {
     let mut world = world(3);
     let first = world.transact(0, 0);
     let second = world.transact(0, 1);
     let other = world.produce(1, 0, -1, "of somebody else");
     world.run();
     assert_eq!(
-        world.told_producer(other),
+        world.produce_result(other),
         Some(Ok(0)),
-        "who waits holds up nobody"
+        "a waiting producer does not block others"
     );
     let (id, of) = world.asked_for();
     assert_eq!(of, "t-0");
@@ -143,7 +144,7 @@ fn the_first_batch_waits_for_the_coordinator_and_the_others_behind_it() {
 }
 
 #[test]
-fn a_word_of_the_last_transaction_opens_no_new_one() {
+fn verification_of_the_previous_transaction_does_not_admit_the_next() {
     let mut world = world(4);
     let ticket = world.transact(3, 0);
     let (id, _) = world.asked_for();
@@ -164,7 +165,7 @@ fn a_word_of_the_last_transaction_opens_no_new_one() {
 }
 
 #[test]
-fn offsets_count_when_their_transaction_is_committed() {
+fn transactional_offsets_apply_on_commit() {
     let mut world = world(5);
     let mut committed = Vec::new();
     for (epoch, commit) in [(0, false), (1, true)] {

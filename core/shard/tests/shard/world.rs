@@ -1,5 +1,6 @@
-//! Drives a shard: performs its effects in a drawn order, delivers ends late, asks and collects answers; and watches over what may be said
-//! when: an acknowledgement is compared with what the disk would keep at that very moment.
+//! Drives a shard: performs its effects in a random order, delays completions, sends requests and
+//! collects responses. It checks each acknowledgement against the data that the disk would keep at
+//! that moment.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,20 +24,20 @@ use ottla_shard::{
 use crate::cluster::{Cluster, DIR_ID, NODE, topic_id};
 use crate::disk::{Disk, ROOT, fates, file_of};
 
-/// What a world is made with.
+/// The parameters of a test.
 #[derive(Clone)]
 pub struct Setting {
     pub clean: bool,
     pub flush_on_ack: bool,
     pub strict: bool,
-    /// Above 1: operations and ends in a drawn order.
+    /// Seeds above 1 randomize the order of operations and completions.
     pub seed: u64,
     pub broker: BTreeMap<String, String>,
-    /// There is another log directory, [`SECOND`].
+    /// Whether there is a second log directory, [`SECOND`].
     pub second: bool,
 }
 
-/// A log directory beside [`ROOT`], and where it is on the disk.
+/// The handle and path of the second log directory.
 pub const SECOND: Dir = Dir(2);
 const SECOND_PATH: &str = "second";
 
@@ -76,7 +77,7 @@ enum Pending {
     Job(Op, LogJob),
 }
 
-/// What a producer sent and has been told.
+/// A produced record and its result.
 #[derive(Clone, Debug)]
 pub struct Sent {
     pub partition: PartitionId,
@@ -104,14 +105,14 @@ pub struct World {
     pub notes: Vec<(Level, String)>,
     pub offline: Vec<String>,
     pub started: bool,
-    /// Partitions that lie elsewhere by the metadata.
+    /// The directory assignments that the shard has reported.
     pub moved: Vec<PartitionId>,
     pub stopped: Option<bool>,
-    /// Since when the oldest read is part of an answer in work.
+    /// The start time of the oldest read in a pending response.
     pub reads_since: Time,
     /// The most partitions a settle has visited since this was set to 0.
     pub visited: u64,
-    /// How often the invariants are looked at: after each step, or, where there are very many replicas, after some.
+    /// The interval of the invariant check in steps. It is above 1 only with very many replicas.
     pub every: u64,
     steps: u64,
     names: BTreeMap<u8, String>,
@@ -180,7 +181,7 @@ impl World {
         world
     }
 
-    /// Started, the image given, all that is in it opened.
+    /// Starts the shard, applies the image and opens its replicas.
     pub fn up(mut self) -> World {
         self.run();
         assert!(self.started);
@@ -189,22 +190,22 @@ impl World {
         self
     }
 
-    /// The process is gone.
+    /// The disk after a process crash.
     pub fn killed(self) -> (Media, Cluster) {
         let mut media = self.disk.media;
         media.kill();
         (media, self.cluster)
     }
 
-    /// The power is gone: of everything not synced any subset is there.
-    pub fn cut(mut self) -> (Media, Cluster) {
+    /// The disk after a power loss, which keeps any subset of the unsynced data.
+    pub fn power_loss(mut self) -> (Media, Cluster) {
         let mut media = self.disk.media;
         let subset = self.rng.below(6);
         media.power_cut(fates(subset, &mut self.rng));
         (media, self.cluster)
     }
 
-    /// Gives the shard the metadata as it is now.
+    /// Sends the current metadata image to the shard.
     pub fn follow(&mut self) {
         let image = self.cluster.image();
         for topic in image.topics() {
@@ -234,10 +235,10 @@ impl World {
         let effects: Vec<Effect<Shard>> = self.fx.drain().collect();
         for effect in effects {
             match effect {
-                Effect::Reply(tell) => self.told(tell),
+                Effect::Reply(tell) => self.on_reply(tell),
                 Effect::Disk(op, what) => self.pending.push_back(Pending::Issued(op, what)),
                 Effect::Work(op, job) => self.pending.push_back(Pending::Job(op, job)),
-                // What is written of every segment says nothing of what a test looks for.
+                // Tests do not check debug messages.
                 Effect::Note(note) if note.level == Level::Debug => {}
                 Effect::Note(note) => self.notes.push((note.level, note.text)),
                 other => panic!("a shard has no connections: {other:?}"),
@@ -261,12 +262,12 @@ impl World {
         );
     }
 
-    fn told(&mut self, tell: ShardReply) {
+    fn on_reply(&mut self, tell: ShardReply) {
         match tell {
             ShardReply::Answer(ticket, answer) => {
-                self.judge(ticket, &answer);
+                self.check_durable(ticket, &answer);
                 let twice = self.answers.insert(ticket, answer);
-                assert!(twice.is_none(), "W1: {ticket:?} is answered twice");
+                assert!(twice.is_none(), "{ticket:?} got two responses");
             }
             ShardReply::Ready(key) => self.ready.push(key),
             ShardReply::Call(id, call) => self.calls.push((id, call)),
@@ -285,8 +286,9 @@ impl World {
         }
     }
 
-    /// H1: what was acknowledged is there if the power goes (acks=all) or the process dies (acks=1) at this very moment.
-    fn judge(&mut self, ticket: Ticket, answer: &Answer) {
+    /// Checks that an acknowledged record would survive a power loss (acks=all) or a process crash
+    /// (acks=1) now.
+    fn check_durable(&mut self, ticket: Ticket, answer: &Answer) {
         let flush = self.setting.flush_on_ack;
         let Some(sent) = self.sent.get_mut(&ticket) else {
             return;
@@ -302,12 +304,12 @@ impl World {
                     }
                     assert!(
                         self.holds(media, &sent),
-                        "H1: {sent:?} was acknowledged and is not on the disk"
+                        "{sent:?} was acknowledged and is not on the disk"
                     );
                 }
             }
             Answer::Refused(refused) => sent.answer = Some(Err(refused.error)),
-            other => panic!("W1: an append is answered {other:?}"),
+            other => panic!("unexpected response to an append: {other:?}"),
         }
     }
 
@@ -316,7 +318,8 @@ impl World {
         let name = &self.names[&sent.partition.topic_id.0[0]];
         let dir = format!("{name}-{}", sent.partition.index);
         let second = format!("{SECOND_PATH}/{dir}");
-        // While it makes way for another one it may be neither here nor there: then that one is whole.
+        // While one directory replaces another, a name may be missing. The other directory is
+        // complete then.
         let dir = match disk.media.status(&dir) {
             Ok(_) => dir,
             Err(_) => second,
@@ -330,7 +333,7 @@ impl World {
         bytes.any(|bytes| contains(&bytes, sent.value.as_bytes()))
     }
 
-    /// What may happen next, by its place among what is pending.
+    /// The indexes of the pending events that may happen next.
     fn possible(&self) -> Vec<usize> {
         let (mut issued, mut ended) = (BTreeSet::new(), BTreeSet::new());
         let mut possible = Vec::new();
@@ -353,7 +356,7 @@ impl World {
         possible
     }
 
-    /// One thing happens in the world. `false`: nothing is left to happen.
+    /// Performs one pending event. Returns `false` if there is none.
     pub fn happen(&mut self) -> bool {
         let drawn = if self.setting.seed > 1 {
             let possible = self.possible();
@@ -385,7 +388,7 @@ impl World {
         true
     }
 
-    /// A turn: a few things happen, then it settles.
+    /// Performs a few events, and then settles.
     pub fn turn(&mut self) -> bool {
         let most = if self.setting.seed > 1 {
             1 + self.rng.below(8)
@@ -404,23 +407,23 @@ impl World {
     pub fn run(&mut self) {
         for _ in 0..200_000 {
             let any = self.turn();
-            if !any && self.is_at_rest() {
+            if !any && self.is_idle() {
                 return;
             }
         }
         panic!(
-            "the shard never comes to rest; it is due at {:?}",
+            "the shard never becomes idle; it is due at {:?}",
             self.shard.deadline()
         );
     }
 
-    /// Nothing is under way and nothing is due.
-    pub fn is_at_rest(&self) -> bool {
+    /// Whether nothing is in flight or due.
+    pub fn is_idle(&self) -> bool {
         let due = self.shard.deadline().is_some_and(|at| at <= self.now.mono);
         self.pending.is_empty() && !due
     }
 
-    /// Time passes, and what is due is done.
+    /// Advances the clock, and runs the work that is due.
     pub fn pass(&mut self, ms: i64) {
         self.now = at(self.now.wall.0 + ms);
         self.run();
@@ -468,8 +471,8 @@ impl World {
         ticket
     }
 
-    /// What the producer was told: a base offset, or a refusal. `None`: nothing yet.
-    pub fn told_producer(&self, ticket: Ticket) -> Option<Result<i64, ErrorCode>> {
+    /// The producer's result: a base offset or an error. `None` while it is pending.
+    pub fn produce_result(&self, ticket: Ticket) -> Option<Result<i64, ErrorCode>> {
         let answer = self.sent[&ticket].answer?;
         Some(answer.map(|appended| appended.base_offset.0))
     }
@@ -480,24 +483,24 @@ impl World {
         ticket
     }
 
-    /// Reads and runs until it is answered.
+    /// Reads, and runs until the response arrives.
     pub fn answer_read(&mut self, read: Read) -> Result<ReadAnswer, ErrorCode> {
         let ticket = self.read(read);
         self.run();
         match self.answers.remove(&ticket) {
             Some(Answer::Read(answer)) => Ok(answer),
             Some(Answer::Refused(refused)) => Err(refused.error),
-            other => panic!("W1: a read is answered {other:?}"),
+            other => panic!("unexpected response to a read: {other:?}"),
         }
     }
 
-    pub fn question(&mut self, id: u8, index: i32, question: Query) -> Answer {
+    pub fn query(&mut self, id: u8, index: i32, question: Query) -> Answer {
         let ticket = self.ticket();
         self.ask(ShardCommand::Query(ticket, partition(id, index), question));
         self.run();
         self.answers
             .remove(&ticket)
-            .expect("W1: every question is answered")
+            .expect("every query gets a response")
     }
 
     /// All records of a partition: offset and value.
@@ -509,7 +512,7 @@ impl World {
             let answer = match answer {
                 Ok(answer) => answer,
                 Err(ErrorCode::OffsetOutOfRange) if from == 0 => {
-                    let earliest = self.question(id, index, list(-2));
+                    let earliest = self.query(id, index, list(-2));
                     let Answer::Offset { offset, .. } = earliest else {
                         panic!("{earliest:?}")
                     };
@@ -522,12 +525,12 @@ impl World {
             if bytes.is_empty() {
                 assert_eq!(
                     from, answer.high_watermark.0,
-                    "what lies below it can be read"
+                    "records below the end offset are readable"
                 );
                 return found;
             }
             for batch in Batches::new(&bytes) {
-                let batch = batch.expect("what is answered is whole batches");
+                let batch = batch.expect("a response holds complete batches");
                 let header = batch.header();
                 for record in batch.records(1 << 20).expect("records").iter() {
                     let record = record.expect("a record");
@@ -541,7 +544,7 @@ impl World {
         }
     }
 
-    /// The bytes of an answer.
+    /// The bytes of a read response.
     pub fn bytes(&self, parts: &Parts) -> Bytes {
         let mut bytes = BytesMut::new();
         for part in &parts.0 {
@@ -559,11 +562,11 @@ impl World {
         bytes.freeze()
     }
 
-    /// Stops and runs to the end; whether it was clean.
+    /// Shuts down, and returns whether the shutdown was clean.
     pub fn stop(&mut self) -> bool {
         self.ask(ShardCommand::Stop);
         self.run();
-        self.stopped.expect("it says that it has stopped")
+        self.stopped.expect("the shard replies Stopped")
     }
 
     /// Operations issued and not performed yet.
@@ -649,7 +652,8 @@ fn contains(bytes: &[u8], wanted: &[u8]) -> bool {
     bytes.windows(wanted.len()).any(|window| window == wanted)
 }
 
-/// The recovery points of partitions that a disk has, beside that of the metadata; `None` when the file is not there or is none.
+/// The recovery points on a disk, except the metadata log's. `None` if the file is missing or
+/// invalid.
 pub fn recovery_points(disk: &Disk) -> Option<Vec<(String, i32, i64)>> {
     let bytes = disk.bytes("recovery-point-offset-checkpoint")?;
     let mut points = parse_offsets(&bytes).ok()?;

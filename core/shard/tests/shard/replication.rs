@@ -1,4 +1,4 @@
-//! This node leads, others replicate: what they ask for is what they have promised. And the other way round.
+//! Replication, with this node as leader and as follower.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ fn by(node: i32) -> Isolation {
     })
 }
 
-/// What a replica asks for.
+/// Builds a follower's fetch.
 fn replicating(node: i32, from: i64) -> Read {
     Read {
         isolation: by(node),
@@ -30,7 +30,7 @@ fn replicating(node: i32, from: i64) -> Read {
 }
 
 #[test]
-fn what_every_member_has_promised_is_acknowledged() {
+fn acks_all_completes_when_every_isr_member_has_promised() {
     let mut world = World::new(Setting::clean(1));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
@@ -44,20 +44,20 @@ fn what_every_member_has_promised_is_acknowledged() {
     );
     let ticket = world.produce(1, 0, -1, "for two");
     world.run();
-    assert_eq!(world.ready, [key], "a replica hears of what is written");
-    assert_eq!(world.told_producer(ticket), None);
+    assert_eq!(world.ready, [key], "a follower's watch fires on a write");
+    assert_eq!(world.produce_result(ticket), None);
     let given = world.answer_read(replicating(2, 0)).expect("an answer");
     assert_eq!((given.next, given.high_watermark), (Offset(1), Offset(0)));
-    assert_eq!(world.told_producer(ticket), None, "it may be lost there");
+    assert_eq!(world.produce_result(ticket), None, "it may be lost there");
     world.answer_read(replicating(2, 1)).expect("an answer");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     assert_eq!(world.all(1, 0), [(0, "for two".to_owned())]);
     assert_eq!(world.wishes, []);
 }
 
 #[test]
-fn who_falls_behind_is_left_out_and_who_has_caught_up_comes_in() {
+fn isr_shrinks_on_lag_and_expands_on_catch_up() {
     let mut world = World::new(Setting::clean(2));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
@@ -68,11 +68,11 @@ fn who_falls_behind_is_left_out_and_who_has_caught_up_comes_in() {
     assert_eq!(world.wishes, []);
     world.pass(20_000);
     world.run();
-    let wish = world.wishes.pop().expect("the other one is not heard of");
+    let wish = world.wishes.pop().expect("the follower has not fetched");
     let members: Vec<i32> = wish.isr.iter().map(|it| it.node.0).collect();
     assert_eq!(members, [1]);
     assert_eq!(
-        world.told_producer(ticket),
+        world.produce_result(ticket),
         None,
         "the controller has not said so yet"
     );
@@ -80,8 +80,8 @@ fn who_falls_behind_is_left_out_and_who_has_caught_up_comes_in() {
     let altered = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, granted);
     world.ask(altered);
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
-    // It comes back, and has everything.
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
+    // The follower returns and catches up.
     world.answer_read(replicating(2, 0)).expect("an answer");
     assert_eq!(world.wishes, []);
     world.answer_read(replicating(2, 1)).expect("an answer");
@@ -92,7 +92,7 @@ fn who_falls_behind_is_left_out_and_who_has_caught_up_comes_in() {
 
 /// A broker that is about to stop still fetches for a moment.
 #[test]
-fn who_is_about_to_stop_is_not_waited_for() {
+fn stopping_broker_is_not_waited_for() {
     let mut world = World::new(Setting::clean(3));
     for node in [1, 2, 3] {
         world.cluster.broker(node, "");
@@ -106,12 +106,13 @@ fn who_is_about_to_stop_is_not_waited_for() {
     world.run();
     world.answer_read(replicating(2, 1)).expect("an answer");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
 }
 
-/// It had caught up and was killed before the controller heard of it. With it in the wish, nobody else would come in before it is back.
+/// A follower catches up and dies before the controller admits it. Proposals that still included it
+/// would keep all others out.
 #[test]
-fn who_has_died_keeps_nobody_out() {
+fn dead_follower_does_not_block_isr_expansion() {
     let mut world = World::new(Setting::clean(8));
     for node in [1, 2, 3] {
         world.cluster.broker(node, "");
@@ -132,7 +133,7 @@ fn who_has_died_keeps_nobody_out() {
     assert_eq!(members, [1, 2]);
 }
 
-/// A batch as it lies in the leader's log.
+/// A batch as it is stored in the leader's log.
 fn led(base_offset: i64, leader_epoch: i32, values: &[&str]) -> Bytes {
     let settings = BuilderSettings {
         base_offset,
@@ -142,7 +143,7 @@ fn led(base_offset: i64, leader_epoch: i32, values: &[&str]) -> Bytes {
     batch(values, Compression::None, settings, 1000)
 }
 
-/// Answers the fetch that is under way, which asks for this offset, and all that comes of it is done.
+/// Responds to the fetch in flight, which must be at this offset, and runs until idle.
 pub fn give(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
     answer(world, from, change);
     world.run();
@@ -150,7 +151,8 @@ pub fn give(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
 
 fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
     let round = world.rounds.pop();
-    let round = round.unwrap_or_else(|| panic!("the leader was not asked: {:?}", world.notes));
+    let round =
+        round.unwrap_or_else(|| panic!("no fetch was sent to the leader: {:?}", world.notes));
     assert!(world.rounds.is_empty() && round.wanted.len() == 1);
     let wanted = round.wanted[0];
     assert_eq!(wanted.from, Offset(from));
@@ -189,14 +191,14 @@ fn following_in_small_segments(seed: u64) -> World {
 }
 
 fn after_a_power_cut(world: World) -> World {
-    let (media, cluster) = world.cut();
+    let (media, cluster) = world.power_loss();
     let mut world = World::over(media, cluster, Setting::seed(5)).up();
     world.run();
     world
 }
 
 #[test]
-fn a_follower_asks_for_more_when_it_has_promised_what_it_was_given() {
+fn follower_fetches_again_after_it_has_promised() {
     let mut world = following(3);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
     give(&mut world, 2, |it| {
@@ -213,7 +215,7 @@ fn a_follower_asks_for_more_when_it_has_promised_what_it_was_given() {
     assert_eq!(all[2], (2, "c".to_owned()));
 }
 
-/// Its fetch session tells it only once.
+/// The fetch session sends the high watermark only once.
 #[test]
 fn a_follower_keeps_its_leaders_high_watermark_when_the_isr_changes() {
     let mut world = following(3);
@@ -228,7 +230,7 @@ fn a_follower_keeps_its_leaders_high_watermark_when_the_isr_changes() {
 }
 
 #[test]
-fn a_follower_syncs_what_it_was_given_only_where_acknowledged_means_durable() {
+fn follower_syncs_only_with_flush_on_ack() {
     for (flush_on_ack, expected) in [(true, 1), (false, 0)] {
         let mut world = World::new(Setting {
             flush_on_ack,
@@ -246,16 +248,17 @@ fn a_follower_syncs_what_it_was_given_only_where_acknowledged_means_durable() {
     }
 }
 
-/// What was committed when the old leader died was not told to this one: it says so only when its followers have it (KIP-207).
+/// The new leader does not know the old one's high watermark, so it withholds the end offset until
+/// its followers have caught up (KIP-207).
 #[test]
-fn a_new_leader_does_not_say_where_the_end_is_before_it_knows() {
+fn new_leader_withholds_the_end_offset_until_followers_catch_up() {
     let mut world = following(11);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
     world.cluster.elect(1, 0, 1);
     world.follow();
     world.run();
     let (earliest, latest, newest, later) = (-2, -1, -3, i64::MAX);
-    let ask = |world: &mut World, timestamp| match world.question(1, 0, list(timestamp)) {
+    let ask = |world: &mut World, timestamp| match world.query(1, 0, list(timestamp)) {
         Answer::Offset { offset, .. } => Ok(offset.0),
         Answer::Refused(refused) => Err(refused.error),
         other => panic!("{other:?}"),
@@ -273,7 +276,7 @@ fn a_new_leader_does_not_say_where_the_end_is_before_it_knows() {
 }
 
 #[test]
-fn what_another_leader_did_not_have_is_cut_off() {
+fn follower_truncates_records_that_the_new_leader_lacks() {
     let mut world = World::new(Setting::clean(4));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     (0..2).for_each(|_| world.cluster.elect(1, 0, 2));
@@ -349,7 +352,7 @@ fn old_message_format_is_logged_once_without_blaming_the_leader() {
 }
 
 #[test]
-fn a_damaged_batch_is_told_once_and_asked_for_again_after_a_pause() {
+fn corrupt_batch_is_logged_once_and_fetched_again_after_a_backoff() {
     let mut world = following(12);
     let whole = led(0, 1, &["a", "b"]);
     let mut damaged = whole.to_vec();
@@ -369,7 +372,7 @@ fn a_damaged_batch_is_told_once_and_asked_for_again_after_a_pause() {
 }
 
 #[test]
-fn what_a_leader_sends_to_a_node_that_stops_is_dropped() {
+fn fetch_response_is_dropped_during_shutdown() {
     let mut world = following(13);
     world.ask(ShardCommand::Stop);
     world.settle();
@@ -379,9 +382,9 @@ fn what_a_leader_sends_to_a_node_that_stops_is_dropped() {
     assert_eq!(world.notes, []);
 }
 
-/// Half of it may be gone by then, which after a clean stop would be damage.
+/// The files may be partly truncated, which would look like corruption after a clean shutdown.
 #[test]
-fn a_stop_in_the_middle_of_a_cut_is_clean_and_keeps_the_copy() {
+fn shutdown_during_truncation_is_clean_and_keeps_the_replica() {
     let mut goes_on_from = BTreeSet::new();
     for turns in 0..60 {
         let mut world = following_in_small_segments(20 + turns);
@@ -407,13 +410,14 @@ fn a_stop_in_the_middle_of_a_cut_is_clean_and_keeps_the_copy() {
     assert_eq!(
         goes_on_from,
         BTreeSet::from([2, 5]),
-        "cut before the stop, or after it"
+        "the log is truncated before or after the restart"
     );
 }
 
-/// A fetch over several partitions holds what it was given when this node led, while it waits for the rest.
+/// A multi-partition fetch holds data from when this node led, while it waits for its other
+/// partitions.
 #[test]
-fn a_log_is_cut_behind_the_reads_that_may_name_it() {
+fn truncation_waits_for_pending_reads() {
     let mut world = World::new(Setting::clean(12));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
@@ -441,7 +445,7 @@ fn a_log_is_cut_behind_the_reads_that_may_name_it() {
 }
 
 #[test]
-fn who_is_too_far_behind_begins_where_the_leader_does() {
+fn follower_below_the_leaders_log_start_restarts_there() {
     let mut world = following(6);
     give(&mut world, 0, |it| it.records = led(0, 1, &["old"]));
     give(&mut world, 1, |it| {
@@ -462,9 +466,9 @@ fn who_is_too_far_behind_begins_where_the_leader_does() {
     assert_eq!(world.all(1, 0), [(50, "new".to_owned())]);
 }
 
-/// Its marker lay in what the leader has deleted.
+/// The leader has deleted the transaction's marker.
 #[test]
-fn who_begins_anew_forgets_the_transactions_that_were_open() {
+fn restarted_follower_forgets_open_transactions() {
     for turns in 0..90 {
         let mut world = following_in_small_segments(turns);
         let open = BuilderSettings {
@@ -502,10 +506,10 @@ fn who_begins_anew_forgets_the_transactions_that_were_open() {
 }
 
 #[test]
-fn a_follower_without_room_rests_and_then_takes_the_same_epochs() {
+fn follower_with_a_full_disk_backs_off_and_accepts_the_same_epochs() {
     let mut world = following_in_small_segments(1);
     give(&mut world, 0, |it| it.records = led(0, 0, &["a"]));
-    // The leader has compacted what lay between.
+    // The leader has compacted the records in between.
     let both = Bytes::from([led(5, 0, &["b"]), led(6, 1, &["c"])].concat());
     world.disk.full = true;
     give(&mut world, 1, |it| it.records = both.clone());
@@ -518,7 +522,7 @@ fn a_follower_without_room_rests_and_then_takes_the_same_epochs() {
 }
 
 #[test]
-fn a_copy_goes_back_below_its_start_for_a_leader_that_was_elected_uncleanly() {
+fn follower_truncates_below_its_start_after_an_unclean_election() {
     let mut world = following_in_small_segments(1);
     for from in 0..5 {
         give(&mut world, from, |it| {
@@ -534,7 +538,7 @@ fn a_copy_goes_back_below_its_start_for_a_leader_that_was_elected_uncleanly() {
 }
 
 #[test]
-fn a_round_names_only_the_partitions_that_have_moved() {
+fn fetch_round_lists_only_changed_partitions() {
     let mut world = World::new(Setting::clean(1));
     world.cluster.topic_on("t", 1, 20, &[1, 2], &[1, 2]);
     (0..20).for_each(|index| world.cluster.elect(1, index, 2));
@@ -553,9 +557,9 @@ fn a_round_names_only_the_partitions_that_have_moved() {
     assert!(named[0] + named[1] >= 20 && named[2] == 0, "{named:?}");
 }
 
-/// Whoever has deleted them waits until every copy in sync says so.
+/// DeleteRecords waits until every in-sync follower reports the new start offset.
 #[test]
-fn a_copy_tells_soon_what_was_deleted_while_its_checkpoints_were_saved() {
+fn follower_promptly_reports_a_deletion_made_during_a_checkpoint_save() {
     for steps in 0..40 {
         let mut world = following(1);
         give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
@@ -580,9 +584,9 @@ fn a_copy_tells_soon_what_was_deleted_while_its_checkpoints_were_saved() {
     }
 }
 
-/// DeleteRecords may end within a batch, which comes whole.
+/// DeleteRecords may end inside a batch, which is still fetched completely.
 #[test]
-fn a_log_may_begin_within_its_leaders_first_batch() {
+fn log_can_start_inside_the_leaders_first_batch() {
     let mut world = following(7);
     give(&mut world, 0, |it| {
         it.error = Some(ErrorCode::OffsetOutOfRange);
@@ -607,7 +611,7 @@ fn a_log_may_begin_within_its_leaders_first_batch() {
 }
 
 #[test]
-fn who_is_not_in_sync_is_given_so_much_a_second() {
+fn leader_throttles_out_of_sync_followers() {
     let mut world = World::new(Setting::clean(4));
     world.cluster.topic_on("t", 1, 1, &[1, 2, 3], &[1, 2]);
     let throttled = "leader.replication.throttled.replicas";
@@ -627,7 +631,7 @@ fn who_is_not_in_sync_is_given_so_much_a_second() {
         let answer = world.answer_read(read).expect("an answer");
         !answer.records.is_empty()
     };
-    // Two has both: whoever lacks them is not in sync.
+    // Node 2 has both batches, so a follower without them is not in sync.
     world.answer_read(replicating(2, 2)).expect("an answer");
     world.run();
     assert!(given(&mut world, one(3, 0)));
@@ -639,7 +643,7 @@ fn who_is_not_in_sync_is_given_so_much_a_second() {
 }
 
 #[test]
-fn a_copy_that_comes_leaves_room_for_others() {
+fn out_of_sync_follower_throttles_its_fetches() {
     let mut world = World::new(Setting::clean(5));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[2]);
     world.cluster.elect(1, 0, 2);
@@ -662,7 +666,7 @@ fn a_copy_that_comes_leaves_room_for_others() {
     world.run();
     give(&mut world, 2, |it| it.records = led(2, 1, &["once more"]));
     assert!(world.rounds.is_empty());
-    // In sync it is waited for.
+    // An in-sync follower is not throttled.
     world.cluster.isr(1, 0, &[1, 2]);
     world.follow();
     world.run();
@@ -670,7 +674,7 @@ fn a_copy_that_comes_leaves_room_for_others() {
 }
 
 #[test]
-fn a_deletion_is_answered_when_every_copy_in_sync_has_it() {
+fn deletion_completes_when_every_isr_member_has_applied_it() {
     let mut world = World::new(Setting::clean(7));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
@@ -705,7 +709,7 @@ fn a_deletion_is_answered_when_every_copy_in_sync_has_it() {
     );
 }
 
-/// A client's read that any copy may answer.
+/// A consumer's read that any replica may serve.
 fn nearest(from: i64, beside: Option<i32>) -> Read {
     Read {
         source: Source::Nearest(beside.map(NodeId)),
@@ -714,7 +718,7 @@ fn nearest(from: i64, beside: Option<i32>) -> Read {
 }
 
 #[test]
-fn a_reader_is_sent_to_the_copy_in_its_rack_once_that_has_what_it_wants() {
+fn consumer_is_redirected_to_a_follower_in_its_rack_that_has_the_offset() {
     let mut world = World::new(Setting::clean(8));
     for (node, rack) in [(1, "a"), (2, "b"), (3, "b")] {
         world.cluster.broker(node, rack);
@@ -755,7 +759,7 @@ fn follower_describes_its_producers() {
     };
     let records = batch(&["a", "b"], Compression::None, settings, 1000);
     give(&mut world, 0, |it| it.records = records);
-    let Answer::Producers(producers) = world.question(1, 0, Query::Producers) else {
+    let Answer::Producers(producers) = world.query(1, 0, Query::Producers) else {
         panic!("the follower rejected the request");
     };
     let found: Vec<_> = producers
@@ -776,7 +780,7 @@ fn follower_lists_offsets_only_for_the_debugging_replica() {
             isolation: by(-2),
             source,
         };
-        match world.question(1, 0, question) {
+        match world.query(1, 0, question) {
             Answer::Offset {
                 offset,
                 leader_epoch,
@@ -797,7 +801,7 @@ fn follower_lists_offsets_only_for_the_debugging_replica() {
 }
 
 #[test]
-fn a_follower_serves_what_is_committed_to_who_knows_its_leader() {
+fn follower_serves_committed_records_in_the_current_leader_epoch() {
     let mut world = following(9);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
     let read = world.answer_read(nearest(0, None)).expect("an answer");
@@ -820,7 +824,7 @@ fn a_follower_serves_what_is_committed_to_who_knows_its_leader() {
 }
 
 #[test]
-fn a_follower_that_has_more_than_its_leader_is_cut() {
+fn follower_ahead_of_its_leader_truncates() {
     let mut world = following(10);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b", "c"]));
     give(&mut world, 3, |it| {
@@ -834,7 +838,7 @@ fn a_follower_that_has_more_than_its_leader_is_cut() {
 }
 
 #[test]
-fn a_damaged_copy_begins_anew_once_it_counts_no_more() {
+fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
     let mut world = World::new(Setting::clean(11));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
@@ -847,7 +851,7 @@ fn a_damaged_copy_begins_anew_once_it_counts_no_more() {
     cluster.elect(1, 0, 2);
     let mut world = World::over(disk.media, cluster, Setting::clean(12)).up();
     world.run();
-    assert_eq!(world.moved, [partition(1, 0)], "the controller is told");
+    assert_eq!(world.moved, [partition(1, 0)], "the controller is notified");
     assert!(world.rounds.is_empty(), "it is in sync for others still");
     world.cluster.isr(1, 0, &[2]);
     world.cluster.lose(1, 0);

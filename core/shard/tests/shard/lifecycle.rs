@@ -1,4 +1,5 @@
-//! Topics come, go, and come again under the same name; directories that are nobody's; settings that change; what is kept and what goes.
+//! The lifecycle of a replica: deletion, recreation, orphan directories, config changes and
+//! retention.
 
 use ottla_machine::{Fault, Level, Part};
 use ottla_media::Media;
@@ -10,7 +11,7 @@ use crate::disk::Disk;
 use crate::world::{Setting, World, list, partition, read_at};
 
 #[test]
-fn a_deleted_topic_answers_whoever_waits_and_leaves_no_directory() {
+fn topic_deletion_fails_waiters_and_removes_the_directory() {
     for seed in 1..20 {
         let mut world = World::new(Setting::seed(seed));
         world.cluster.topic("t", 1, 3);
@@ -26,7 +27,9 @@ fn a_deleted_topic_answers_whoever_waits_and_leaves_no_directory() {
         world.cluster.remove(1);
         world.follow();
         world.run();
-        let told = world.told_producer(waiting).expect("W1: it is answered");
+        let told = world
+            .produce_result(waiting)
+            .expect("the request has a response");
         assert!(
             matches!(
                 told,
@@ -48,7 +51,7 @@ fn a_deleted_topic_answers_whoever_waits_and_leaves_no_directory() {
 }
 
 #[test]
-fn a_topic_recreated_at_once_under_its_name_is_another_one() {
+fn recreated_topic_inherits_nothing() {
     for seed in 1..40 {
         let mut world = World::new(Setting::seed(seed));
         world.cluster.topic("t", 1, 2);
@@ -59,7 +62,7 @@ fn a_topic_recreated_at_once_under_its_name_is_another_one() {
             }
         }
         world.run();
-        world.pass(60_000); // its offsets stand in the checkpoints
+        world.pass(60_000); // its offsets are checkpointed
         let mut id = 1;
         for round in 0..3 {
             world.cluster.remove(id);
@@ -76,7 +79,7 @@ fn a_topic_recreated_at_once_under_its_name_is_another_one() {
             }
             if round == 2 {
                 world.run();
-                let told = world.told_producer(ticket);
+                let told = world.produce_result(ticket);
                 assert_eq!(
                     told,
                     Some(Ok(0)),
@@ -111,9 +114,10 @@ fn a_topic_recreated_at_once_under_its_name_is_another_one() {
     }
 }
 
-/// The first life leaves a log start and a recovery point in the checkpoints; the second begins at 0 in segments of its own.
+/// The first topic leaves a log start offset and a recovery point in the checkpoints. The second
+/// starts at 0 in its own segments.
 #[test]
-fn a_stop_between_deletion_and_recreation_mixes_nothing_up() {
+fn restart_between_deletion_and_recreation_keeps_topics_apart() {
     for seed in 1..60 {
         let mut world = World::new(Setting::seed(seed));
         world.cluster.topic("t", 1, 1);
@@ -143,7 +147,7 @@ fn a_stop_between_deletion_and_recreation_mixes_nothing_up() {
         }
         let sent: Vec<_> = world.sent.values().cloned().collect();
         let (media, cluster) = if seed % 2 == 0 {
-            world.cut()
+            world.power_loss()
         } else {
             world.killed()
         };
@@ -165,7 +169,7 @@ fn a_stop_between_deletion_and_recreation_mixes_nothing_up() {
 }
 
 #[test]
-fn directories_that_are_nobodys_are_left_alone() {
+fn orphan_directories_are_left_in_place() {
     let mut world = World::over(Media::new(1 << 30), Cluster::new(), Setting::default());
     let batch = crate::world::batch(
         &["a stranger's"],
@@ -187,7 +191,7 @@ fn directories_that_are_nobodys_are_left_alone() {
     let mut world = world.up();
     let ticket = world.produce(1, 0, -1, "our own");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     let names = world.disk.names("");
     let stray: Vec<_> = names
         .iter()
@@ -203,7 +207,7 @@ fn directories_that_are_nobodys_are_left_alone() {
     assert_eq!(
         moved.as_deref(),
         Some(&batch[..]),
-        "a stranger's records are not touched"
+        "unknown records are unchanged"
     );
     for kept in ["gone-0", "lost+found", "old-3.0123-stray", "t-0"] {
         assert!(names.contains(&kept.to_owned()), "{kept}: {names:?}");
@@ -229,13 +233,13 @@ fn directories_that_are_nobodys_are_left_alone() {
 }
 
 #[test]
-fn what_lies_in_another_directory_is_not_begun_anew_here() {
+fn replica_in_a_missing_log_directory_is_not_recreated_empty() {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 3);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default()).up();
     let ticket = world.produce(1, 1, -1, "moved here");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     let (media, mut cluster) = world.killed();
     cluster.topic("u", 2, 2);
     for (id, index) in [(1, 1), (2, 1)] {
@@ -250,7 +254,7 @@ fn what_lies_in_another_directory_is_not_begun_anew_here() {
     for (id, index, expected) in ends {
         let ticket = world.produce(id, index, -1, "more");
         world.run();
-        assert_eq!(world.told_producer(ticket), Some(expected), "{id}-{index}");
+        assert_eq!(world.produce_result(ticket), Some(expected), "{id}-{index}");
     }
     assert!(world.disk.names("u-1").is_empty(), "nothing is made");
     assert_eq!(world.moved, [partition(1, 1)]);
@@ -261,13 +265,13 @@ fn what_lies_in_another_directory_is_not_begun_anew_here() {
 }
 
 #[test]
-fn what_was_moved_here_is_recovered_though_this_directory_was_left_cleanly() {
+fn moved_directory_is_recovered_despite_a_clean_shutdown() {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 1);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default()).up();
     let ticket = world.produce(1, 0, -1, "durable");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     assert!(world.stop());
     let log = "t-0/00000000000000000000.log";
     let mut torn = world.disk.bytes(log).expect("there").to_vec();
@@ -282,11 +286,11 @@ fn what_was_moved_here_is_recovered_though_this_directory_was_left_cleanly() {
     let mut world = world.up();
     let ticket = world.produce(1, 0, -1, "more");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(1)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(1)));
 }
 
 #[test]
-fn a_directory_made_just_before_a_crash_is_taken_over() {
+fn directory_created_just_before_a_crash_is_reused() {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 1);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
@@ -309,7 +313,7 @@ fn a_directory_made_just_before_a_crash_is_taken_over() {
 }
 
 #[test]
-fn retention_takes_old_segments_but_never_those_of_a_topic_that_is_only_compacted() {
+fn retention_deletes_old_segments_except_in_compact_only_topics() {
     let mut world = World::new(Setting::default());
     for (name, id, policy) in [
         ("deleted", 1, "delete"),
@@ -330,7 +334,7 @@ fn retention_takes_old_segments_but_never_those_of_a_topic_that_is_only_compacte
         }
         world.run();
     }
-    let earliest = |world: &mut World, id| match world.question(id, 0, list(-2)) {
+    let earliest = |world: &mut World, id| match world.query(id, 0, list(-2)) {
         Answer::Offset { offset, .. } => offset.0,
         other => panic!("{other:?}"),
     };
@@ -340,7 +344,7 @@ fn retention_takes_old_segments_but_never_those_of_a_topic_that_is_only_compacte
     assert_eq!(earliest(&mut world, 2), 0);
     assert!(earliest(&mut world, 3) > 0);
     assert_eq!(world.all(2, 0).len(), 12);
-    // The start survives, and so does what is there.
+    // The log start offset and the remaining records survive.
     let before = earliest(&mut world, 1);
     assert!(world.stop());
     let (media, cluster) = world.killed();
@@ -348,11 +352,11 @@ fn retention_takes_old_segments_but_never_those_of_a_topic_that_is_only_compacte
     assert_eq!(earliest(&mut world, 1), before);
     let ticket = world.produce(1, 0, -1, "goes on");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(12)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(12)));
 }
 
 #[test]
-fn another_setting_holds_for_the_next_append() {
+fn config_change_applies_to_the_next_append() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 1);
     let mut world = world.up();
@@ -362,15 +366,15 @@ fn another_setting_holds_for_the_next_append() {
     world.follow();
     let refused = world.produce(1, 0, -1, &large);
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     assert_eq!(
-        world.told_producer(refused),
+        world.produce_result(refused),
         Some(Err(ErrorCode::MessageTooLarge))
     );
 }
 
 #[test]
-fn a_name_that_waits_for_a_checkpoint_without_room_waits_a_second() {
+fn checkpoint_that_blocks_a_name_is_retried_after_a_second() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 1);
     let mut world = world.up();
@@ -385,13 +389,13 @@ fn a_name_that_waits_for_a_checkpoint_without_room_waits_a_second() {
     assert_eq!(world.disk.write_fails, None, "the checkpoint had no room");
     let ticket = world.produce(2, 0, -1, "second");
     world.run();
-    assert_eq!(world.told_producer(ticket), None);
+    assert_eq!(world.produce_result(ticket), None);
     world.pass(1_000);
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
 }
 
 #[test]
-fn a_full_disk_is_told_of_when_it_begins_and_when_it_ends() {
+fn full_disk_is_logged_when_it_fills_and_recovers() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 1);
     let mut world = world.up();
@@ -401,7 +405,7 @@ fn a_full_disk_is_told_of_when_it_begins_and_when_it_ends() {
         world.disk.write_fails = Some((0, Fault::Full));
         let refused = world.produce(1, 0, -1, "no room");
         world.run();
-        let answer = world.told_producer(refused);
+        let answer = world.produce_result(refused);
         assert_eq!(answer, Some(Err(ErrorCode::KafkaStorageError)));
         assert!(world.shard.is_full());
     }
@@ -420,7 +424,7 @@ fn a_full_disk_is_told_of_when_it_begins_and_when_it_ends() {
     );
 }
 
-/// What a clean stop leaves of a topic with a record in its first two partitions.
+/// The state after a clean shutdown, with a record in each of the first two partitions.
 fn left_cleanly(partitions: i32) -> (Media, Cluster) {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, partitions);
@@ -433,9 +437,10 @@ fn left_cleanly(partitions: i32) -> (Media, Cluster) {
     world.killed()
 }
 
-/// What a clean stop had made durable is not as it was: that partition is not served, and its files are left alone until its topic goes.
+/// A partition whose durable data is corrupt goes offline, and its files are unchanged until its
+/// topic is deleted.
 #[test]
-fn a_damaged_log_is_refused_and_the_others_are_served() {
+fn corrupt_log_goes_offline_and_others_are_served() {
     let (media, cluster) = left_cleanly(2);
     let mut disk = Disk::over(media);
     let path = "t-0/00000000000000000000.log";
@@ -455,7 +460,7 @@ fn a_damaged_log_is_refused_and_the_others_are_served() {
         assert_eq!(refused.err(), Some(ErrorCode::KafkaStorageError));
         let ticket = world.produce(1, 0, -1, "not taken");
         world.run();
-        let told = world.told_producer(ticket);
+        let told = world.produce_result(ticket);
         assert_eq!(told, Some(Err(ErrorCode::KafkaStorageError)));
         assert_eq!(world.all(1, 1).len(), 1);
         assert_eq!(world.disk.bytes(path).as_deref(), Some(&bytes[..]));
@@ -469,12 +474,12 @@ fn a_damaged_log_is_refused_and_the_others_are_served() {
     world.follow();
     let ticket = world.produce(2, 0, -1, "anew");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     assert_eq!(world.all(2, 0), [(0, "anew".to_owned())]);
 }
 
 #[test]
-fn a_jitter_beyond_the_age_of_segments_does_not_make_one_of_each_batch() {
+fn jitter_above_segment_ms_does_not_roll_every_batch() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 8);
     world.cluster.config("t", "segment.ms", "1000");
@@ -491,9 +496,9 @@ fn a_jitter_beyond_the_age_of_segments_does_not_make_one_of_each_batch() {
     }
 }
 
-/// A partition that a clean stop had left with records is not begun anew because its directory, or everything in it, is gone.
+/// A partition that had records is not recreated empty when its directory or files are missing.
 #[test]
-fn records_that_are_missing_altogether_are_missed() {
+fn missing_directory_with_checkpointed_records_goes_offline() {
     let (media, cluster) = left_cleanly(3);
     for whole in [true, false] {
         let mut disk = Disk::over(media.clone());
@@ -504,13 +509,13 @@ fn records_that_are_missing_altogether_are_missed() {
         assert_eq!(world.all(1, 1).len(), 1);
         let ticket = world.produce(1, 2, -1, "the first");
         world.run();
-        assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+        assert_eq!(world.produce_result(ticket), Some(Ok(0)));
         world.cluster.remove(1);
         world.cluster.topic("t", 2, 1);
         world.follow();
         let ticket = world.produce(2, 0, -1, "anew");
         world.run();
-        assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+        assert_eq!(world.produce_result(ticket), Some(Ok(0)));
         assert!(world.stop());
         let (media, cluster) = world.killed();
         let mut world = World::over(media, cluster, Setting::clean(1)).up();
@@ -518,9 +523,9 @@ fn records_that_are_missing_altogether_are_missed() {
     }
 }
 
-/// A fetch over several partitions holds ranges that it found early while it waits for the rest.
+/// A multi-partition fetch holds file ranges while it waits for its other partitions.
 #[test]
-fn a_file_that_went_is_closed_behind_the_reads_that_may_name_it() {
+fn deleted_file_stays_open_for_pending_reads() {
     for deleted in [false, true] {
         let mut world = World::new(Setting::default());
         world.cluster.topic("t", 1, 1);
@@ -557,9 +562,9 @@ fn a_file_that_went_is_closed_behind_the_reads_that_may_name_it() {
     }
 }
 
-/// With `log.flush.on.ack=false` a file may be deleted that was never synced: nobody syncs it afterwards.
+/// With `log.flush.on.ack=false`, a file may be deleted before it was ever synced.
 #[test]
-fn what_retention_has_deleted_is_not_synced_any_more() {
+fn segment_deleted_by_retention_is_not_synced() {
     for seed in 1..20 {
         let mut world = World::new(Setting {
             flush_on_ack: false,
@@ -578,13 +583,13 @@ fn what_retention_has_deleted_is_not_synced_any_more() {
         let ticket = world.produce(1, 0, 1, "new");
         world.run();
         assert_eq!(world.offline, Vec::<String>::new(), "seed {seed}");
-        assert_eq!(world.told_producer(ticket), Some(Ok(3)), "seed {seed}");
+        assert_eq!(world.produce_result(ticket), Some(Ok(3)), "seed {seed}");
         assert!(world.stop(), "seed {seed}");
     }
 }
 
 #[test]
-fn a_stop_while_logs_are_being_opened_says_nothing_of_them() {
+fn shutdown_does_not_checkpoint_logs_that_are_still_opening() {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 2);
     world.cluster.config("t", "internal.segment.bytes", "100");
@@ -624,7 +629,7 @@ fn a_stop_while_logs_are_being_opened_says_nothing_of_them() {
 }
 
 #[test]
-fn transactions_that_nobody_can_end_are_told_once_when_all_is_open() {
+fn open_transactions_are_logged_once_after_startup() {
     let open = |producer_id: i64| ottla_record::BuilderSettings {
         producer_id,
         producer_epoch: 0,

@@ -1,4 +1,4 @@
-//! Settings that change while the node runs hold at once, for what is there already and for segments that are open.
+//! Dynamic configs apply immediately, also to existing data and active segments.
 
 use ottla_machine::Machine;
 use ottla_protocol::ErrorCode;
@@ -6,7 +6,8 @@ use ottla_shard::Answer;
 
 use crate::world::{Setting, World, list};
 
-/// One partition with so many records, a segment each but for the last `open` ones.
+/// Creates a partition with one record per segment, except that the last `open` share the active
+/// one.
 fn written(settings: &[(&str, &str)], count: usize) -> World {
     let mut world = World::new(Setting::default());
     world.cluster.topic("t", 1, 1);
@@ -28,15 +29,15 @@ fn change(world: &mut World, name: &str, value: &str) {
 }
 
 fn earliest(world: &mut World) -> i64 {
-    match world.question(1, 0, list(-2)) {
+    match world.query(1, 0, list(-2)) {
         Answer::Offset { offset, .. } => offset.0,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_shorter_retention_empties_the_log_at_once() {
-    // All of it lies in the open segment.
+fn lower_retention_ms_applies_immediately() {
+    // All records are in the active segment.
     let mut world = written(&[], 5);
     world.pass(60_000);
     assert_eq!(earliest(&mut world), 0);
@@ -47,11 +48,11 @@ fn a_shorter_retention_empties_the_log_at_once() {
     assert!(world.all(1, 0).is_empty());
     let ticket = world.produce(1, 0, -1, "goes on");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(5)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(5)));
 }
 
 #[test]
-fn a_smaller_log_loses_its_oldest_segments_at_once() {
+fn lower_retention_bytes_applies_immediately() {
     let mut world = written(&[("internal.segment.bytes", "100")], 10);
     change(&mut world, "retention.bytes", "300");
     let start = earliest(&mut world);
@@ -59,7 +60,7 @@ fn a_smaller_log_loses_its_oldest_segments_at_once() {
 }
 
 #[test]
-fn an_open_segment_ends_where_the_new_size_says() {
+fn active_segment_rolls_at_the_new_segment_size() {
     let mut world = written(&[], 5);
     let segments = |world: &World| {
         let names = world.disk.names("t-0");
@@ -70,7 +71,7 @@ fn an_open_segment_ends_where_the_new_size_says() {
     world.produce(1, 0, -1, "beyond");
     world.run();
     assert_eq!(segments(&world), 2);
-    // And when the new age says.
+    // The same applies to `segment.ms`.
     change(&mut world, "internal.segment.bytes", "1000000");
     change(&mut world, "segment.ms", "1000");
     world.pass(2_000);
@@ -80,34 +81,34 @@ fn an_open_segment_ends_where_the_new_size_says() {
 }
 
 #[test]
-fn what_all_topics_fall_back_on_changes_for_all() {
+fn broker_config_changes_the_default_of_all_topics() {
     let mut world = written(&[], 1);
     world.cluster.broker_config("message.max.bytes", "200");
     world.follow();
     let refused = world.produce(1, 0, -1, &"large".repeat(100));
     world.run();
     let too_large = Some(Err(ErrorCode::MessageTooLarge));
-    assert_eq!(world.told_producer(refused), too_large);
-    // The topic's own is stronger.
+    assert_eq!(world.produce_result(refused), too_large);
+    // The topic config takes precedence.
     change(&mut world, "max.message.bytes", "2000");
     let taken = world.produce(1, 0, -1, &"large".repeat(100));
     world.run();
-    assert_eq!(world.told_producer(taken), Some(Ok(1)));
+    assert_eq!(world.produce_result(taken), Some(Ok(1)));
     assert_eq!(world.all(1, 0).last().map(|it| it.0), Some(1));
 }
 
 #[test]
-fn acks_all_asks_for_as_many_replicas_as_are_wanted_now() {
+fn min_insync_replicas_change_applies_immediately() {
     let mut world = written(&[], 1);
-    // One replica of one is enough, whatever is wanted.
+    // A single replica satisfies any minimum.
     change(&mut world, "min.insync.replicas", "2");
     let ticket = world.produce(1, 0, -1, "second");
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(1)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(1)));
 }
 
 #[test]
-fn the_cleaner_looks_as_often_as_is_wanted_now() {
+fn cleaner_backoff_change_applies_immediately() {
     let settings = [
         ("internal.segment.bytes", "100"),
         ("cleanup.policy", "compact"),

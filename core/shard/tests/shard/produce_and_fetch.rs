@@ -14,7 +14,7 @@ fn one_topic(setting: Setting) -> World {
 }
 
 #[test]
-fn what_is_produced_is_read_in_the_order_of_its_offsets() {
+fn records_are_read_in_offset_order() {
     for seed in 1..30 {
         let mut world = one_topic(Setting::seed(seed));
         let mut tickets = Vec::new();
@@ -40,7 +40,7 @@ fn what_is_produced_is_read_in_the_order_of_its_offsets() {
         }
         for (n, ticket) in tickets {
             assert_eq!(
-                world.told_producer(ticket),
+                world.produce_result(ticket),
                 Some(Ok((n / 2) as i64)),
                 "seed {seed}"
             );
@@ -49,22 +49,22 @@ fn what_is_produced_is_read_in_the_order_of_its_offsets() {
     }
 }
 
-/// Its producer hears nothing; but what is not written yet is still charged to its request.
+/// The producer gets no response, but its request is charged until the batch is written.
 #[test]
-fn acks_0_is_answered_when_it_is_written() {
+fn acks_0_completes_when_written() {
     let mut world = one_topic(Setting::default());
     let writes = world.disk.writes;
     let ticket = world.produce(1, 0, 0, "fire and forget");
     world.settle();
-    assert_eq!(world.told_producer(ticket), None);
+    assert_eq!(world.produce_result(ticket), None);
     world.run();
-    assert_eq!(world.told_producer(ticket), Some(Ok(0)));
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     assert!(world.disk.writes > writes);
     assert_eq!(world.all(1, 0).len(), 1);
 }
 
 #[test]
-fn a_turns_appends_to_a_partition_are_one_write_and_one_sync() {
+fn appends_of_one_turn_share_one_write_and_one_sync() {
     let mut world = one_topic(Setting::default());
     world.produce(1, 0, -1, "the directory is made");
     world.run();
@@ -74,14 +74,14 @@ fn a_turns_appends_to_a_partition_are_one_write_and_one_sync() {
         .collect();
     world.run();
     for (n, ticket) in tickets.into_iter().enumerate() {
-        assert_eq!(world.told_producer(ticket), Some(Ok(1 + n as i64)));
+        assert_eq!(world.produce_result(ticket), Some(Ok(1 + n as i64)));
     }
     assert_eq!(world.disk.writes - writes, 1);
     assert_eq!(world.disk.syncs - syncs, 1);
 }
 
 #[test]
-fn a_batch_that_needs_a_job_holds_up_those_behind_it() {
+fn validation_job_delays_later_batches() {
     for seed in 1..20 {
         let setting = Setting {
             strict: true,
@@ -97,7 +97,7 @@ fn a_batch_that_needs_a_job_holds_up_those_behind_it() {
                 Compression::None
             };
             let value = format!("job-{n:02}");
-            // The value stands plain in the key-less tail of nothing: packed batches are looked for by reading them.
+            // A compressed value is not visible in the file, so the test reads the records back.
             let records = batch(&[&value], codec, BuilderSettings::default(), now);
             tickets.push(world.send(1, 0, 0, &value, records));
             if n % 7 == 0 {
@@ -112,12 +112,12 @@ fn a_batch_that_needs_a_job_holds_up_those_behind_it() {
 }
 
 #[test]
-fn refusals_say_what_kafka_says() {
+fn errors_match_kafkas() {
     let mut world = one_topic(Setting::default());
     let produce = |world: &mut World, id, index| {
         let ticket = world.produce(id, index, -1, "nowhere");
         world.run();
-        world.told_producer(ticket)
+        world.produce_result(ticket)
     };
     assert_eq!(
         produce(&mut world, 1, 3),
@@ -171,7 +171,7 @@ fn refusals_say_what_kafka_says() {
 }
 
 #[test]
-fn offsets_by_time_and_epochs_by_number() {
+fn offsets_are_listed_by_timestamp_and_epoch() {
     let mut world = one_topic(Setting::default());
     let offset = |answer| match answer {
         Answer::Offset {
@@ -182,7 +182,7 @@ fn offsets_by_time_and_epochs_by_number() {
         other => panic!("{other:?}"),
     };
     assert_eq!(
-        offset(world.question(1, 0, list(-3))),
+        offset(world.query(1, 0, list(-3))),
         (-1, -1, -1),
         "nothing is newest"
     );
@@ -195,24 +195,24 @@ fn offsets_by_time_and_epochs_by_number() {
     world.follow();
     world.produce(1, 0, 1, "in the next epoch");
     world.run();
-    assert_eq!(offset(world.question(1, 0, list(-1))), (-1, 11, 1));
-    assert_eq!(offset(world.question(1, 0, list(-2))), (-1, 0, 0));
-    assert_eq!(offset(world.question(1, 0, list(-4))), (-1, 0, 0));
-    assert_eq!(offset(world.question(1, 0, list(-5))), (-1, -1, -1));
+    assert_eq!(offset(world.query(1, 0, list(-1))), (-1, 11, 1));
+    assert_eq!(offset(world.query(1, 0, list(-2))), (-1, 0, 0));
+    assert_eq!(offset(world.query(1, 0, list(-4))), (-1, 0, 0));
+    assert_eq!(offset(world.query(1, 0, list(-5))), (-1, -1, -1));
     assert_eq!(
-        offset(world.question(1, 0, list(-3))),
+        offset(world.query(1, 0, list(-3))),
         (before + 10_000, 10, 1)
     );
     assert_eq!(
-        offset(world.question(1, 0, list(before + 3500))),
+        offset(world.query(1, 0, list(before + 3500))),
         (before + 4000, 4, 0)
     );
     assert_eq!(
-        offset(world.question(1, 0, list(before + 99_000))),
+        offset(world.query(1, 0, list(before + 99_000))),
         (-1, -1, -1)
     );
-    let Answer::Refused(refused) = world.question(1, 0, list(-7)) else {
-        panic!("-7 is no question")
+    let Answer::Refused(refused) = world.query(1, 0, list(-7)) else {
+        panic!("-7 is not a valid timestamp")
     };
     assert_eq!(refused.error, ErrorCode::UnsupportedVersion);
     let end = Query::EpochEnd {
@@ -222,7 +222,7 @@ fn offsets_by_time_and_epochs_by_number() {
     let Answer::EpochEnd {
         leader_epoch,
         end_offset,
-    } = world.question(1, 0, end)
+    } = world.query(1, 0, end)
     else {
         panic!("an epoch's end")
     };
@@ -230,7 +230,7 @@ fn offsets_by_time_and_epochs_by_number() {
 }
 
 #[test]
-fn a_reader_whose_log_parts_from_ours_is_told_where() {
+fn diverged_reader_gets_the_diverging_epoch() {
     let mut world = one_topic(Setting::default());
     for n in 0..4 {
         world.produce(1, 0, -1, &format!("old-{n}"));
@@ -250,7 +250,8 @@ fn a_reader_whose_log_parts_from_ours_is_told_where() {
     assert!(answer.records.is_empty());
 }
 
-/// Many small segments, packed batches: after a restart every answer lies in files that have to be opened, read and unpacked.
+/// After a restart, every lookup in these small, compressed segments has to open, read and
+/// decompress a file.
 #[test]
 fn old_records_are_found_by_offset_and_by_time_after_a_restart() {
     for seed in 1..6 {
@@ -281,7 +282,7 @@ fn old_records_are_found_by_offset_and_by_time_after_a_restart() {
             .collect();
         assert!(indexes.len() > 2 * ottla_shard::limits::CACHE_MISSES as usize);
         if seed == 4 {
-            // Without time indexes every segment has to be opened before it is known how new it is.
+            // Without time indexes, each segment must be opened to learn its largest timestamp.
             for name in indexes {
                 media.unlink(&format!("t-0/{name}")).expect("it is there");
             }
@@ -292,7 +293,7 @@ fn old_records_are_found_by_offset_and_by_time_after_a_restart() {
         };
         let mut world = World::over(media, cluster, setting).up();
         for n in [0, 1, 2, 17, 30, 44, 59] {
-            let found = world.question(1, 0, list(first + n * 100 - 50));
+            let found = world.query(1, 0, list(first + n * 100 - 50));
             let Answer::Offset {
                 timestamp, offset, ..
             } = found
@@ -305,7 +306,7 @@ fn old_records_are_found_by_offset_and_by_time_after_a_restart() {
                 "seed {seed}"
             );
         }
-        let found = world.question(1, 0, list(-3));
+        let found = world.query(1, 0, list(-3));
         let Answer::Offset {
             timestamp, offset, ..
         } = found
