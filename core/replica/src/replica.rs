@@ -437,7 +437,8 @@ impl Replica {
     }
 }
 
-/// The size of the first batch in `bytes`, which were fetched in `epoch`. `None` if it is incomplete.
+/// The size of the first batch in `bytes`, which were fetched in `epoch`. `None` if it is
+/// incomplete.
 fn next_batch_size(bytes: &[u8], epoch: LeaderEpoch) -> Result<Option<usize>, AppendRejection> {
     let header = match Header::parse(bytes) {
         Ok(header) => header,

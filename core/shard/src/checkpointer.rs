@@ -129,8 +129,8 @@ impl Checkpointer {
                 sometimes!(fx, "the checkpoints could not be written");
                 dir.final_save_failed = dir.is_final_save;
                 let text = format!(
-                    "cannot write the offset checkpoints in log directory {}: {fault}. The write will \
-                     be retried; until then, recovery after a crash takes longer",
+                    "cannot write the offset checkpoints in log directory {}: {fault}. The write \
+                     will be retried; until then, recovery after a crash takes longer",
                     dir.name
                 );
                 fx.note(Level::Warn, text);

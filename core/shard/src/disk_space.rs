@@ -1,5 +1,5 @@
-//! Queries disk space for DescribeLogDirs, and tracks full disks. It logs once when a disk fills and
-//! once when it recovers, rather than for each rejected append.
+//! Queries disk space for DescribeLogDirs, and tracks full disks. It logs once when a disk fills
+//! and once when it recovers, rather than for each rejected append.
 //!
 //! | a log directory | event | next |
 //! |---|---|---|
@@ -46,8 +46,8 @@ impl DiskSpace {
         };
         if dir.full.replace(full).is_none() {
             let text = format!(
-                "the disk is full: log directory {} rejects appends until there is space. Delete topics or \
-                 records, or enlarge the disk",
+                "the disk is full: log directory {} rejects appends until there is space. Delete \
+                 topics or records, or enlarge the disk",
                 dir.name
             );
             fx.note(Level::Warn, text);

@@ -318,7 +318,8 @@ fn is_throttled(partition: &Partition) -> bool {
 }
 
 /// Logs a fetched batch that cannot be appended, and returns the backoff in milliseconds. The batch
-/// is fetched again, because it may have been corrupted in transit, or may be deleted on the leader.
+/// is fetched again, because it may have been corrupted in transit, or may be deleted on the
+/// leader.
 fn on_bad_batch(
     partition: &mut Partition,
     rejection: &AppendRejection,
@@ -340,8 +341,8 @@ fn on_bad_batch(
     }
     let text = format!(
         "{name}: rejected a batch from the leader, node {leader}: {why}. The batch will be fetched \
-         again. If this replica stays behind, the leader's files are damaged: stop that node and run \
-         ottla check on them"
+         again. If this replica stays behind, the leader's files are damaged: stop that node and \
+         run ottla check on them"
     );
     partition.report_once(Level::Warn, text, fx);
     limits::REPLICATION_BACKOFF_MS

@@ -168,7 +168,8 @@ impl IsrTracker {
     }
 
     /// Applies the outcome of a proposal. Unless it was granted, the next proposal waits for a
-    /// backoff. After an unknown outcome, the timer resends the proposal even if no follower fetches.
+    /// backoff. After an unknown outcome, the timer resends the proposal even if no follower
+    /// fetches.
     pub fn on_outcome(
         &mut self,
         now: Now,

@@ -67,8 +67,8 @@ pub const RETENTION_BACKOFF_MS: i64 = 1000;
 /// The backoff after a checkpoint that other work waits for could not be written.
 pub const CHECKPOINT_BACKOFF_MS: i64 = 1000;
 
-/// The backoff of one replica that could not be opened, or could not store fetched data, because its
-/// disk is full. Each fetch attempt transfers the same bytes again.
+/// The backoff of one replica that could not be opened, or could not store fetched data, because
+/// its disk is full. Each fetch attempt transfers the same bytes again.
 pub const DISK_FULL_BACKOFF_MS: i64 = 1000;
 
 /// The time without a rejected append after which a full disk is checked for space.

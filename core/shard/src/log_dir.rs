@@ -347,7 +347,8 @@ impl LogDirs {
                     Err(why) => {
                         let (dir, file) = (&self[at].name, FILES[file]);
                         let text = format!(
-                            "{file} in log directory {dir} is corrupt ({why}); it is ignored and will be rewritten"
+                            "{file} in log directory {dir} is corrupt ({why}); it is ignored and \
+                             will be rewritten"
                         );
                         fx.note(Level::Error, text);
                     }
@@ -376,8 +377,8 @@ impl LogDirs {
                 EntryKind::Ignored => {}
                 EntryKind::Unknown => {
                     let text = format!(
-                        "ignoring directory {name} in log directory {}: its name is not of the form \
-                         topic-partition. Apache Kafka would not start with it",
+                        "ignoring directory {name} in log directory {}: its name is not of the \
+                         form topic-partition. Apache Kafka would not start with it",
                         self[at].name
                     );
                     fx.note(Level::Warn, text);

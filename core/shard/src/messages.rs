@@ -1,8 +1,8 @@
 //! The messages between a shard and its owner: [`ShardCommand`] and [`ShardReply`].
 //!
 //! Invariants
-//! - Every `Append`, `Read`, `Query`, `Coordinate`, `Transact` and `EndTransaction` gets exactly one
-//!   `Answer` with its ticket, possibly in the same call, unless it was forgotten first.
+//! - Every `Append`, `Read`, `Query`, `Coordinate`, `Transact` and `EndTransaction` gets exactly
+//!   one `Answer` with its ticket, possibly in the same call, unless it was forgotten first.
 //! - Every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
 //! - A watch fires at most once. The next `Read` with the same key rearms it.
 

@@ -48,7 +48,8 @@ impl Retention {
         Some(partitions.slice(self.next?, limits::SLICE.of(fx.switch())))
     }
 
-    /// Lets a log delete its expired segments. Returns its events, or `None` if it is not in service.
+    /// Lets a log delete its expired segments. Returns its events, or `None` if it is not in
+    /// service.
     pub fn check(
         &mut self,
         now: Now,

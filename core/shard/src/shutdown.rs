@@ -82,7 +82,8 @@ impl Shutdown {
         };
         // The next start removes a deleted topic's directory, whatever its state.
         let stays = !partition.leaving;
-        // A log that waits for truncation was recovered in this run, and is intact until that starts.
+        // A log that waits for truncation was recovered in this run, and is intact until that
+        // starts.
         let truncation = partition.truncation.filter(|_| stays);
         let needs_recovery = stays && truncation.map_or(!dirs.was_clean(), |it| it.started);
         let replica = match &mut partition.stage {

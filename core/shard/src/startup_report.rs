@@ -92,8 +92,8 @@ impl StartupReport {
         self.scan_done = seen < limit;
         if let Some((count, names)) = self.orphans.summary().filter(|_| self.scan_done) {
             let text = format!(
-                "{count} of the partition directories ({names}) belong to no topic of this cluster. They \
-                 are left in place; move them away if you do not need them"
+                "{count} of the partition directories ({names}) belong to no topic of this \
+                 cluster. They are left in place; move them away if you do not need them"
             );
             fx.note(Level::Warn, text);
         }
@@ -106,19 +106,20 @@ impl StartupReport {
         }
         if let Some((count, names)) = self.open_transactions.summary() {
             let text = format!(
-                "a transaction was open at startup in {count} of the partitions ({names}); read_committed \
-                 consumers wait there until it commits, aborts or times out. If one stays open, run \
-                 kafka-transactions.sh find-hanging"
+                "a transaction was open at startup in {count} of the partitions ({names}); \
+                 read_committed consumers wait there until it commits, aborts or times out. If one \
+                 stays open, run kafka-transactions.sh find-hanging"
             );
             // Not a warning: any restart can find transactions in flight.
             fx.note(Level::Info, text);
         }
         if let Some((count, names)) = self.elsewhere.summary() {
             let text = format!(
-                "{count} of the partitions ({names}) are assigned to a missing log directory and are not \
-                 served. Add that directory to log.dirs, or stop the node and move the partition \
-                 directories into another one, with their lines of log-start-offset-checkpoint. To \
-                 restart a partition empty, create an empty directory with its name"
+                "{count} of the partitions ({names}) are assigned to a missing log directory and \
+                 are not served. Add that directory to log.dirs, or stop the node and move the \
+                 partition directories into another one, with their lines of \
+                 log-start-offset-checkpoint. To restart a partition empty, create an empty \
+                 directory with its name"
             );
             fx.note(Level::Error, text);
         }

@@ -46,8 +46,8 @@ impl Tickets {
         }
     }
 
-    /// Responds to a write or a coordinator request, unless it was cancelled. Their tickets are never
-    /// reused.
+    /// Responds to a write or a coordinator request, unless it was cancelled. Their tickets are
+    /// never reused.
     pub fn respond(&mut self, ticket: Ticket, answer: Answer, fx: &mut ShardEffects) {
         if self.waiting.remove(&ticket).is_some() {
             fx.reply(ShardReply::Answer(ticket, answer));

@@ -1,9 +1,9 @@
-//! CoordinatorRuntime coordinators: one per `__consumer_offsets` or `__transaction_state` partition that this
+//! Hosted coordinators: one per `__consumer_offsets` or `__transaction_state` partition that this
 //! node leads.
 //!
-//! `kind` defines how groups and transactions differ, `runtime` wraps both in one type, `log` writes
-//! their logs and `replay` applies batches that were read. [`crate::coordinators`] delivers requests,
-//! deadlines and the high watermark to them.
+//! `kind` defines how groups and transactions differ, `runtime` wraps both in one type, `log`
+//! writes their logs and `replay` applies batches that were read. [`crate::coordinators`] delivers
+//! requests, deadlines and the high watermark to them.
 
 mod kind;
 mod log;

@@ -2,8 +2,8 @@
 //!
 //! A corrupt batch or an unreadable record is always logged. Earlier values of its keys stay in
 //! force, unless that could change a transaction's outcome
-//! ([`CoordinatorRuntime::tolerates_corruption`]): then the coordinator does not serve. As in Kafka,
-//! a value of an unknown version never stops it.
+//! ([`CoordinatorRuntime::tolerates_corruption`]): then the coordinator does not serve. As in
+//! Kafka, a value of an unknown version never stops it.
 
 use bytes::{Buf, Bytes};
 use ottla_machine::{Emit, Level, Offset, ProducerId, Spend, plant};
@@ -120,7 +120,8 @@ impl CoordinatorRuntime {
                     return Err(format!("the record at offset {offset}: {why}"));
                 }
                 let text = format!(
-                    "{name}: skipping the unreadable record at offset {offset} ({why}); its key keeps its previous value"
+                    "{name}: skipping the unreadable record at offset {offset} ({why}); its key \
+                     keeps its previous value"
                 );
                 fx.note(Level::Error, text);
             }
@@ -141,7 +142,8 @@ impl CoordinatorRuntime {
             return Err(format!("offsets {from} to {to}: {why}"));
         }
         let text = format!(
-            "{name}: skipping the corrupt batch at offsets {from} to {to} ({why}); its keys keep their previous values"
+            "{name}: skipping the corrupt batch at offsets {from} to {to} ({why}); its keys keep \
+             their previous values"
         );
         fx.note(Level::Error, text);
         Ok(())

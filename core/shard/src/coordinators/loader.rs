@@ -178,9 +178,9 @@ impl CoordinatorHost<'_> {
         if let Some(coordinator) = &mut partition.coordinator {
             coordinator.stage = CoordinatorStage::Failed;
             let text = format!(
-                "{}: cannot load the coordinator from its log ({why}). Its groups or transactions are \
-                 unavailable; other partitions are unaffected. Move leadership to another replica, or \
-                 restore the directory from a backup",
+                "{}: cannot load the coordinator from its log ({why}). Its groups or transactions \
+                 are unavailable; other partitions are unaffected. Move leadership to another \
+                 replica, or restore the directory from a backup",
                 partition.dir_name
             );
             fx.note(Level::Error, text);

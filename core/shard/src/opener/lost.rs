@@ -34,9 +34,10 @@ impl Opener {
             partition.metadata.has_leader() && partition.metadata.leader != partition.node;
         if !has_other_leader || partition.is_in_isr_or_elr() {
             let text = format!(
-                "{}: this replica is lost and no other replica is eligible to lead, so its files are left \
-                 unchanged. Restore its directory from a backup and restart the node, or elect a replica \
-                 that may lack records (kafka-leader-election.sh --election-type unclean)",
+                "{}: this replica is lost and no other replica is eligible to lead, so its files \
+                 are left unchanged. Restore its directory from a backup and restart the node, or \
+                 elect a replica that may lack records (kafka-leader-election.sh --election-type \
+                 unclean)",
                 partition.dir_name
             );
             return partition.report_once(Level::Error, text, fx);

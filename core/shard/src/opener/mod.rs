@@ -155,8 +155,8 @@ impl Opener {
         self.urgent.push_back(slot);
     }
 
-    /// Opens a replica again after a backoff. A full disk delays only this replica. File descriptors
-    /// and memory are shared, so a lack of them pauses all opening.
+    /// Opens a replica again after a backoff. A full disk delays only this replica. File
+    /// descriptors and memory are shared, so a lack of them pauses all opening.
     pub fn retry_later(
         &mut self,
         now: Now,
@@ -174,8 +174,8 @@ impl Opener {
                 .insert(slot, now.mono.after_ms(limits::DISK_FULL_BACKOFF_MS));
             if !std::mem::replace(&mut self.reported_disk_full, true) {
                 let text = format!(
-                    "{}: cannot open the log because its disk is full. This and other affected logs are \
-                     retried every second; free some disk space",
+                    "{}: cannot open the log because its disk is full. This and other affected \
+                     logs are retried every second; free some disk space",
                     partitions[slot].dir_name
                 );
                 fx.note(Level::Warn, text);

@@ -65,7 +65,8 @@ impl Opener {
         {
             let stray = aside_name(name, &id.topic_id.0, "stray");
             let text = format!(
-                "{name} exists in more than one log directory: renaming the one in {} to {stray}, which is not used",
+                "{name} exists in more than one log directory: renaming the one in {} to {stray}, \
+                 which is not used",
                 dir.name
             );
             fx.note(Level::Warn, text);

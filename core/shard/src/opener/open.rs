@@ -113,7 +113,8 @@ impl Opener {
             }
             CheckOutcome::Untrusted(why) => {
                 return Err(OpenFailure::Unusable(format!(
-                    "{name}/partition.metadata is unusable ({why}); restore the file, or move the directory away"
+                    "{name}/partition.metadata is unusable ({why}); restore the file, or move the \
+                     directory away"
                 )));
             }
             CheckOutcome::Failed(Fault::Broken) => {

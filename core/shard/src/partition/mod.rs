@@ -311,8 +311,8 @@ impl Partition {
     /// Logs corruption that a reader has met, once however often the reader retries.
     pub fn report_unreadable(&mut self, why: &str, fx: &mut ShardEffects) {
         let text = format!(
-            "{}/{why}: consumers cannot read past this point; restore the file from a backup, or delete \
-             the records up to the next segment",
+            "{}/{why}: consumers cannot read past this point; restore the file from a backup, or \
+             delete the records up to the next segment",
             self.dir_name
         );
         self.report_once(Level::Error, text, fx);
@@ -323,7 +323,8 @@ impl Partition {
         let (level, effect) = match self.is_replicated() {
             true => (
                 Level::Warn,
-                "a replica is unusable, and will be fetched again once another node leads its partition",
+                "a replica is unusable, and will be fetched again once another node leads its \
+                 partition",
             ),
             false => (Level::Error, "a partition is offline and is not served"),
         };

@@ -29,7 +29,8 @@ impl Partition {
         };
         let leads = metadata.leader == self.node;
         let replica = self.replica_mut().expect("an open partition has a log");
-        sometimes!(fx, "a log was opened with an open transaction", if replica.log().first_unstable_offset().is_some());
+        let unstable = replica.log().first_unstable_offset();
+        sometimes!(fx, "a log was opened with an open transaction", if unstable.is_some());
         let epoch = |replica: &Replica| replica.leader().map_or(LeaderEpoch::NONE, Leader::epoch);
         let before = epoch(replica);
         let mut released = Vec::new();

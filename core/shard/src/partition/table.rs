@@ -12,18 +12,19 @@ use crate::operations::{OpKind, Operations};
 use crate::{LOGS, PartitionId};
 
 #[derive(Clone, Debug, Default)]
-struct Slot {
+struct PartitionSlot {
     generation: u32,
     partition: Option<Box<Partition>>,
 }
 
-/// All replicas. Indexing is for a slot that the caller has just looked up, and panics if it is free.
+/// All replicas. Indexing is for a slot that the caller has just looked up, and panics if it is
+/// free.
 ///
 /// This is not a general slot map: operations carry the slot and generation as two integers, and a
 /// generation also changes while its slot stays occupied ([`Partitions::renew`]).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Partitions {
-    slots: Vec<Slot>,
+    slots: Vec<PartitionSlot>,
     free: Vec<u32>,
     /// The replicas that are not leaving.
     by_id: BTreeMap<PartitionId, u32>,
@@ -56,7 +57,7 @@ impl IndexMut<u32> for Partitions {
 impl Partitions {
     pub fn insert(&mut self, partition: Partition) -> u32 {
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot::default());
+            self.slots.push(PartitionSlot::default());
             (self.slots.len() - 1) as u32
         });
         self.by_id.insert(partition.id, slot);
@@ -179,8 +180,8 @@ impl Partitions {
         self.dirty.len()
     }
 
-    /// Takes the next entry of the dirty queue. Returns `None` for a stale one: a reused slot can be
-    /// queued once for each of its occupants.
+    /// Takes the next entry of the dirty queue. Returns `None` for a stale one: a reused slot can
+    /// be queued once for each of its occupants.
     pub fn take_dirty(&mut self) -> Option<u32> {
         let slot = self.dirty.pop_front()?;
         std::mem::take(&mut self.get_mut(slot)?.dirty).then(|| {

@@ -70,7 +70,8 @@ impl Partition {
                 "{name}: truncating to offset {end}, where the log diverges from the leader's"
             ),
             TruncationTarget::RestartAt(start) => format!(
-                "{name}: truncating fully and starting at offset {start}, because the leader has none of this log's records"
+                "{name}: truncating fully and starting at offset {start}, because the leader has \
+                 none of this log's records"
             ),
         };
         fx.note(Level::Info, text);

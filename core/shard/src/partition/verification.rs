@@ -1,6 +1,6 @@
-//! Transaction verification (KIP-890). The coordinator must know of a partition before a transaction
-//! starts there, or it would never write the marker. Until it confirms that, the producer's writes
-//! wait outside the append queue, in order.
+//! Transaction verification (KIP-890). The coordinator must know of a partition before a
+//! transaction starts there, or it would never write the marker. Until it confirms that, the
+//! producer's writes wait outside the append queue, in order.
 //!
 //! | a producer is | event | next |
 //! |---|---|---|

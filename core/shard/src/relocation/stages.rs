@@ -233,7 +233,10 @@ impl Relocator<'_> {
             return;
         }
         let ended = self.dirs[dir].checkpoints.ended();
-        let is_saved = |it: &mut Relocation| !matches!(it.stage, RelocationStage::Saving(Some(save)) if save > ended);
+        let is_saved = |it: &mut Relocation| match it.stage {
+            RelocationStage::Saving(Some(save)) => save <= ended,
+            _ => true,
+        };
         match self.state.current.take_if(is_saved) {
             Some(it) => self.rename_target(it, fx),
             None => self.dirs.request_checkpoint(),
@@ -310,7 +313,8 @@ impl Relocator<'_> {
     ) -> Option<RelocationAction> {
         if let Some(fault) = fault {
             let text = format!(
-                "cannot create {} in log directory {}: {fault}. The replica stays where it is; request the move again",
+                "cannot create {} in log directory {}: {fault}. The replica stays where it is; \
+                 request the move again",
                 it.copy.target().1,
                 self.dirs[it.to].name
             );

@@ -124,7 +124,7 @@ impl Shard {
                 let before = std::mem::replace(&mut partition.metadata, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
                 if partition.update_settings(self.metadata.settings_of(topic)) {
-                    // An operator who lowers retention wants the disk space now.
+                    // A lower retention should free disk space immediately.
                     self.retention.restart();
                 }
                 self.assume_role(now, slot, fx);

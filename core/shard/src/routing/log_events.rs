@@ -266,7 +266,8 @@ impl Shard {
         }
     }
 
-    /// Completes the waiters that the final flush of a closed log has satisfied, and fails the rest.
+    /// Completes the waiters that the final flush of a closed log has satisfied, and fails the
+    /// rest.
     fn resign_closed(&mut self, slot: u32, fx: &mut ShardEffects) {
         self.shutdown.on_log_closed(slot);
         let Some(replica) = self.partitions[slot].replica_mut() else {
