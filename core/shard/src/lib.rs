@@ -95,10 +95,10 @@ use opener::Opener;
 use operations::{OpKind, Operations};
 use partition::Partitions;
 use partition::append::VerificationCalls;
-use query::{PendingQuery, QueryKind, Requester};
+use query::QueryKind;
 use relocation::Relocations;
-use retention::Retention;
-use shutdown::Shutdown;
+use retention::RetentionCheck;
+use shutdown::ShardShutdown;
 use startup_report::StartupReport;
 use tail_budget::TailBudget;
 use tickets::Tickets;
@@ -149,8 +149,8 @@ pub struct Shard {
     isr: IsrTracker,
     opener: Opener,
     relocations: Relocations,
-    retention: Retention,
-    shutdown: Shutdown,
+    retention: RetentionCheck,
+    shutdown: ShardShutdown,
     startup_report: StartupReport,
     tail_budget: TailBudget,
     truncations: Truncations,
@@ -180,8 +180,8 @@ impl Default for Shard {
             isr: IsrTracker::default(),
             opener: Opener::default(),
             relocations: Relocations::default(),
-            retention: Retention::default(),
-            shutdown: Shutdown::default(),
+            retention: RetentionCheck::default(),
+            shutdown: ShardShutdown::default(),
             startup_report: StartupReport::default(),
             tail_budget: TailBudget::default(),
             truncations: Truncations::default(),
@@ -210,16 +210,10 @@ impl Shard {
                 }
             }
             ShardCommand::Read(ticket, read) => {
-                let query = PendingQuery::new(Requester::Immediate(ticket), QueryKind::Read(read));
-                self.execute(now, query, fx);
+                self.on_query(now, ticket, QueryKind::Read(read), fx)
             }
             ShardCommand::Query(ticket, id, query) => {
-                let kind = QueryKind::Other(id, query);
-                self.execute(
-                    now,
-                    PendingQuery::new(Requester::Immediate(ticket), kind),
-                    fx,
-                );
+                self.on_query(now, ticket, QueryKind::Other(id, query), fx)
             }
             ShardCommand::Coordinate(ticket, id, request) => {
                 self.on_coordinate(now, ticket, id, CoordinatorRequest::Group(request), fx);

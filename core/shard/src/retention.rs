@@ -17,7 +17,7 @@ use crate::{ShardEffects, Start, limits};
 
 /// The progress of the retention check.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Retention {
+pub(crate) struct RetentionCheck {
     interval_ms: i64,
     /// The slot at which the current pass resumes.
     next: Option<u32>,
@@ -25,7 +25,7 @@ pub(crate) struct Retention {
     postponed: bool,
 }
 
-impl Retention {
+impl RetentionCheck {
     pub fn start(&mut self, now: Now, start: &Start, timers: &mut ShardTimers) {
         self.interval_ms = start.retention_check_interval_ms;
         timers.set(

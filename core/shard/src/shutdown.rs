@@ -17,14 +17,14 @@ use crate::{ShardEffects, limits};
 
 /// The progress of a shutdown.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shutdown {
+pub(crate) struct ShardShutdown {
     switch: Switch,
     queue: VecDeque<u32>,
     closing: BTreeSet<u32>,
     unclean: bool,
 }
 
-impl Shutdown {
+impl ShardShutdown {
     pub fn configure(&mut self, switch: Switch) {
         self.switch = switch;
     }

@@ -5,7 +5,7 @@
 //! only if it is the same segment as before, because a log may have many.
 
 use ottla_log::Absent;
-use ottla_machine::{Emit, Fault, Now, Offset, plant, sometimes};
+use ottla_machine::{Emit, Fault, Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::block_reads::{BlockFailure, BlockStep, BlockWaiter};
@@ -16,8 +16,22 @@ use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
 use crate::{Answer, Isolation, Query, Shard, ShardEffects, ShardReply, limits};
 
 impl Shard {
+    pub(crate) fn on_query(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        kind: QueryKind,
+        fx: &mut ShardEffects,
+    ) {
+        self.execute(
+            now,
+            PendingQuery::new(Requester::Immediate(ticket), kind),
+            fx,
+        );
+    }
+
     /// Responds to a query, or makes it wait.
-    pub(crate) fn execute(&mut self, now: Now, query: PendingQuery, fx: &mut ShardEffects) {
+    pub(super) fn execute(&mut self, now: Now, query: PendingQuery, fx: &mut ShardEffects) {
         if let Requester::Parked(claim) = query.requester
             && !self.tickets.waits(claim)
         {
