@@ -53,8 +53,14 @@ class Client(threading.Thread):
             self.surprise(f"the client failed: {error!r}")
 
     def stop(self) -> None:
-        """Asks it to end; `join` waits for it."""
+        """Asks it to end; `finish` waits for it."""
         self.stopping.set()
+
+    def finish(self) -> None:
+        """Waits for the client to stop. Its last operation and `close` may each use their full timeouts."""
+        self.join(3 * PATIENCE_SECONDS)
+        if self.is_alive():
+            self.surprise(f"did not stop within {3 * PATIENCE_SECONDS} seconds")
 
     def turn(self) -> None:
         raise NotImplementedError

@@ -6,8 +6,10 @@ commit replaces it.
 """
 
 import random
+import threading
 import time
 import zlib
+from concurrent.futures import Future
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
@@ -47,12 +49,17 @@ class Committer(Client):
         self.consumer = Consumer(reading(self.options, self.group))
 
     def turn(self) -> None:
+        self.commit_next()
+        self.stopping.wait(PAUSE_SECONDS)
+        self.fetch()
+
+    def commit_next(self) -> bool:
+        """Records one commit. Returns whether it was acknowledged."""
         self.offset += 1
         partitions, began = generate_commit(self.rng, self.offset), self.clock()
         outcome = self.commit(partitions)
         self.recorder.note(Commit(self.group, began, self.clock(), offsets(partitions), outcome, checksums(partitions)))
-        self.stopping.wait(PAUSE_SECONDS)
-        self.fetch()
+        return outcome == OK
 
     def commit(self, partitions: list[TopicPartition]) -> str:
         try:
@@ -76,11 +83,12 @@ class Committer(Client):
     def close(self) -> None:
         # A coordinator that never finishes loading would otherwise pass every checker.
         limit = time.monotonic() + PATIENCE_SECONDS
-        while not self.fetch():
-            if time.monotonic() > limit:
-                self.surprise(f"cannot fetch committed offsets {PATIENCE_SECONDS} seconds after the last fault")
-                break
-            time.sleep(PAUSE_SECONDS)
+        for what, attempt in (("fetch", self.fetch), ("commit", self.commit_next), ("fetch", self.fetch)):
+            while not attempt():
+                if time.monotonic() > limit:
+                    self.surprise(f"cannot {what} offsets {PATIENCE_SECONDS} seconds after the last fault")
+                    return
+                time.sleep(PAUSE_SECONDS)
         self.consumer.close()
 
 
@@ -90,10 +98,27 @@ class TransactionalCommitter(TransactionalClient, Committer):
     def commit(self, partitions: list[TopicPartition]) -> str:
         if not self.begin():
             return ABORTED
-        assert self.producer
         try:
-            self.producer.send_offsets_to_transaction(partitions, self.consumer.consumer_group_metadata(), CALL_SECONDS)
+            self.send_offsets(partitions).result(2 * CALL_SECONDS)
             outcome = self.end(abort=self.rng.random() < 0.2)
         except KafkaException as error:
             outcome = self.recover(error.args[0])
+        except TimeoutError:
+            print(f"{self.clock():7.1f}  {self.name}: librdkafka ignored its timeout; replacing the producer", flush=True)
+            self.producer, outcome = None, UNKNOWN
         return OK if outcome == COMMITTED else outcome
+
+    def send_offsets(self, partitions: list[TopicPartition]) -> Future[None]:
+        """Runs on its own thread, because librdkafka can block forever here during a failover."""
+        producer, group, result = self.producer, self.consumer.consumer_group_metadata(), Future[None]()
+
+        def send() -> None:
+            assert producer
+            try:
+                producer.send_offsets_to_transaction(partitions, group, CALL_SECONDS)
+                result.set_result(None)
+            except KafkaException as error:
+                result.set_exception(error)
+
+        threading.Thread(target=send, daemon=True).start()
+        return result

@@ -57,13 +57,13 @@ class Program(Client):
         super().stop()
         self.process.send_signal(signal.SIGTERM)
 
-    def join(self, timeout: float | None = None) -> None:
+    def finish(self) -> None:
         """It gets its time to finish, and no more."""
-        super().join(timeout or PATIENCE_SECONDS)
+        self.join(PATIENCE_SECONDS)
         if self.process.poll() is None:
             self.surprise(f"did not exit within {PATIENCE_SECONDS} seconds of SIGTERM")
             self.process.kill()
-            super().join()
+            self.join()
 
 
 def java(tool: str, run: Shared, directory: Path, options: dict[str, Any], *arguments: str) -> list[str]:

@@ -218,4 +218,4 @@ def end(clients: list[Client]) -> None:
     for client in clients:
         client.stop()
     for client in clients:
-        client.join()
+        client.finish()
