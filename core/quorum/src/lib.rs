@@ -47,6 +47,7 @@
 #![forbid(unsafe_code)]
 
 mod committed;
+pub mod disk_error;
 mod leader;
 pub mod limits;
 mod quorum_state;

@@ -12,7 +12,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Name, Now, Offset, S
 
 use crate::snapshot::{DELETED, PART, RECEIVED, SnapshotReader};
 use crate::startup::{DIR, QuorumStage, name};
-use crate::{Quorum, QuorumEvent, SnapshotId, limits};
+use crate::{Quorum, QuorumEvent, SnapshotId, disk_error, limits};
 
 /// The snapshot files in the metadata log's directory.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +51,12 @@ impl Quorum {
     ) {
         let entries = match result {
             Ok(DiskOutput::Listed(entries)) => entries,
-            other => return self.offline(format!("cannot list {DIR}: {other:?}"), out),
+            other => {
+                return self.offline(
+                    format!("cannot list {DIR}: {}", disk_error::of_result(&other)),
+                    out,
+                );
+            }
         };
         for entry in &entries {
             let text = entry.name.as_str();
@@ -119,7 +124,7 @@ impl Quorum {
                 );
             }
             other => {
-                let why = format!("cannot be read ({other:?})");
+                let why = format!("cannot be read: {}", disk_error::of_load(&other));
                 self.skip_snapshot(now, id, candidates, &why, fx);
             }
         }

@@ -16,7 +16,7 @@ use ottla_record::{Batch, control_kind};
 
 use crate::committed::Anchor;
 use crate::snapshot::{SnapshotId, SnapshotReader};
-use crate::{CommittedBatch, Quorum, QuorumEvent, QuorumState, limits};
+use crate::{CommittedBatch, Quorum, QuorumEvent, QuorumState, disk_error, limits};
 
 /// The quorum's lifecycle stage. The crate documentation lists the transitions.
 #[derive(Clone, Debug)]
@@ -150,7 +150,10 @@ impl Quorum {
                 Ok(QuorumState::default())
             }
             Loading::Done(bytes) => QuorumState::parse_for(&bytes, self.identity.node, configured),
-            other => Err(format!("cannot read {DIR}/{STATE}: {other:?}")),
+            other => Err(format!(
+                "cannot read {DIR}/{STATE}: {}",
+                disk_error::of_load(&other)
+            )),
         };
         match state {
             Ok(state) => {
@@ -321,7 +324,10 @@ impl Quorum {
         let entries = match result {
             Ok(DiskOutput::Listed(entries)) => entries,
             other => {
-                let why = format!("cannot list the log directory that contains {DIR}: {other:?}");
+                let why = format!(
+                    "cannot list the log directory that contains {DIR}: {}",
+                    disk_error::of_result(&other)
+                );
                 return self.offline(why, out);
             }
         };

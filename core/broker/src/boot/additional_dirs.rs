@@ -14,6 +14,7 @@
 use ottla_log::{Load, Loading, Progress, Rewrite};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, sometimes};
 use ottla_protocol::Uuid;
+use ottla_quorum::disk_error;
 
 use super::{
     Boot, BootProgress, BootStage, LIST, LOST_AND_FOUND, META, MetaProperties, SMALL_FILE,
@@ -73,7 +74,10 @@ impl Boot {
                     self.disk(fx, DiskOp::List { dir, after, most });
                     self.set_dir_stage(DirStage::CheckingEmpty)
                 }
-                other => self.skip_dir(format!("cannot read {META}: {other:?}"), fx),
+                other => self.skip_dir(
+                    format!("cannot read {META}: {}", disk_error::of_load(&other)),
+                    fx,
+                ),
             },
             DirStage::CheckingEmpty => match result {
                 Ok(DiskOutput::Listed(entries)) => {
@@ -88,14 +92,15 @@ impl Boot {
                         None => self.format_other(fx),
                     }
                 }
-                other => self.skip_dir(format!("cannot list it: {other:?}"), fx),
+                other => self.skip_dir(
+                    format!("cannot list it: {}", disk_error::of_result(&other)),
+                    fx,
+                ),
             },
             DirStage::Formatting(id, mut rewrite) => match rewrite.on_done(seq, result, fx) {
                 Progress::Pending => self.set_dir_stage(DirStage::Formatting(id, rewrite)),
                 Progress::Done => self.finish_dir(Ok(id), true, fx),
-                Progress::Failed(fault) => {
-                    self.skip_dir(format!("cannot format it: {fault:?}"), fx)
-                }
+                Progress::Failed(fault) => self.skip_dir(format!("cannot format it: {fault}"), fx),
             },
             DirStage::Marker(id, mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_dir_stage(DirStage::Marker(id, load)),
@@ -116,12 +121,18 @@ impl Boot {
                 }
                 other => {
                     let file = clean_shutdown::FILE;
-                    self.skip_dir(format!("cannot read {file}: {other:?}"), fx)
+                    self.skip_dir(
+                        format!("cannot read {file}: {}", disk_error::of_load(&other)),
+                        fx,
+                    )
                 }
             },
             DirStage::Removing(_) | DirStage::Syncing(..) if result.is_err() => {
                 let file = clean_shutdown::FILE;
-                self.skip_dir(format!("cannot remove {file}: {result:?}"), fx)
+                self.skip_dir(
+                    format!("cannot remove {file}: {}", disk_error::of_result(&result)),
+                    fx,
+                )
             }
             DirStage::Removing(id) => self.sync_other(id, true, fx),
             DirStage::Syncing(id, clean) => self.finish_dir(Ok(id), clean, fx),

@@ -36,7 +36,7 @@ use ottla_machine::{
 };
 use ottla_metadata::METADATA_TOPIC;
 use ottla_protocol::Uuid;
-use ottla_quorum::{Snapshot, VoterEndpoint};
+use ottla_quorum::{Snapshot, VoterEndpoint, disk_error};
 
 pub use additional_dirs::AdditionalDir;
 use additional_dirs::DirStage;
@@ -224,7 +224,10 @@ impl Boot {
                     );
                     self.set_stage(BootStage::CheckingEmpty)
                 }
-                other => refused(format!("cannot read {META}: {other:?}")),
+                other => refused(format!(
+                    "cannot read {META}: {}",
+                    disk_error::of_load(&other)
+                )),
             },
             BootStage::CheckingEmpty => self.on_listed(result, fx),
             BootStage::CreatingMetadataDir => self.on_entered(result, fx),
@@ -232,17 +235,16 @@ impl Boot {
             BootStage::Formatting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
                 Progress::Pending => self.set_stage(BootStage::Formatting(rewrite)),
                 Progress::Done => self.format_next(fx),
-                Progress::Failed(fault) => refused(format!(
-                    "cannot format the directory ({fault:?}): check disk space and permissions"
-                )),
+                Progress::Failed(fault) => refused(format!("cannot format the directory: {fault}")),
             },
             BootStage::Marker(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_stage(BootStage::Marker(load)),
                 loaded => self.on_marker(loaded, fx),
             },
             BootStage::Removing | BootStage::Syncing { .. } if result.is_err() => refused(format!(
-                "cannot remove {} ({result:?}): check disk space and permissions",
-                clean_shutdown::FILE
+                "cannot remove {}: {}",
+                clean_shutdown::FILE,
+                disk_error::of_result(&result)
             )),
             BootStage::Removing => self.sync(true, fx),
             BootStage::Syncing { clean: true } => self.read_bootstrap(true, Offset(0), fx),
@@ -294,7 +296,11 @@ impl Boot {
                 self.disk(fx, marker);
                 self.set_stage(BootStage::Removing)
             }
-            other => refused(format!("cannot read {}: {other:?}", clean_shutdown::FILE)),
+            other => refused(format!(
+                "cannot read {}: {}",
+                clean_shutdown::FILE,
+                disk_error::of_load(&other)
+            )),
         }
     }
 
@@ -347,7 +353,10 @@ impl Boot {
                 Err(why) => Err(format!("{BOOTSTRAP} {why}")),
             },
             Loading::Failed(Fault::Gone) => Ok(self.settings.features.clone()),
-            other => Err(format!("cannot read {BOOTSTRAP}: {other:?}")),
+            other => Err(format!(
+                "cannot read {BOOTSTRAP}: {}",
+                disk_error::of_load(&other)
+            )),
         }
     }
 
@@ -370,7 +379,10 @@ impl Boot {
     /// Checks that the log directory contains at most a partial format.
     fn on_listed(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> BootProgress {
         let Ok(DiskOutput::Listed(entries)) = result else {
-            return refused(format!("cannot list the directory: {result:?}"));
+            return refused(format!(
+                "cannot list the directory: {}",
+                disk_error::of_result(&result)
+            ));
         };
         if let Some(entry) = entries
             .iter()
@@ -399,9 +411,7 @@ impl Boot {
         fx: &mut impl Emit,
     ) -> BootProgress {
         if let Err(fault) = result {
-            return refused(format!(
-                "cannot create {METADATA_DIR} ({fault:?}): check disk space and permissions"
-            ));
+            return refused(format!("cannot create {METADATA_DIR}: {fault}"));
         }
         self.disk(
             fx,
@@ -422,7 +432,10 @@ impl Boot {
         fx: &mut impl Emit,
     ) -> BootProgress {
         let Ok(DiskOutput::Listed(entries)) = result else {
-            return refused(format!("cannot list {METADATA_DIR}: {result:?}"));
+            return refused(format!(
+                "cannot list {METADATA_DIR}: {}",
+                disk_error::of_result(&result)
+            ));
         };
         if let Some(entry) = entries.iter().find(|entry| !format::is_leftover(entry)) {
             return refused(format!(
