@@ -16,6 +16,7 @@
 use bytes::Bytes;
 use ottla_machine::{Conn, Ticket, Time, Timers};
 use ottla_protocol::ApiKey;
+use slab::Slab;
 
 /// Identifies a request that this node makes for one of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,27 +90,23 @@ pub(crate) struct PendingRequest<A> {
     /// The results, by slot.
     pub results: Vec<Option<A>>,
     missing: usize,
-}
-
-#[derive(Clone, Debug)]
-struct Slot<A> {
     generation: u32,
-    pending: Option<PendingRequest<A>>,
 }
 
 /// All pending requests.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRequests<A> {
-    slots: Vec<Slot<A>>,
-    free: Vec<u32>,
+    requests: Slab<PendingRequest<A>>,
+    /// The generation of the latest request. It distinguishes requests that reuse an index.
+    generation: u32,
     deadlines: Timers<u32>,
 }
 
 impl<A> Default for PendingRequests<A> {
     fn default() -> PendingRequests<A> {
         PendingRequests {
-            slots: Vec::new(),
-            free: Vec::new(),
+            requests: Slab::new(),
+            generation: 0,
             deadlines: Timers::default(),
         }
     }
@@ -118,35 +115,27 @@ impl<A> Default for PendingRequests<A> {
 impl<A> PendingRequests<A> {
     /// Opens a pending request without slots, and returns its ticket.
     pub fn open(&mut self, call: ApiCall, deadline: Option<Time>) -> Ticket {
-        let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot {
-                generation: 0,
-                pending: None,
-            });
-            (self.slots.len() - 1) as u32
-        });
-        let slot = &mut self.slots[index as usize];
-        slot.generation = slot.generation.wrapping_add(1);
-        slot.pending = Some(PendingRequest {
+        self.generation = self.generation.wrapping_add(1);
+        let index = self.requests.insert(PendingRequest {
             call,
             results: Vec::new(),
             missing: 0,
-        });
+            generation: self.generation,
+        }) as u32;
         if deadline.is_some() {
             self.deadlines.set(index, deadline);
         }
         Ticket {
             request: index,
-            generation: slot.generation,
+            generation: self.generation,
             slot: 0,
         }
     }
 
     /// The request to which a ticket belongs.
     pub fn call(&self, of: Ticket) -> Option<&ApiCall> {
-        let slot = self.slots.get(of.request as usize)?;
-        let pending = slot.pending.as_ref()?;
-        (slot.generation == of.generation).then_some(&pending.call)
+        let pending = self.requests.get(of.request as usize)?;
+        (pending.generation == of.generation).then_some(&pending.call)
     }
 
     /// Adds a slot, and returns the ticket that fills it.
@@ -196,9 +185,8 @@ impl<A> PendingRequests<A> {
 
     /// Closes a request, and returns it with its unfilled tickets.
     pub fn close(&mut self, index: u32) -> Option<(PendingRequest<A>, Vec<Ticket>)> {
-        let slot = self.slots.get_mut(index as usize)?;
-        let pending = slot.pending.take()?;
-        let generation = slot.generation;
+        let pending = self.requests.try_remove(index as usize)?;
+        let generation = pending.generation;
         let unanswered = pending
             .results
             .iter()
@@ -211,24 +199,17 @@ impl<A> PendingRequests<A> {
             })
             .collect();
         self.deadlines.set(index, None);
-        self.free.push(index);
         Some((pending, unanswered))
     }
 
     fn find(&mut self, ticket: Ticket) -> Option<&mut PendingRequest<A>> {
-        let slot = self.slots.get_mut(ticket.request as usize)?;
-        if slot.generation != ticket.generation {
-            return None;
-        }
-        slot.pending.as_mut()
+        let pending = self.requests.get_mut(ticket.request as usize)?;
+        (pending.generation == ticket.generation).then_some(pending)
     }
 
-    /// Panics if the counts of open requests or unfilled slots are wrong.
+    /// Panics if the count of unfilled slots is wrong.
     pub fn check(&self) {
-        for slot in &self.slots {
-            let Some(pending) = &slot.pending else {
-                continue;
-            };
+        for (_, pending) in &self.requests {
             let missing = pending
                 .results
                 .iter()
@@ -239,17 +220,11 @@ impl<A> PendingRequests<A> {
                 "the count of unfilled slots is right"
             );
         }
-        let open = self
-            .slots
-            .iter()
-            .filter(|slot| slot.pending.is_some())
-            .count();
-        assert_eq!(open, self.len(), "every slot is either open or free");
     }
 
     /// The number of pending requests.
     pub fn len(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.requests.len()
     }
 
     /// When the next request times out.

@@ -2,13 +2,15 @@
 //! evicts one that has been idle for two minutes, or an older one with fewer partitions. A
 //! follower's session can evict any consumer's, and is never evicted while in use.
 
-use ottla_machine::{Switch, Time};
+use std::collections::{BTreeMap, VecDeque};
 
-use super::{Fetch, Interest, Session, SessionEntry, Sessions, TopicKey};
+use ottla_machine::{Switch, Time};
+use ottla_shard::{PartitionId, WatchKey};
+use slab::Slab;
+
+use super::{Fetch, Interest, Session, Sessions, TopicKey};
 use crate::limits;
 use crate::pending_request::ApiCall;
-use ottla_shard::{PartitionId, WatchKey};
-use std::collections::{BTreeMap, VecDeque};
 
 impl Session {
     pub(super) fn new(now: Time, fetch: &Fetch, switch: Switch) -> Session {
@@ -20,11 +22,11 @@ impl Session {
             used: now,
             swept: now,
             isolation: fetch.isolation,
-            interests: Vec::new(),
-            free: Vec::new(),
+            interests: Slab::new(),
             slots: BTreeMap::new(),
             ready: VecDeque::new(),
             round: None,
+            generation: 0,
             switch,
         };
         session.watch_for(fetch);
@@ -39,9 +41,7 @@ impl Session {
                 Some(slot) => *slot,
                 None => self.add(key, Interest::new(wanted.clone())),
             };
-            if let Some(interest) = &mut self.interests[slot as usize] {
-                interest.wanted = wanted.clone();
-            }
+            self.interests[slot as usize].wanted = wanted.clone();
             self.queue(slot);
         }
         if self.isolation != fetch.isolation {
@@ -57,16 +57,7 @@ impl Session {
     }
 
     fn add(&mut self, key: (TopicKey, i32), interest: Interest) -> u32 {
-        let slot = match self.free.pop() {
-            Some(slot) => {
-                self.interests[slot as usize] = Some(interest);
-                slot
-            }
-            None => {
-                self.interests.push(Some(interest));
-                (self.interests.len() - 1) as u32
-            }
-        };
+        let slot = self.interests.insert(interest) as u32;
         self.slots.insert(key, slot);
         slot
     }
@@ -78,17 +69,15 @@ impl Session {
             let Some(slot) = self.slots.remove(key) else {
                 continue;
             };
-            if let Some(interest) = self.interests[slot as usize].take() {
-                cancelled_watches.extend(interest.watched.map(|id| (slot, id)));
-            }
-            self.free.push(slot);
+            let interest = self.interests.remove(slot as usize);
+            cancelled_watches.extend(interest.watched.map(|id| (slot, id)));
         }
         cancelled_watches
     }
 
     /// Appends a slot to the ready queue, unless it is already queued.
     pub(super) fn queue(&mut self, slot: u32) {
-        if let Some(Some(interest)) = self.interests.get_mut(slot as usize)
+        if let Some(interest) = self.interests.get_mut(slot as usize)
             && !interest.queued
         {
             interest.queued = true;
@@ -103,8 +92,7 @@ impl Session {
     fn watches(&self) -> impl Iterator<Item = (u32, PartitionId)> {
         self.interests
             .iter()
-            .enumerate()
-            .filter_map(|(slot, interest)| Some((slot as u32, interest.as_ref()?.watched?)))
+            .filter_map(|(slot, interest)| Some((slot as u32, interest.watched?)))
     }
 }
 
@@ -141,8 +129,8 @@ impl Sessions {
     }
 
     fn cached(&self) -> impl Iterator<Item = (u32, &Session)> {
-        let session = |index: &u32| Some((*index, self.entries[*index as usize].session.as_ref()?));
-        self.ids.values().filter_map(session)
+        let session = |index: &u32| (*index, &self.sessions[*index as usize]);
+        self.ids.values().map(session)
     }
 
     /// Every restart of a follower may leave a session behind, and these are large.
@@ -164,27 +152,22 @@ impl Sessions {
         }
     }
 
-    pub(super) fn insert(&mut self, session: Session) -> u32 {
-        let index = self.free.pop().unwrap_or_else(|| {
-            self.entries.push(SessionEntry::default());
-            (self.entries.len() - 1) as u32
-        });
+    pub(super) fn insert(&mut self, mut session: Session) -> u32 {
+        self.generation = self.generation.wrapping_add(1);
+        session.generation = self.generation;
+        let index = self.sessions.vacant_key() as u32;
         if session.id != 0 {
             self.ids.insert(session.id, index);
             self.partitions += session.slots.len();
         }
-        let entry = &mut self.entries[index as usize];
-        entry.generation = entry.generation.wrapping_add(1);
-        entry.session = Some(session);
+        self.sessions.insert(session);
         index
     }
 
     /// Removes a session, and returns its fetch if one was in progress.
     pub(super) fn remove(&mut self, index: u32) -> Option<ApiCall> {
-        let entry = self.entries.get_mut(index as usize)?;
-        let session = entry.session.take()?;
-        let generation = entry.generation;
-        entry.generation = generation.wrapping_add(1);
+        let session = self.sessions.try_remove(index as usize)?;
+        let generation = session.generation;
         if self.ids.get(&session.id) == Some(&index) {
             self.ids.remove(&session.id);
             self.partitions -= session.slots.len();
@@ -201,7 +184,6 @@ impl Sessions {
                     id,
                 )
             }));
-        self.free.push(index);
         session.round.map(|round| round.fetch.call)
     }
 }

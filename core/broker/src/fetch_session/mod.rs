@@ -38,6 +38,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{Rng, Switch, Ticket, Time, Timers, plant};
 use ottla_protocol::ErrorCode;
+use slab::Slab;
 
 use crate::config::BrokerConfig;
 use crate::limits;
@@ -84,25 +85,21 @@ struct Session {
     /// When all partitions were last read, to confirm a follower's liveness.
     swept: Time,
     isolation: Isolation,
-    interests: Vec<Option<Interest>>,
-    free: Vec<u32>,
+    interests: Slab<Interest>,
     slots: BTreeMap<(TopicKey, i32), u32>,
     ready: VecDeque<u32>,
     round: Option<FetchProgress>,
-    switch: Switch,
-}
-
-#[derive(Clone, Debug, Default)]
-struct SessionEntry {
+    /// Distinguishes the sessions that have used the same index.
     generation: u32,
-    session: Option<Session>,
+    switch: Switch,
 }
 
 /// All sessions.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
-    entries: Vec<SessionEntry>,
-    free: Vec<u32>,
+    sessions: Slab<Session>,
+    /// The generation of the latest session.
+    generation: u32,
     ids: BTreeMap<i32, u32>,
     most: usize,
     partitions: usize,
@@ -128,8 +125,8 @@ impl Sessions {
     /// Creates an empty cache.
     pub fn new(config: &BrokerConfig, rng: Rng, switch: Switch) -> Sessions {
         Sessions {
-            entries: Vec::new(),
-            free: Vec::new(),
+            sessions: Slab::new(),
+            generation: 0,
             ids: BTreeMap::new(),
             most: config.max_incremental_fetch_session_cache_slots,
             partitions: 0,
@@ -216,7 +213,7 @@ impl Sessions {
         };
         let after = session.slots.len();
         self.partitions = self.partitions + after - before;
-        let generation = self.entries[index as usize].generation;
+        let generation = self.sessions[index as usize].generation;
         self.cancelled_watches
             .extend(cancelled_watches.into_iter().map(|(slot, id)| {
                 (
@@ -240,12 +237,12 @@ impl Sessions {
     }
 
     fn session(&mut self, index: u32) -> Option<&mut Session> {
-        self.entries.get_mut(index as usize)?.session.as_mut()
+        self.sessions.get_mut(index as usize)
     }
 
     fn is_current(&self, index: u32, generation: u32) -> bool {
-        let entry = self.entries.get(index as usize);
-        entry.is_some_and(|entry| entry.generation == generation)
+        let session = self.sessions.get(index as usize);
+        session.is_some_and(|session| session.generation == generation)
     }
 
     /// Handles the result of a read.
@@ -303,17 +300,13 @@ impl Sessions {
         resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
         commands: &mut VecDeque<ShardCommand>,
     ) -> FetchStatus {
-        let generation = self
-            .entries
-            .get(index as usize)
-            .map_or(0, |entry| entry.generation);
-        let key = WatchKey {
-            session: index,
-            generation,
-            slot: 0,
-        };
         let Some(session) = self.session(index) else {
             return FetchStatus::Waiting;
+        };
+        let key = WatchKey {
+            session: index,
+            generation: session.generation,
+            slot: 0,
         };
         let mut moved = Vec::new();
         let verdict = session.advance(now, key, most, resolve, commands, &mut moved);
@@ -339,7 +332,7 @@ impl Sessions {
     /// The data for a fetch response: the request, session id, isolation level and partitions in
     /// response order.
     pub fn results(&self, index: u32) -> Option<(&ApiCall, i32, Isolation, Vec<&Interest>)> {
-        let session = self.entries.get(index as usize)?.session.as_ref()?;
+        let session = self.sessions.get(index as usize)?;
         let round = session.round.as_ref()?;
         Some((
             &round.fetch.call,
@@ -375,7 +368,7 @@ impl Sessions {
     /// Panics if a partition is neither ready nor watched, or the counts are wrong.
     pub fn check(&self) {
         let cached = self.ids.values().filter_map(|index| {
-            let session = self.entries[*index as usize].session.as_ref();
+            let session = self.sessions.get(*index as usize);
             assert!(
                 session.is_some_and(|session| session.id != 0),
                 "an id names a session"
@@ -384,31 +377,22 @@ impl Sessions {
         });
         let partitions: usize = cached.map(|session| session.slots.len()).sum();
         assert_eq!(self.partitions, partitions, "partitions of cached sessions");
-        let sessions = self
-            .entries
-            .iter()
-            .filter_map(|entry| entry.session.as_ref());
+        let sessions = self.sessions.iter().map(|(_, session)| session);
         sessions.for_each(Session::check);
     }
 
     /// The start time of the oldest read that may become part of a response.
     pub fn reads_since(&self) -> Time {
-        let sessions = self
-            .entries
-            .iter()
-            .filter_map(|entry| entry.session.as_ref());
+        let sessions = self.sessions.iter().map(|(_, session)| session);
         let oldest = sessions.filter_map(Session::reads_since).min();
         oldest.unwrap_or(Time::NEVER)
     }
 
     /// The partitions of all fetches in progress.
     pub fn waiting(&self) -> impl Iterator<Item = (&ApiCall, &PartitionFetch)> {
-        let sessions = self
-            .entries
-            .iter()
-            .filter_map(|entry| entry.session.as_ref());
+        let sessions = self.sessions.iter().map(|(_, session)| session);
         sessions.flat_map(|session| {
-            let interests = session.interests.iter().flatten();
+            let interests = session.interests.iter().map(|(_, interest)| interest);
             interests.filter_map(|it| Some((&session.round.as_ref()?.fetch.call, &it.wanted)))
         })
     }

@@ -67,10 +67,10 @@ impl Sessions {
         if now < std::mem::replace(&mut self.replicas.brief_until, until) {
             return; // their waits are already short
         }
-        for (index, entry) in (0..).zip(&mut self.entries) {
-            if let Some(session) = entry.session.as_mut().filter(|it| it.follower().is_some()) {
+        for (index, session) in &mut self.sessions {
+            if session.follower().is_some() {
                 session.wait_briefly(now);
-                self.deadlines.set(index, session.parked_until());
+                self.deadlines.set(index as u32, session.parked_until());
             }
         }
     }

@@ -110,7 +110,7 @@ impl Session {
 
     /// Handles a watch that has fired. Returns whether the fetch must be advanced.
     pub(super) fn on_ready(&mut self, slot: u32) -> bool {
-        let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+        let Some(interest) = self.interests.get_mut(slot as usize) else {
             return false;
         };
         interest.watched = None;
@@ -131,7 +131,7 @@ impl Session {
     /// Handles the result of a read.
     pub(super) fn on_result(&mut self, slot: u32, answer: Answer) {
         let Some(round) = &mut self.round else { return };
-        let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+        let Some(interest) = self.interests.get_mut(slot as usize) else {
             return;
         };
         let Some(reserved) = interest.reading.take() else {
@@ -197,7 +197,7 @@ impl Session {
         round.began = now;
         round.order.clear();
         for slot in self.ready.drain(..) {
-            let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
             // A slot can be queued twice if it was removed and reused.
@@ -235,7 +235,7 @@ impl Session {
                 return false;
             }
             round.issued += 1;
-            let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
                 round.completed += 1;
                 continue;
             };
@@ -298,7 +298,7 @@ impl Session {
         // again.
         round.state = RoundState::Parked { woken };
         for slot in round.order.drain(..) {
-            let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
             if interest.is_at_end(isolation) {
@@ -320,7 +320,7 @@ impl Session {
     /// Panics if a partition is not ready, being read or watched.
     pub(super) fn check(&self) {
         for slot in self.slots.values() {
-            let interest = self.interests[*slot as usize].as_ref();
+            let interest = self.interests.get(*slot as usize);
             let interest = interest.expect("a listed slot is occupied");
             let visited = || {
                 let round = self.round.as_ref();
@@ -344,7 +344,7 @@ impl Session {
             return Vec::new();
         };
         let passed = round.passed.iter().copied().filter(|slot| {
-            let interest = self.interests.get(*slot as usize).and_then(Option::as_ref);
+            let interest = self.interests.get(*slot as usize);
             interest.is_some_and(|interest| matches!(interest.found, ReadOutcome::Unread))
         });
         round.order[..round.issued]
@@ -360,7 +360,7 @@ impl Session {
         let mut ranks = BTreeMap::new();
         let mut results: Vec<(usize, &Interest)> = Vec::new();
         for slot in self.visited() {
-            let Some(interest) = self.interests.get(slot as usize).and_then(Option::as_ref) else {
+            let Some(interest) = self.interests.get(slot as usize) else {
                 continue;
             };
             if is_full_fetch || interest.has_changes() {
@@ -385,7 +385,7 @@ impl Session {
         };
         let (mut front, mut back) = (VecDeque::new(), VecDeque::new());
         for slot in visited {
-            let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
             interest.last_sent = (interest.seen.high_watermark, interest.seen.log_start_offset);
@@ -407,7 +407,7 @@ impl Session {
             }
         }
         for slot in round.order.into_iter().skip(round.issued) {
-            let Some(Some(interest)) = self.interests.get_mut(slot as usize) else {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
             (interest.found, interest.passed) = (ReadOutcome::Unread, false);
