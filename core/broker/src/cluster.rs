@@ -23,7 +23,7 @@ const LONGEST_NAME: usize = 249;
 
 /// A broker as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Node {
+pub(crate) struct BrokerAddress {
     pub id: i32,
     pub host: String,
     pub port: i32,
@@ -128,7 +128,7 @@ pub(crate) fn leader(
     listener: u16,
     topic: Option<&Topic>,
     index: i32,
-    addresses: &mut Vec<Node>,
+    addresses: &mut Vec<BrokerAddress>,
 ) -> Option<(i32, i32)> {
     let partition = topic?.partitions.get(usize::try_from(index).ok()?)?;
     let leader = partition.leader.0;
@@ -172,7 +172,7 @@ fn lacks_listener(context: &RequestContext, listener: u16, broker: &Broker) -> b
 }
 
 /// The brokers that have `listener`, with their addresses on it.
-pub(crate) fn nodes(context: &RequestContext, listener: u16, fenced: bool) -> Vec<Node> {
+pub(crate) fn nodes(context: &RequestContext, listener: u16, fenced: bool) -> Vec<BrokerAddress> {
     let brokers = context
         .image
         .brokers()
@@ -184,9 +184,9 @@ pub(crate) fn nodes(context: &RequestContext, listener: u16, fenced: bool) -> Ve
 
 /// The controller id for clients. Any broker forwards admin requests, so this prefers the local
 /// one: the client has just reached it, while another may be about to be fenced.
-pub(crate) fn controller_for_clients(context: &RequestContext, nodes: &[Node]) -> i32 {
+pub(crate) fn controller_for_clients(context: &RequestContext, nodes: &[BrokerAddress]) -> i32 {
     let own = context.config.node_id;
-    let rank = |node: &&Node| {
+    let rank = |node: &&BrokerAddress| {
         let broker = context.image.broker(NodeId(node.id));
         let stays = broker.is_some_and(|broker| broker.is_active());
         (!stays, node.id != own.0)
@@ -196,14 +196,14 @@ pub(crate) fn controller_for_clients(context: &RequestContext, nodes: &[Node]) -
 }
 
 /// A broker with its address on `listener`.
-pub(crate) fn node(context: &RequestContext, listener: u16, id: i32) -> Option<Node> {
+pub(crate) fn node(context: &RequestContext, listener: u16, id: i32) -> Option<BrokerAddress> {
     let name = &context.config.listeners.get(usize::from(listener))?.name;
     let broker = context.image.broker(NodeId(id))?;
     let endpoint = broker
         .endpoints
         .iter()
         .find(|endpoint| endpoint.name == *name)?;
-    Some(Node {
+    Some(BrokerAddress {
         id,
         host: endpoint.host.clone(),
         port: endpoint.port.into(),

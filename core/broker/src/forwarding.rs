@@ -171,7 +171,7 @@ mod tests {
                 ..CreateTopicsResponse::default()
             };
             let mut w = Writer::new();
-            response.encode(&mut w, 7).expect("an answer");
+            response.encode(&mut w, 7).expect("a response");
             is_not_controller(&call, &w.finish().0)
         };
         assert!(says(&[ErrorCode::InvalidRequest, ErrorCode::NotController]));

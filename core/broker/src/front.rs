@@ -20,7 +20,7 @@ use ottla_quorum::PeerResponse;
 use ottla_shard::{ShardCommand, ShardReply};
 
 use crate::Broker;
-use crate::api::{self, Outcome};
+use crate::api::{self, ApiOutcome};
 use crate::cluster;
 use crate::config::BrokerConfig;
 use crate::connection::NextFrame;
@@ -239,7 +239,7 @@ impl Front {
         api::partition_calls::on_response(&mut self.context, now, id, response);
     }
 
-    /// Whether the request is from another node, which must be told if this one is not the
+    /// Whether the request is from another node, which must get an error if this one is not the
     /// controller.
     pub fn is_of_node(&self, ticket: Ticket) -> bool {
         let call = self.context.pending.call(ticket);
@@ -385,8 +385,8 @@ impl Front {
         while let Some(call) = self.context.calls.own.pop_front() {
             let reply_to = call.reply_to;
             match api::start(&mut self.context, now, call) {
-                Ok(Outcome::Now(reply)) => self.context.reply(reply_to, reply),
-                Ok(Outcome::Later(_) | Outcome::Parked) => {}
+                Ok(ApiOutcome::Now(reply)) => self.context.reply(reply_to, reply),
+                Ok(ApiOutcome::Later(_) | ApiOutcome::Parked) => {}
                 Err(error) => unreachable!("a node's request to itself is well formed: {error}"),
             }
         }
@@ -400,9 +400,9 @@ impl Front {
             unreachable!("a client's request has a connection");
         };
         match api::start(&mut self.context, now, call) {
-            Ok(Outcome::Now(reply)) => self.context.reply(reply_to, reply),
-            Ok(Outcome::Later(waiting)) => self.context.set_waiter(reply_to, Some(waiting)),
-            Ok(Outcome::Parked) => {
+            Ok(ApiOutcome::Now(reply)) => self.context.reply(reply_to, reply),
+            Ok(ApiOutcome::Later(waiting)) => self.context.set_waiter(reply_to, Some(waiting)),
+            Ok(ApiOutcome::Parked) => {
                 sometimes!(fx, "a producer waited for a block of producer ids", if name == ApiKey::InitProducerId);
             }
             Err(error) => {

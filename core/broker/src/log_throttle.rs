@@ -10,13 +10,13 @@ use crate::limits;
 /// The kinds of message that were logged recently.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogThrottle {
-    kinds: BTreeMap<&'static str, Kind>,
+    kinds: BTreeMap<&'static str, ThrottleState>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Kind {
+struct ThrottleState {
     silent_until: Time,
-    left_out: u64,
+    suppressed: u64,
 }
 
 impl LogThrottle {
@@ -26,15 +26,15 @@ impl LogThrottle {
         if let Some(known) = known
             && now < known.silent_until
         {
-            known.left_out += 1;
+            known.suppressed += 1;
             return None;
         }
-        let next = Kind {
+        let next = ThrottleState {
             silent_until: now.after_ms(limits::LOG_THROTTLE_MS),
-            left_out: 0,
+            suppressed: 0,
         };
-        let left_out = self.kinds.insert(kind, next).map_or(0, |it| it.left_out);
-        Some(match left_out {
+        let suppressed = self.kinds.insert(kind, next).map_or(0, |it| it.suppressed);
+        Some(match suppressed {
             0 => text,
             more => format!("{text} ({more} similar messages suppressed)"),
         })

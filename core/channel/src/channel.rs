@@ -41,7 +41,7 @@ enum ChannelState {
 }
 
 #[derive(Clone, Debug)]
-struct InFlight<C> {
+struct SentRequest<C> {
     correlation_id: i32,
     version: i16,
     waiting: Queued<C>,
@@ -64,7 +64,7 @@ pub struct Channel<C> {
     /// When and how the last request ended.
     outcome: Option<(Time, Result<(), Failure>)>,
     waiting: VecDeque<Queued<C>>,
-    sent: VecDeque<InFlight<C>>,
+    sent: VecDeque<SentRequest<C>>,
     correlation_id: i32,
     input: Bytes,
     /// Whether a `Receive` is outstanding.
@@ -336,7 +336,7 @@ impl<C: OutboundRequest> Channel<C> {
             }
             self.correlation_id = correlation_id;
             fx.send(conn, frame.bytes.into());
-            self.sent.push_back(InFlight {
+            self.sent.push_back(SentRequest {
                 correlation_id,
                 version,
                 waiting,

@@ -220,7 +220,7 @@ impl World {
             });
             return self
                 .coming
-                .extend_from_slice(&frame.expect("an answer").bytes);
+                .extend_from_slice(&frame.expect("a response").bytes);
         }
         let request = HeartbeatRequest::decode(&mut reader, version).expect("a heartbeat");
         reader.end().expect("nothing more");
@@ -245,7 +245,7 @@ impl World {
             answer.encode(w, version)
         });
         self.coming
-            .extend_from_slice(&frame.expect("an answer").bytes);
+            .extend_from_slice(&frame.expect("a response").bytes);
     }
 
     fn results(&mut self) -> Vec<(i32, Result<i16, Failure>)> {

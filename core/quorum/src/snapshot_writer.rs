@@ -27,7 +27,7 @@ use crate::startup::{DIR, QuorumStage, name};
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WriteStep {
+enum SnapshotWriteStep {
     Opening,
     Writing,
     Ready,
@@ -45,7 +45,7 @@ pub(crate) struct SnapshotWriter {
     id: SnapshotId,
     file: File,
     frame: SnapshotEncoder,
-    step: WriteStep,
+    step: SnapshotWriteStep,
     /// The sequence number of the outstanding operation.
     seq: u64,
     /// The file position of the next write.
@@ -58,13 +58,13 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn owns(&self, seq: u64) -> bool {
-        self.step != WriteStep::Ready && self.seq == seq
+        self.step != SnapshotWriteStep::Ready && self.seq == seq
     }
 
     fn has_file(&self) -> bool {
         matches!(
             self.step,
-            WriteStep::Writing | WriteStep::Ready | WriteStep::Syncing
+            SnapshotWriteStep::Writing | SnapshotWriteStep::Ready | SnapshotWriteStep::Syncing
         )
     }
 }
@@ -114,7 +114,7 @@ impl Quorum {
             .writer
             .as_ref()
             .filter(|writer| writer.received.is_some());
-        let writer = writer.filter(|writer| writer.step == WriteStep::Ready);
+        let writer = writer.filter(|writer| writer.step == SnapshotWriteStep::Ready);
         writer.map(|writer| (writer.id, writer.at))
     }
 
@@ -167,7 +167,7 @@ impl Quorum {
             id,
             file,
             frame: SnapshotEncoder::new(id.epoch, now.wall.0),
-            step: WriteStep::Opening,
+            step: SnapshotWriteStep::Opening,
             seq,
             at: 0,
             sealed: false,
@@ -178,14 +178,19 @@ impl Quorum {
     /// Whether the snapshot in progress is ready for its next records.
     pub fn wants_snapshot_records(&self) -> bool {
         let writer = self.writer.as_ref();
-        writer.is_some_and(|writer| writer.step == WriteStep::Ready && writer.received.is_none())
-            && self.takes_snapshots()
+        writer.is_some_and(|writer| {
+            writer.step == SnapshotWriteStep::Ready && writer.received.is_none()
+        }) && self.takes_snapshots()
     }
 
     /// Writes the snapshot's next records as one batch; `over` marks the last. Call this only when
     /// records are wanted.
     pub fn snapshot_records(&mut self, values: &[Bytes], over: bool, fx: &mut impl Emit) {
-        let Some(writer) = self.writer.as_mut().filter(|t| t.step == WriteStep::Ready) else {
+        let Some(writer) = self
+            .writer
+            .as_mut()
+            .filter(|t| t.step == SnapshotWriteStep::Ready)
+        else {
             return;
         };
         let mut bytes = vec![writer.frame.data(values)];
@@ -204,10 +209,14 @@ impl Quorum {
         };
         let (file, at) = (writer.file, writer.at);
         writer.at += bytes.iter().map(|bytes| bytes.len() as u64).sum::<u64>();
-        self.step_snapshot(WriteStep::Writing, DiskOp::Write { file, at, bytes }, fx);
+        self.step_snapshot(
+            SnapshotWriteStep::Writing,
+            DiskOp::Write { file, at, bytes },
+            fx,
+        );
     }
 
-    fn step_snapshot(&mut self, step: WriteStep, op: DiskOp, fx: &mut impl Emit) {
+    fn step_snapshot(&mut self, step: SnapshotWriteStep, op: DiskOp, fx: &mut impl Emit) {
         let seq = self.disk(fx, op);
         if let Some(writer) = &mut self.writer {
             (writer.step, writer.seq) = (step, seq);
@@ -235,11 +244,11 @@ impl Quorum {
             return self.release_snapshot_file(result, fx, out);
         }
         match (step, result) {
-            (WriteStep::Removing, Ok(_) | Err(Fault::Full | Fault::Busy | Fault::Gone)) => {
+            (SnapshotWriteStep::Removing, Ok(_) | Err(Fault::Full | Fault::Busy | Fault::Gone)) => {
                 self.writer = None;
             }
-            (WriteStep::Aborting, _) => self.remove_part(id, fx),
-            (step, Err(Fault::Full | Fault::Busy)) if step != WriteStep::Syncing => {
+            (SnapshotWriteStep::Aborting, _) => self.remove_part(id, fx),
+            (step, Err(Fault::Full | Fault::Busy)) if step != SnapshotWriteStep::Syncing => {
                 if self.is_receiving() {
                     self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                 }
@@ -249,23 +258,23 @@ impl Quorum {
                 format!("cannot write a metadata snapshot (step {step:?}): {fault}"),
                 out,
             ),
-            (WriteStep::Opening, Ok(_)) if self.is_receiving() => {
+            (SnapshotWriteStep::Opening, Ok(_)) if self.is_receiving() => {
                 if let Some(writer) = &mut self.writer {
-                    writer.step = WriteStep::Ready;
+                    writer.step = SnapshotWriteStep::Ready;
                 }
             }
-            (WriteStep::Opening, Ok(_)) => {
+            (SnapshotWriteStep::Opening, Ok(_)) => {
                 let last = self.last_ms;
                 let voters = self.voters_at(id.end).clone();
                 let writer = self.writer.as_mut().expect("a snapshot is in progress");
                 let header = writer.frame.header(&voters, last);
                 self.write_snapshot(vec![header], fx);
             }
-            (WriteStep::Writing, Ok(_)) => self.on_snapshot_written(fx, out),
-            (WriteStep::Syncing, Ok(_)) => {
-                self.step_snapshot(WriteStep::Closing, DiskOp::Close(file), fx)
+            (SnapshotWriteStep::Writing, Ok(_)) => self.on_snapshot_written(fx, out),
+            (SnapshotWriteStep::Syncing, Ok(_)) => {
+                self.step_snapshot(SnapshotWriteStep::Closing, DiskOp::Close(file), fx)
             }
-            (WriteStep::Closing, Ok(_)) => {
+            (SnapshotWriteStep::Closing, Ok(_)) => {
                 let target = match self.is_receiving() {
                     true => format!("{}{RECEIVED}", id.file_name()),
                     false => id.file_name(),
@@ -274,13 +283,13 @@ impl Quorum {
                     from: (self.dir, name(&id.part_name())),
                     to: (self.dir, name(&target)),
                 };
-                self.step_snapshot(WriteStep::Renaming, rename, fx);
+                self.step_snapshot(SnapshotWriteStep::Renaming, rename, fx);
             }
-            (WriteStep::Renaming, Ok(_)) => {
-                self.step_snapshot(WriteStep::SyncingDir, DiskOp::SyncDir(self.dir), fx);
+            (SnapshotWriteStep::Renaming, Ok(_)) => {
+                self.step_snapshot(SnapshotWriteStep::SyncingDir, DiskOp::SyncDir(self.dir), fx);
             }
-            (WriteStep::SyncingDir, Ok(_)) => self.on_snapshot_durable(now, id, fx, out),
-            (WriteStep::Ready, Ok(_)) => {}
+            (SnapshotWriteStep::SyncingDir, Ok(_)) => self.on_snapshot_durable(now, id, fx, out),
+            (SnapshotWriteStep::Ready, Ok(_)) => {}
         }
     }
 
@@ -292,10 +301,10 @@ impl Quorum {
         if writer.at > u64::from(limits::SNAPSHOT_BYTES) {
             self.abort_snapshot("it exceeds the maximum snapshot size", fx, out);
         } else if !writer.sealed {
-            writer.step = WriteStep::Ready;
+            writer.step = SnapshotWriteStep::Ready;
         } else {
-            plant!(fx, "snapshot-not-synced" => return self.step_snapshot(WriteStep::Closing, DiskOp::Close(file), fx));
-            self.step_snapshot(WriteStep::Syncing, DiskOp::Sync(file), fx);
+            plant!(fx, "snapshot-not-synced" => return self.step_snapshot(SnapshotWriteStep::Closing, DiskOp::Close(file), fx));
+            self.step_snapshot(SnapshotWriteStep::Syncing, DiskOp::Sync(file), fx);
         }
     }
 
@@ -312,8 +321,8 @@ impl Quorum {
             out.push(QuorumEvent::SnapshotAborted(why.to_owned()));
         }
         if writer.has_file() {
-            self.step_snapshot(WriteStep::Aborting, DiskOp::Close(file), fx);
-        } else if step == WriteStep::SyncingDir {
+            self.step_snapshot(SnapshotWriteStep::Aborting, DiskOp::Close(file), fx);
+        } else if step == SnapshotWriteStep::SyncingDir {
             // The file is complete and renamed, but a crash may undo the rename.
             self.snapshots.older.insert(id);
             self.writer = None;
@@ -327,7 +336,7 @@ impl Quorum {
             dir: self.dir,
             name: name(&id.part_name()),
         };
-        self.step_snapshot(WriteStep::Removing, op, fx);
+        self.step_snapshot(SnapshotWriteStep::Removing, op, fx);
     }
 
     /// Handles a snapshot that has become durable. The previous one stays as a fallback, and
@@ -384,7 +393,7 @@ impl Quorum {
         sometimes!(fx, "a shutdown abandoned a metadata snapshot", if self.writer.is_some());
         if let Some(writer) = self
             .writer
-            .take_if(|writer| writer.step == WriteStep::Ready)
+            .take_if(|writer| writer.step == SnapshotWriteStep::Ready)
         {
             self.close_detached(writer.file, fx);
         }
@@ -400,7 +409,7 @@ impl Quorum {
         let Some(writer) = self.writer.take() else {
             return;
         };
-        if writer.has_file() || writer.step == WriteStep::Opening && result.is_ok() {
+        if writer.has_file() || writer.step == SnapshotWriteStep::Opening && result.is_ok() {
             self.close_detached(writer.file, fx);
         }
         self.on_detached_done(result, out);

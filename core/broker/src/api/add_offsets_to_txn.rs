@@ -15,7 +15,7 @@ use super::group_requests::{TOPIC, code};
 use super::transaction_requests::{
     coordinator_response, fenced, only, refused, submit, transaction_version, write_deadline,
 };
-use super::{Api, Outcome, find_coordinator, when_complete};
+use super::{Api, ApiOutcome, find_coordinator, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_FENCED: i16 = 2;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddOffsetsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
     // Clients look up the group coordinator only afterwards, which creates `__consumer_offsets`,

@@ -25,7 +25,7 @@ use super::group_requests::code;
 use super::transaction_requests::{
     coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
 };
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -44,7 +44,7 @@ const FIRST_WITH_FENCED: i16 = 2;
 const FIRST_OF_BROKERS: i16 = 4;
 const FIRST_WITH_ABORTABLE: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddPartitionsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
     let pending = context.pending.open(call, Some(write_deadline(now)));

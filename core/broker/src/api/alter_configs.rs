@@ -15,7 +15,7 @@ use ottla_protocol::messages::alter_configs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::config_changes::{self, ResourceChanges, null};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -52,7 +52,7 @@ pub(super) fn read(call: &ApiCall) -> Result<(Vec<ResourceChanges>, bool), Decod
     Ok((wanted.collect(), request.validate_only))
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (wanted, validate_only) = read(&call)?;
     let pending = config_changes::submit(context, call, wanted, validate_only);
     Ok(when_complete(context, now, pending))

@@ -13,7 +13,7 @@ use ottla_protocol::messages::alter_partition_reassignments_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, late, when_complete};
+use super::{Api, ApiOutcome, late, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -27,7 +27,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
     let request = AlterPartitionReassignmentsRequest::decode(&mut reader, call.version)?;

@@ -14,7 +14,7 @@ use ottla_protocol::messages::alter_replica_log_dirs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{PartitionId, Query};
 
-use super::{Api, Outcome, refused, submit, when_complete};
+use super::{Api, ApiOutcome, refused, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -41,7 +41,7 @@ fn wanted<'a>(
     })
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = AlterReplicaLogDirsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);

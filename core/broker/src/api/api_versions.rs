@@ -18,7 +18,7 @@ use ottla_protocol::messages::api_versions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, advertised, forwarded, never, table};
+use super::{Api, ApiOutcome, advertised, forwarded, never, table};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::ApiCall;
@@ -42,9 +42,9 @@ pub(super) const FEATURES: [(&str, i16, i16); 4] = [
     (TRANSACTION_VERSION, 0, 2),
 ];
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     if !(API.first..=API.last).contains(&call.version) {
-        return Ok(Outcome::Now(reject(
+        return Ok(ApiOutcome::Now(reject(
             context,
             &ApiCall { version: 0, ..call },
             ErrorCode::UnsupportedVersion,
@@ -61,7 +61,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         misrouted(context, &request)
     };
     if let Some(code) = refused {
-        return Ok(Outcome::Now(reject(context, &call, code, Vec::new())));
+        return Ok(ApiOutcome::Now(reject(context, &call, code, Vec::new())));
     }
     if call.version >= 3 {
         let software = format!(
@@ -108,7 +108,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
             })
             .collect();
     }
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

@@ -17,7 +17,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::describe_groups::{ALL_OPERATIONS, NOT_REQUESTED, why_not};
 use super::group_requests::{code, coordinator_response, refused, submit};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -35,7 +35,7 @@ pub(super) const API: Api = Api {
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request =
         ConsumerGroupDescribeRequest::decode(&mut Reader::of_request(&body), call.version)?;

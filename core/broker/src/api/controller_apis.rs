@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, late, when_complete};
+use super::{Api, ApiOutcome, late, when_complete};
 use crate::connection::Reply;
 use crate::peers::controller;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -55,7 +55,7 @@ const fn api(key: ApiKey, last: i16) -> Api {
     }
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (cluster_id, requests) = controller::read_requests(call.key, call.version, &call.body)?;
     if let (Some(conn), Some(Request::BrokerHeartbeat(beat))) =
         (call.reply_to.conn(), requests.last())

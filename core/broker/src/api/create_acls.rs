@@ -7,7 +7,7 @@ use ottla_protocol::messages::create_acls_response::AclCreationResult;
 use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -23,7 +23,7 @@ pub(super) const API: Api = Api {
 /// The same message as in Kafka.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = CreateAclsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let code = ErrorCode::SecurityDisabled;
@@ -38,7 +38,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         results: refused.collect(),
         ..CreateAclsResponse::default()
     };
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

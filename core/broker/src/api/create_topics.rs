@@ -18,7 +18,7 @@ use ottla_protocol::messages::create_topics_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, auto_create, late, when_complete};
+use super::{Api, ApiOutcome, auto_create, late, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
@@ -33,7 +33,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = CreateTopicsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let times = count(&request.topics);

@@ -8,7 +8,7 @@ use ottla_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::create_acls::NO_AUTHORIZER;
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -21,7 +21,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DeleteAclsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let code = ErrorCode::SecurityDisabled;
@@ -37,7 +37,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         filter_results: refused.collect(),
         ..DeleteAclsResponse::default()
     };
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

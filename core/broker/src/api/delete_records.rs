@@ -16,7 +16,7 @@ use ottla_protocol::messages::delete_records_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
-use super::{Api, Outcome, refused, submit, when_complete};
+use super::{Api, ApiOutcome, refused, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DeleteRecordsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let waits_for_others = request.topics.iter().any(|topic| {

@@ -14,7 +14,7 @@ use ottla_protocol::messages::delete_topics_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, Outcome, late, when_complete};
+use super::{Api, ApiOutcome, late, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -42,7 +42,7 @@ fn read(call: &ApiCall) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
     Ok(topics.chain(names).collect())
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let topics = read(&call)?;
     if !context.config.delete_topic_enable {
         let code = if call.version >= 3 {
@@ -52,7 +52,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
         };
         let why = "delete.topic.enable is false.";
         let refused = all(&call, &(code, why.to_owned()));
-        return Ok(Outcome::Now(build_response(context, &call, refused)));
+        return Ok(ApiOutcome::Now(build_response(context, &call, refused)));
     }
     let pending = context.pending.open(call, None);
     let ticket = context.pending.expect(pending);

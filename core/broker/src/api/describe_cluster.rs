@@ -13,7 +13,7 @@ use ottla_protocol::messages::describe_cluster_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::auth;
 use crate::cluster;
 use crate::peers::describe_cluster;
@@ -32,7 +32,7 @@ pub(super) const API: Api = Api {
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = describe_cluster::CONTROLLERS;
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let request =
         DescribeClusterRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let of_controllers = context.config.is_controller_listener(call.listener);
@@ -82,7 +82,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         }
     }
     let reply = context.encode(&call, |w, version| response.encode(w, version));
-    Ok(Outcome::Now(reply))
+    Ok(ApiOutcome::Now(reply))
 }
 
 /// The voters, where controllers reach them.

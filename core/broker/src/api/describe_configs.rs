@@ -23,7 +23,7 @@ use ottla_protocol::messages::describe_configs_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::cluster;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
@@ -37,7 +37,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut response = DescribeConfigsResponse::default();
@@ -74,7 +74,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         entry.resource_name = resource.resource_name;
         response.results.push(entry);
     }
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

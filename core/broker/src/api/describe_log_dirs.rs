@@ -17,7 +17,7 @@ use ottla_protocol::messages::describe_log_dirs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{PartitionId, Query, ShardCommand};
 
-use super::{Api, Outcome, submit, when_complete};
+use super::{Api, ApiOutcome, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -32,7 +32,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeLogDirsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let partitions = wanted(context, &request);

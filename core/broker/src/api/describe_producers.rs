@@ -12,7 +12,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{ProducerEntry, Query};
 
 use super::group_requests::code;
-use super::{Api, Outcome, submit, when_complete};
+use super::{Api, ApiOutcome, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -27,7 +27,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeProducersRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, None);

@@ -12,7 +12,7 @@ use ottla_protocol::messages::describe_quorum_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::quorum_view::{QuorumReplica, QuorumView};
 use crate::request_context::RequestContext;
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeQuorumRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut view = context.quorum.clone();
@@ -84,7 +84,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
             })
             .collect();
     }
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

@@ -14,7 +14,7 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::{auth, cluster};
@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request =
         DescribeTopicPartitionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
@@ -67,7 +67,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         }
     }
     let response = page.response;
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

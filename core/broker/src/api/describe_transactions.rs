@@ -12,7 +12,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
 use super::transaction_requests::{coordinator_response, refused, submit, write_deadline};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request =
         DescribeTransactionsRequest::decode(&mut Reader::of_request(&body), call.version)?;

@@ -12,7 +12,7 @@ use ottla_protocol::messages::elect_leaders_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, late, when_complete};
+use super::{Api, ApiOutcome, late, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = ElectLeadersRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let election = match request.election_type {
@@ -35,7 +35,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
         other => {
             let why = format!("Unknown election type {other}");
             let refusal = (ErrorCode::InvalidRequest, why);
-            return Ok(Outcome::Now(reject(context, &call, &refusal)));
+            return Ok(ApiOutcome::Now(reject(context, &call, &refusal)));
         }
     };
     let partitions = named(&request);

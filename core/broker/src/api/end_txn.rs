@@ -15,7 +15,7 @@ use super::group_requests::code;
 use super::transaction_requests::{
     coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
 };
-use super::{Api, Outcome, init_producer_id, when_complete};
+use super::{Api, ApiOutcome, init_producer_id, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -32,7 +32,7 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_FENCED: i16 = 2;
 const FIRST_WITH_EPOCHS: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = EndTxnRequest::decode(&mut Reader::of_request(&body), version)?;
     let pending = context.pending.open(call, Some(write_deadline(now)));

@@ -13,7 +13,7 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, RequestHeader};
 
-use super::{Api, Outcome, forwarded, never};
+use super::{Api, ApiOutcome, forwarded, never};
 use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
 
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let reader = &mut Reader::of_request(&call.body);
     let request = EnvelopeRequest::decode(reader, call.version)?;
     let data = match request.request_data {
@@ -45,7 +45,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
             error_code: code.code(),
             ..EnvelopeResponse::default()
         };
-        Outcome::Now(context.encode(&call, |w, version| response.encode(w, version)))
+        ApiOutcome::Now(context.encode(&call, |w, version| response.encode(w, version)))
     }))
 }
 

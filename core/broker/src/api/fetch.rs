@@ -26,8 +26,8 @@ use ottla_protocol::messages::fetch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Hole, Reader, Records};
 use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 
-use super::{Api, Outcome, epoch, isolation, never};
-use crate::cluster::{self, Node};
+use super::{Api, ApiOutcome, epoch, isolation, never};
+use crate::cluster::{self, BrokerAddress};
 use crate::connection::Reply;
 use crate::fetch_session::{Fetch, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey};
 use crate::pending_request::ApiCall;
@@ -50,7 +50,7 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 /// The errors for which the response names the current leader.
 const MOVED: [ErrorCode; 2] = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = FetchRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut evicted = Vec::new();
@@ -71,8 +71,8 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
         context.reply(call.reply_to, reply);
     }
     Ok(match taken {
-        Submitted::Session(index) => Outcome::Later(Waiter::Session(index)),
-        Submitted::Refused(call, code) => Outcome::Now(reject(context, &call, code)),
+        Submitted::Session(index) => ApiOutcome::Later(Waiter::Session(index)),
+        Submitted::Refused(call, code) => ApiOutcome::Now(reject(context, &call, code)),
     })
 }
 
@@ -313,7 +313,7 @@ fn build_response(interest: &Interest, isolation: Isolation) -> PartitionData<'s
     entry
 }
 
-fn endpoint(node: Node) -> NodeEndpoint<'static> {
+fn endpoint(node: BrokerAddress) -> NodeEndpoint<'static> {
     NodeEndpoint {
         node_id: node.id,
         host: node.host.into(),

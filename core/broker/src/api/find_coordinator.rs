@@ -18,8 +18,8 @@ use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoord
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
-use super::{Api, Outcome, auto_create, group_requests, never, transaction_requests};
-use crate::cluster::{self, Node};
+use super::{Api, ApiOutcome, auto_create, group_requests, never, transaction_requests};
+use crate::cluster::{self, BrokerAddress};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -43,14 +43,14 @@ fn topic_of(kind: i8) -> Option<&'static str> {
     }
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = FindCoordinatorRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let kind = request.key_type;
     let topic = topic_of(kind).and_then(|name| topic(context, now, name, &call));
     if let Some(until) = awaited(context, now, topic.as_deref(), &request) {
         context.departures.wait(call, until);
-        return Ok(Outcome::Parked);
+        return Ok(ApiOutcome::Parked);
     }
     let response = if call.version >= FIRST_WITH_MANY {
         let keys = request.coordinator_keys.into_iter();
@@ -71,7 +71,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
         }
     };
     let reply = context.encode(&call, |w, version| response.encode(w, version));
-    Ok(Outcome::Now(reply))
+    Ok(ApiOutcome::Now(reply))
 }
 
 /// The deadline for electing new coordinators, if a current one appears to have failed.
@@ -161,7 +161,7 @@ fn leader(
     topic: Option<&Topic>,
     listener: u16,
     key: &str,
-) -> Option<Node> {
+) -> Option<BrokerAddress> {
     let partition = partition(topic?, key);
     let leader = partition.filter(|it| it.has_leader()).map(|it| it.leader.0);
     let node = leader.and_then(|id| cluster::node(context, listener, id));

@@ -17,7 +17,7 @@ use ottla_protocol::messages::incremental_alter_configs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::config_changes::{self, ResourceChanges, null};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -67,7 +67,7 @@ fn change(config: &AlterableConfig<'_>) -> Result<ConfigChange, ApiError> {
     Ok(made(value.to_owned()))
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (wanted, validate_only) = read(&call)?;
     let pending = config_changes::submit(context, call, wanted, validate_only);
     Ok(when_complete(context, now, pending))

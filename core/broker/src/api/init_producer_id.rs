@@ -19,7 +19,7 @@ use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, transaction_requests, when_complete};
+use super::{Api, ApiOutcome, transaction_requests, when_complete};
 use crate::connection::Reply;
 use crate::limits;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
@@ -36,18 +36,18 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_FENCED: i16 = 4;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = InitProducerIdRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let half = (request.producer_id == -1) != (request.producer_epoch == -1);
     if half || request.transactional_id.as_deref() == Some("") {
         let refused = build_response(context, &call, Err(ErrorCode::InvalidRequest));
-        return Ok(Outcome::Now(refused));
+        return Ok(ApiOutcome::Now(refused));
     }
     let id = context.producer_ids.take();
     lease(context, now);
     Ok(match (id, request.transactional_id.as_deref()) {
-        (Some(id), None) => Outcome::Now(build_response(context, &call, Ok((id, 0)))),
+        (Some(id), None) => ApiOutcome::Now(build_response(context, &call, Ok((id, 0)))),
         (Some(fresh), Some(id)) => {
             let known = (ProducerId(request.producer_id), request.producer_epoch);
             let init = transaction::Request::InitProducerId {
@@ -64,7 +64,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
         }
         (None, _) if context.producer_ids.waiting.len() >= limits::WAITING_PRODUCERS => {
             let late = Err(ErrorCode::CoordinatorLoadInProgress);
-            Outcome::Now(build_response(context, &call, late))
+            ApiOutcome::Now(build_response(context, &call, late))
         }
         (None, _) => {
             context.producer_ids.waiting.push_back(ApiCall {
@@ -72,7 +72,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
                 body: Bytes::copy_from_slice(&body),
                 ..call
             });
-            Outcome::Parked
+            ApiOutcome::Parked
         }
     })
 }
@@ -174,9 +174,9 @@ fn on_lease(context: &mut RequestContext, now: Now, outcome: Option<PartResult>)
     for call in waiting {
         let reply_to = call.reply_to;
         match start(context, now, call) {
-            Ok(Outcome::Now(reply)) => context.reply(reply_to, reply),
-            Ok(Outcome::Later(waiter)) => context.set_waiter(reply_to, Some(waiter)),
-            Ok(Outcome::Parked) => {}
+            Ok(ApiOutcome::Now(reply)) => context.reply(reply_to, reply),
+            Ok(ApiOutcome::Later(waiter)) => context.set_waiter(reply_to, Some(waiter)),
+            Ok(ApiOutcome::Parked) => {}
             Err(_) => unreachable!("the request was decoded before"),
         }
     }

@@ -13,7 +13,7 @@ use ottla_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroup
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, RequestHeader};
 
 use super::group_requests::{code, coordinator_response, submit};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -32,7 +32,7 @@ const FIRST_WITH_MEMBER_ID_REQUIRED: i16 = 4;
 const FIRST_WITH_NULL_PROTOCOL: i16 = 7;
 const FIRST_WITH_SKIP_ASSIGNMENT: i16 = 9;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = JoinGroupRequest::decode(&mut Reader::of_request(&body), version)?;
     let header = RequestHeader::read(&mut Reader::new(&call.head))?;

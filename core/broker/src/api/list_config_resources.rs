@@ -14,7 +14,7 @@ use ottla_protocol::messages::list_config_resources_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -27,7 +27,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = ListConfigResourcesRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let types = match (call.version, request.resource_types.as_slice()) {
@@ -43,7 +43,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         context.counters.error(call.key, code);
         response.error_code = code.code();
         let reply = context.encode(&call, |w, version| response.encode(w, version));
-        return Ok(Outcome::Now(reply));
+        return Ok(ApiOutcome::Now(reply));
     }
     for kind in known.into_iter().filter(|kind| types.contains(kind)) {
         let image = &context.image;
@@ -62,7 +62,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         });
         response.config_resources.extend(named);
     }
-    Ok(Outcome::Now(
+    Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
 }

@@ -20,7 +20,7 @@ use ottla_protocol::messages::list_offsets_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{Follower, Isolation, Query, Source};
 
-use super::{Api, Outcome, epoch, isolation, refused, submit, when_complete};
+use super::{Api, ApiOutcome, epoch, isolation, refused, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -45,7 +45,7 @@ const DEBUGGING_REPLICA_ID: i32 = -2;
 const FIRST_WITH_EPOCHS: i16 = 4;
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = ListOffsetsRequest::decode(&mut Reader::of_request(&body), version)?;
     let pending = context.pending.open(call, None);

@@ -11,7 +11,7 @@ use ottla_protocol::messages::list_partition_reassignments_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -24,7 +24,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let mut reader = Reader::of_request(&body);
     let request = ListPartitionReassignmentsRequest::decode(&mut reader, call.version)?;
@@ -49,7 +49,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         ..ListPartitionReassignmentsResponse::default()
     };
     let reply = context.encode(&call, |w, version| response.encode(w, version));
-    Ok(Outcome::Now(reply))
+    Ok(ApiOutcome::Now(reply))
 }
 
 fn moving(

@@ -19,7 +19,7 @@ use super::group_requests::code;
 use super::transaction_requests::{
     TOPIC, coordinator_response, refused, submit_to_partition, write_deadline,
 };
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -33,7 +33,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = ListTransactionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call, Some(write_deadline(now)));

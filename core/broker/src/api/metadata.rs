@@ -20,7 +20,7 @@ use ottla_protocol::messages::metadata_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, Outcome, auto_create};
+use super::{Api, ApiOutcome, auto_create};
 use crate::connection::Reply;
 use crate::limits;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -39,13 +39,13 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_LISTENER_NOT_FOUND: i16 = 6;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = MetadataRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let requested = requested(&request, call.version);
     if let Some(until) = awaited(context, now, requested) {
         context.departures.wait(call, until);
-        return Ok(Outcome::Parked);
+        return Ok(ApiOutcome::Parked);
     }
     let by_id =
         |topic: &MetadataRequestTopic<'_>| !topic.topic_id.is_zero() || topic.name.is_none();
@@ -53,7 +53,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
         && call.version < 12
         && topics.iter().any(by_id)
     {
-        return Ok(Outcome::Now(no_ids_yet(context, &call, topics)));
+        return Ok(ApiOutcome::Now(no_ids_yet(context, &call, topics)));
     }
     let creates = request.allow_auto_topic_creation && context.config.auto_create_topics_enable;
     if let Some(topics) = requested.filter(|_| creates) {
@@ -67,10 +67,10 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
                 let ticket = context.pending.expect(pending);
                 context.creating.wait(batch, ticket);
             }
-            return Ok(Outcome::Later(Waiter::of(pending)));
+            return Ok(ApiOutcome::Later(Waiter::of(pending)));
         }
     }
-    Ok(Outcome::Now(respond(context, &call, &request)))
+    Ok(ApiOutcome::Now(respond(context, &call, &request)))
 }
 
 /// The requested topics, or `None` for all.

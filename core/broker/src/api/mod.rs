@@ -77,7 +77,7 @@ use crate::waiter::Waiter;
 
 /// The outcome of starting a request.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum ApiOutcome {
     /// The request is complete.
     Now(Reply),
     /// The request waits for results.
@@ -97,7 +97,7 @@ pub(crate) struct Api {
     /// The last version that is advertised and served.
     last: i16,
     /// Starts a request.
-    start: fn(&mut RequestContext, Now, ApiCall) -> Result<Outcome, DecodeError>,
+    start: fn(&mut RequestContext, Now, ApiCall) -> Result<ApiOutcome, DecodeError>,
     /// Builds the response to a pending request that has completed or timed out.
     finish: fn(&mut RequestContext, Now, PendingRequest<PartResult>) -> Reply,
 }
@@ -229,13 +229,13 @@ pub(crate) fn start(
     context: &mut RequestContext,
     now: Now,
     call: ApiCall,
-) -> Result<Outcome, DecodeError> {
+) -> Result<ApiOutcome, DecodeError> {
     let of_controller = context.config.is_controller_listener(call.listener);
     let is_client = !of_controller && call.reply_to.conn().is_some();
     if is_client && context.controller_is_elsewhere && forwarded::is_controller_api(call.key) {
         forwarded::check_syntax(&call)?;
         context.forwarded.add(call);
-        return Ok(Outcome::Parked);
+        return Ok(ApiOutcome::Parked);
     }
     let api = find(call.key, of_controller).expect("only served APIs are started");
     (api.start)(context, now, call)
@@ -253,10 +253,10 @@ pub(crate) fn finish(
 }
 
 /// Responds to a newly opened request if it is already complete, and otherwise lets it wait.
-fn when_complete(context: &mut RequestContext, now: Now, ticket: Ticket) -> Outcome {
+fn when_complete(context: &mut RequestContext, now: Now, ticket: Ticket) -> ApiOutcome {
     match context.pending.complete(ticket) {
-        Some(pending) => Outcome::Now(finish(context, now, pending)),
-        None => Outcome::Later(Waiter::of(ticket)),
+        Some(pending) => ApiOutcome::Now(finish(context, now, pending)),
+        None => ApiOutcome::Later(Waiter::of(ticket)),
     }
 }
 

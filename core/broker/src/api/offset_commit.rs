@@ -21,7 +21,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::group_requests::{
     code, coordinator_response, identity, refused, submit, write_deadline,
 };
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -38,7 +38,7 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 const FIRST_WITH_TOPIC_IDS: i16 = 10;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = OffsetCommitRequest::decode(&mut Reader::of_request(&body), version)?;
     let until = write_deadline(context, now);

@@ -19,7 +19,7 @@ use ottla_protocol::messages::offset_fetch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::group_requests::{code, coordinator_response, submit, write_deadline};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -50,7 +50,7 @@ struct TopicRequest {
     partitions: Vec<i32>,
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = OffsetFetchRequest::decode(&mut Reader::of_request(&body), version)?;
     let until = write_deadline(context, now);

@@ -11,7 +11,7 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
-use super::{Api, Outcome, epoch, submit, when_complete};
+use super::{Api, ApiOutcome, epoch, submit, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -26,7 +26,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request =
         OffsetForLeaderEpochRequest::decode(&mut Reader::of_request(&body), call.version)?;

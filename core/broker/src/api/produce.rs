@@ -24,8 +24,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Records};
 use ottla_shard::{Append, Appended, PartitionId, Refused, ShardCommand, Transactional};
 
 use super::transaction_requests::transaction_version;
-use super::{Api, Outcome, refused, when_complete};
-use crate::cluster::{self, Node};
+use super::{Api, ApiOutcome, refused, when_complete};
+use crate::cluster::{self, BrokerAddress};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -44,7 +44,7 @@ const FIRST_THAT_JOINS: i16 = 12;
 /// The first version with TRANSACTION_ABORTABLE.
 const FIRST_WITH_ABORTABLE: i16 = 11;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version, pins) = (call.body.clone(), call.version, call.pins);
     let request = ProduceRequest::decode(&mut Reader::of_request(&body), version)?;
     let transaction = request.transactional_id.as_deref().map(|id| Transactional {
@@ -259,7 +259,7 @@ fn build_response(
     }
 }
 
-fn endpoint(node: Node) -> NodeEndpoint<'static> {
+fn endpoint(node: BrokerAddress) -> NodeEndpoint<'static> {
     NodeEndpoint {
         node_id: node.id,
         host: node.host.into(),

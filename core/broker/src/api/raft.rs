@@ -13,7 +13,7 @@ use ottla_machine::Now;
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
 use ottla_quorum::PeerResponse;
 
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::peers::raft;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -39,7 +39,7 @@ const fn api(key: ApiKey, first: i16, last: i16) -> Api {
     }
 }
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let requested = raft::read_request(call.key, call.version, &call.body)?;
     let pending = context.pending.open(call, None);
     // A node that does not know its cluster id yet cannot report a mismatch.

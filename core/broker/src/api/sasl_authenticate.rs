@@ -9,7 +9,7 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -22,7 +22,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     SaslAuthenticateRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let code = ErrorCode::IllegalSaslState;
     context.counters.error(ApiKey::SaslAuthenticate, code);
@@ -33,5 +33,5 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         ..SaslAuthenticateResponse::default()
     };
     let reply = context.encode(&call, |w, version| response.encode(w, version));
-    Ok(Outcome::Now(reply))
+    Ok(ApiOutcome::Now(reply))
 }

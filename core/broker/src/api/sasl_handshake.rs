@@ -7,7 +7,7 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, Outcome, never};
+use super::{Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -20,7 +20,7 @@ pub(super) const API: Api = Api {
     finish: never,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     SaslHandshakeRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let code = ErrorCode::IllegalSaslState;
     context.counters.error(ApiKey::SaslHandshake, code);
@@ -29,5 +29,5 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<Outcome,
         mechanisms: Vec::new(),
     };
     let reply = context.encode(&call, |w, version| response.encode(w, version));
-    Ok(Outcome::Now(reply))
+    Ok(ApiOutcome::Now(reply))
 }

@@ -15,7 +15,7 @@ use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::{code, coordinator_response, identity, submit};
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
 
 const FIRST_WITH_PROTOCOL: i16 = 5;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = SyncGroupRequest::decode(&mut Reader::of_request(&body), version)?;
     let pending = context.pending.open(call, None);

@@ -21,7 +21,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::group_requests::{identity, refused, submit, write_deadline};
 use super::offset_commit::{known_commits, topic_results};
 use super::transaction_requests::transaction_version;
-use super::{Api, Outcome, when_complete};
+use super::{Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -40,7 +40,7 @@ const FIRST_WITH_ABORTABLE: i16 = 4;
 const FIRST_THAT_JOINS: i16 = 5;
 const FIRST_WITH_TOPIC_IDS: i16 = 6;
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)?;
     let until = write_deadline(context, now);

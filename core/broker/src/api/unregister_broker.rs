@@ -8,7 +8,7 @@ use ottla_machine::{Level, NodeId, Now};
 use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 
-use super::{Api, Outcome, late, when_complete};
+use super::{Api, ApiOutcome, late, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -22,7 +22,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = UnregisterBrokerRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let broker = NodeId(request.broker_id);

@@ -17,7 +17,7 @@ use ottla_protocol::messages::update_features_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::api_versions::FEATURES;
-use super::{Api, Outcome, late, when_complete};
+use super::{Api, ApiOutcome, late, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = UpdateFeaturesRequest::decode(&mut Reader::of_request(&body), call.version)?;
     match updates(context, &request, call.version) {
@@ -47,7 +47,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
             context.requests.push_back((ticket, request));
             Ok(when_complete(context, now, pending))
         }
-        Err(refusal) => Ok(Outcome::Now(build_response(
+        Err(refusal) => Ok(ApiOutcome::Now(build_response(
             context,
             &call,
             &request,

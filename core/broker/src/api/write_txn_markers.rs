@@ -20,7 +20,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{EndTransaction, ShardCommand};
 
 use super::group_requests::code;
-use super::{Api, Outcome, refused, when_complete};
+use super::{Api, ApiOutcome, refused, when_complete};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
@@ -36,7 +36,7 @@ pub(super) const API: Api = Api {
     finish,
 };
 
-fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcome, DecodeError> {
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = WriteTxnMarkersRequest::decode(&mut Reader::of_request(&body), version)?;
     if is_superseded(context, &call) {
@@ -46,7 +46,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<Outcom
             context.client(&call)
         );
         context.warn_throttled(now, "late transaction markers", text);
-        return Ok(Outcome::Now(Reply::Close));
+        return Ok(ApiOutcome::Now(Reply::Close));
     }
     let deadline = now.mono.after_ms(limits::MARKER_REPLICATION_TIMEOUT_MS);
     let pending = context.pending.open(call, Some(deadline));

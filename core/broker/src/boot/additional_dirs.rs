@@ -79,24 +79,7 @@ impl Boot {
                     fx,
                 ),
             },
-            DirStage::CheckingEmpty => match result {
-                Ok(DiskOutput::Listed(entries)) => {
-                    let known = |name: &str| UNFORMATTED.contains(&name);
-                    let foreign = entries.iter().find(|entry| !known(entry.name.as_str()));
-                    match foreign {
-                        Some(entry) => self.reject_other(&format!(
-                            "it contains {:?} but no {META}: choose an empty one, or restore \
-                             {META}",
-                            entry.name
-                        )),
-                        None => self.format_other(fx),
-                    }
-                }
-                other => self.skip_dir(
-                    format!("cannot list it: {}", disk_error::of_result(&other)),
-                    fx,
-                ),
-            },
+            DirStage::CheckingEmpty => self.on_other_listed(result, fx),
             DirStage::Formatting(id, mut rewrite) => match rewrite.on_done(seq, result, fx) {
                 Progress::Pending => self.set_dir_stage(DirStage::Formatting(id, rewrite)),
                 Progress::Done => self.finish_dir(Ok(id), true, fx),
@@ -136,6 +119,32 @@ impl Boot {
             }
             DirStage::Removing(id) => self.sync_other(id, true, fx),
             DirStage::Syncing(id, clean) => self.finish_dir(Ok(id), clean, fx),
+        }
+    }
+
+    /// Formats the directory unless it contains foreign files.
+    fn on_other_listed(
+        &mut self,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut impl Emit,
+    ) -> BootProgress {
+        match result {
+            Ok(DiskOutput::Listed(entries)) => {
+                let known = |name: &str| UNFORMATTED.contains(&name);
+                let foreign = entries.iter().find(|entry| !known(entry.name.as_str()));
+                match foreign {
+                    Some(entry) => self.reject_other(&format!(
+                        "it contains {:?} but no {META}: choose an empty one, or restore \
+                             {META}",
+                        entry.name
+                    )),
+                    None => self.format_other(fx),
+                }
+            }
+            other => self.skip_dir(
+                format!("cannot list it: {}", disk_error::of_result(&other)),
+                fx,
+            ),
         }
     }
 

@@ -13,7 +13,7 @@ pub const DURABLE_EPOCH_FILE: &str = ".ottla_kept_epoch";
 
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Marker {
+struct ShutdownMarker {
     version: i32,
     broker_epoch: i64,
 }
@@ -21,14 +21,14 @@ struct Marker {
 /// The broker epoch in the marker, or `None` if it is malformed. As in Kafka, the shutdown still
 /// counts as clean then.
 pub fn parse(bytes: &[u8]) -> Option<i64> {
-    serde_json::from_slice::<Marker>(bytes)
+    serde_json::from_slice::<ShutdownMarker>(bytes)
         .ok()
         .map(|marker| marker.broker_epoch)
 }
 
 /// The file's bytes.
 pub fn print(broker_epoch: i64) -> Vec<u8> {
-    serde_json::to_vec(&Marker {
+    serde_json::to_vec(&ShutdownMarker {
         version: 0,
         broker_epoch,
     })

@@ -119,14 +119,14 @@ impl ClusterDiscovery {
     }
 
     /// Handles a server's response, or `None` if the query failed.
-    pub fn on_answer(
+    pub fn on_response(
         &mut self,
         now: Now,
         from: &Endpoint,
-        answer: Option<ClusterReport>,
+        response: Option<ClusterReport>,
     ) -> DiscoveryOutcome {
         for server in self.servers.iter_mut().filter(|server| server.at == *from) {
-            (server.tried, server.report) = (true, answer.clone());
+            (server.tried, server.report) = (true, response.clone());
             server.query_at = Some(now.mono.after_ms(server.pause_ms));
             server.pause_ms = PAUSE_MS.1.min(2 * server.pause_ms);
         }
@@ -221,40 +221,40 @@ mod tests {
         ] {
             let mut discovery = three(node);
             assert_eq!(
-                discovery.on_answer(NOW, &at(1), fresh(5)),
+                discovery.on_response(NOW, &at(1), fresh(5)),
                 DiscoveryOutcome::Undecided
             );
             assert_eq!(
-                discovery.on_answer(NOW, &at(2), fresh(4)),
+                discovery.on_response(NOW, &at(2), fresh(4)),
                 DiscoveryOutcome::Undecided
             );
-            assert_eq!(discovery.on_answer(NOW, &at(3), fresh(6)), verdict);
+            assert_eq!(discovery.on_response(NOW, &at(3), fresh(6)), verdict);
         }
     }
 
     #[test]
     fn wiped_node_waits_for_the_others_and_joins_their_cluster() {
         let mut discovery = three(1);
-        discovery.on_answer(NOW, &at(1), fresh(1));
-        discovery.on_answer(NOW, &at(2), fresh(2));
+        discovery.on_response(NOW, &at(1), fresh(1));
+        discovery.on_response(NOW, &at(2), fresh(2));
         assert_eq!(
-            discovery.on_answer(NOW, &at(3), None),
+            discovery.on_response(NOW, &at(3), None),
             DiscoveryOutcome::Undecided
         );
         assert_eq!(discovery.deadline(), Some(NOW.mono.after_ms(PAUSE_MS.0)));
         let there = Some(ClusterReport::Member("theirs".to_owned()));
         let joins = DiscoveryOutcome::Join("theirs".to_owned());
-        assert_eq!(discovery.on_answer(NOW, &at(3), there), joins);
+        assert_eq!(discovery.on_response(NOW, &at(3), there), joins);
     }
 
     #[test]
     fn controller_that_stops_responding_no_longer_counts_as_empty() {
         let mut discovery = three(1);
-        discovery.on_answer(NOW, &at(1), fresh(1));
-        discovery.on_answer(NOW, &at(2), fresh(2));
-        discovery.on_answer(NOW, &at(2), None);
+        discovery.on_response(NOW, &at(1), fresh(1));
+        discovery.on_response(NOW, &at(2), fresh(2));
+        discovery.on_response(NOW, &at(2), None);
         assert_eq!(
-            discovery.on_answer(NOW, &at(3), fresh(3)),
+            discovery.on_response(NOW, &at(3), fresh(3)),
             DiscoveryOutcome::Undecided
         );
     }
@@ -263,15 +263,15 @@ mod tests {
     fn static_voter_founds_only_when_all_other_voters_are_empty() {
         let mut discovery = ClusterDiscovery::new(NodeId(1), Founder::Voter, &[at(2), at(3)]);
         assert_eq!(
-            discovery.on_answer(NOW, &at(2), fresh(2)),
+            discovery.on_response(NOW, &at(2), fresh(2)),
             DiscoveryOutcome::Undecided
         );
         assert_eq!(
-            discovery.on_answer(NOW, &at(3), None),
+            discovery.on_response(NOW, &at(3), None),
             DiscoveryOutcome::Undecided
         );
         assert_eq!(
-            discovery.on_answer(NOW, &at(3), fresh(3)),
+            discovery.on_response(NOW, &at(3), fresh(3)),
             DiscoveryOutcome::Found
         );
     }
@@ -281,42 +281,42 @@ mod tests {
         let of = |id: &str| Some(ClusterReport::Member(id.to_owned()));
         let mut discovery = three(4);
         assert_eq!(
-            discovery.on_answer(NOW, &at(1), of("other")),
+            discovery.on_response(NOW, &at(1), of("other")),
             DiscoveryOutcome::Undecided
         );
         assert_eq!(
-            discovery.on_answer(NOW, &at(2), of("ours")),
+            discovery.on_response(NOW, &at(2), of("ours")),
             DiscoveryOutcome::Undecided
         );
         assert_eq!(
-            discovery.on_answer(NOW, &at(3), None),
+            discovery.on_response(NOW, &at(3), None),
             DiscoveryOutcome::Undecided
         );
         let joins = DiscoveryOutcome::Join("ours".to_owned());
-        assert_eq!(discovery.on_answer(NOW, &at(3), of("ours")), joins);
+        assert_eq!(discovery.on_response(NOW, &at(3), of("ours")), joins);
     }
 
     #[test]
     fn only_voter_keeps_checking_servers_that_are_down() {
         let of = |id: &str| Some(ClusterReport::Member(id.to_owned()));
         let mut check = ClusterDiscovery::checking(NodeId(1), "ours", &[at(1), at(2), at(3)]);
-        check.on_answer(NOW, &at(1), of("ours"));
-        check.on_answer(NOW, &at(2), None);
+        check.on_response(NOW, &at(1), of("ours"));
+        check.on_response(NOW, &at(2), None);
         assert_eq!(
-            check.on_answer(NOW, &at(3), None),
+            check.on_response(NOW, &at(3), None),
             DiscoveryOutcome::Undecided
         );
-        check.on_answer(NOW, &at(2), of("other"));
+        check.on_response(NOW, &at(2), of("other"));
         let other = DiscoveryOutcome::Join("other".to_owned());
-        assert_eq!(check.on_answer(NOW, &at(3), of("other")), other);
+        assert_eq!(check.on_response(NOW, &at(3), of("other")), other);
     }
 
     #[test]
     fn duplicate_node_id_is_rejected() {
         let mut discovery = three(1);
-        discovery.on_answer(NOW, &at(1), fresh(1));
-        discovery.on_answer(NOW, &at(2), fresh(1));
-        let verdict = discovery.on_answer(NOW, &at(3), fresh(3));
+        discovery.on_response(NOW, &at(1), fresh(1));
+        discovery.on_response(NOW, &at(2), fresh(1));
+        let verdict = discovery.on_response(NOW, &at(3), fresh(3));
         assert!(matches!(verdict, DiscoveryOutcome::Refused(why) if why.contains("node.id 1")));
     }
 }

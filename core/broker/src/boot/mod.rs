@@ -214,14 +214,8 @@ impl Boot {
                 Loading::Pending => self.set_stage(BootStage::Identity(load)),
                 Loading::Done(bytes) => self.on_identity(&bytes, fx),
                 Loading::Failed(Fault::Gone) => {
-                    self.disk(
-                        fx,
-                        DiskOp::List {
-                            dir: self.root,
-                            after: None,
-                            most: LIST,
-                        },
-                    );
+                    let (dir, after, most) = (self.root, None, LIST);
+                    self.disk(fx, DiskOp::List { dir, after, most });
                     self.set_stage(BootStage::CheckingEmpty)
                 }
                 other => refused(format!(

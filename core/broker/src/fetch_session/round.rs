@@ -76,7 +76,7 @@ impl FetchProgress {
 
     /// The response bytes left for the next read. `None` means that it must wait for the results of
     /// in-flight reads.
-    fn room(&self) -> Option<usize> {
+    fn remaining_bytes(&self) -> Option<usize> {
         let room = self
             .fetch
             .max_bytes
@@ -228,7 +228,7 @@ impl Session {
             let Some(slot) = round.order.get(round.issued).copied() else {
                 return false;
             };
-            let Some(room) = round.room() else {
+            let Some(room) = round.remaining_bytes() else {
                 return false;
             };
             if round.is_full() && !round.is_full_fetch {
@@ -270,7 +270,7 @@ impl Session {
             commands.push_back(ShardCommand::Read(ticket, read));
         }
         round.issued < round.order.len()
-            && round.room().is_some()
+            && round.remaining_bytes().is_some()
             && (round.is_full_fetch || !round.is_full())
     }
 

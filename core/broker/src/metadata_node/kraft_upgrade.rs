@@ -89,7 +89,7 @@ impl MetadataNode {
     }
 
     /// Responds to the upgrade once its records are committed.
-    pub(super) fn answer_upgrade(&mut self) {
+    pub(super) fn complete_upgrade(&mut self) {
         let committed = self.quorum.high_watermark();
         if let Some(Upgrade::Appended(ticket, at)) = self.upgrade
             && at < committed

@@ -188,7 +188,7 @@ impl MetadataNode {
             self.skip_voters();
             let passed = self.runtime.on_high_watermark(self.quorum.high_watermark());
             self.on_replies(now, passed.replies, fx);
-            self.answer_upgrade();
+            self.complete_upgrade();
         }
     }
 

@@ -93,7 +93,7 @@ impl Broker {
         &mut self,
         now: Now,
         from: &Endpoint,
-        answer: Option<ClusterReport>,
+        response: Option<ClusterReport>,
         fx: &mut Effects<Broker>,
     ) {
         let node = self.metadata_node.as_ref();
@@ -104,7 +104,7 @@ impl Broker {
         let Some(discovery) = &mut self.discovery else {
             return;
         };
-        let joins = match discovery.on_answer(now, from, answer) {
+        let joins = match discovery.on_response(now, from, response) {
             DiscoveryOutcome::Undecided => return,
             DiscoveryOutcome::Refused(why) => return self.end(StopReason::Refused(why), fx),
             DiscoveryOutcome::Join(cluster) if self.metadata_node.is_some() => {

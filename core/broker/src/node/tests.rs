@@ -55,7 +55,7 @@ fn rng(seed: u64) -> Rng {
 fn starting(settings: &[(&str, &str)], seed: u64) -> StartBroker {
     let mut statics = StaticConfig::new();
     for (name, value) in [("node.id", "1")].iter().chain(settings) {
-        statics.set(name, value).expect("a setting of Kafka's");
+        statics.set(name, value).expect("a valid setting");
     }
     let at = |name: &str, port| ListenerAddress {
         name: name.to_owned(),

@@ -77,7 +77,7 @@ fn ask(harness: &mut Harness, conn: Conn, topic: Option<&'static str>) {
 fn told(harness: &mut Harness, conn: Conn) -> Option<(i32, Vec<i32>)> {
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::Metadata, 12, frames.first()?);
-    let answer = MetadataResponse::decode(&mut reader, 12).expect("an answer");
+    let answer = MetadataResponse::decode(&mut reader, 12).expect("a response");
     let brokers = answer.brokers.iter().map(|broker| broker.node_id);
     let leader = answer.topics[0].partitions[0].leader_id;
     Some((leader, brokers.collect()))
@@ -116,7 +116,7 @@ fn find_coordinator_waits_for_the_next_coordinator() {
         elect(&mut harness, led);
         let frames = harness.frames(conn);
         let (_, mut reader) = opened(key, version, &frames[0]);
-        let answer = FindCoordinatorResponse::decode(&mut reader, version).expect("an answer");
+        let answer = FindCoordinatorResponse::decode(&mut reader, version).expect("a response");
         let named = answer.coordinators.first().map(|it| it.node_id);
         assert_eq!(named.unwrap_or(answer.node_id), 1);
     }

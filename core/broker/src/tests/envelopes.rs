@@ -54,9 +54,9 @@ fn enveloped_request_gets_an_enveloped_response() {
         Response::UnregisterBroker(Err((ErrorCode::BrokerIdNotRegistered, why)))
     });
     let (code, data) = sealed(&mut harness, conn);
-    let data = data.expect("an answer").into();
+    let data = data.expect("a response").into();
     let (number, mut reader) = opened(ApiKey::UnregisterBroker, 0, &data);
-    let answer = UnregisterBrokerResponse::decode(&mut reader, 0).expect("an answer");
+    let answer = UnregisterBrokerResponse::decode(&mut reader, 0).expect("a response");
     assert_eq!((code, number, reader.left()), (0, 7, 0));
     assert_eq!(answer.error_code, ErrorCode::BrokerIdNotRegistered.code());
 }

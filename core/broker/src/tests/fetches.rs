@@ -116,7 +116,7 @@ fn told(harness: &mut Harness, conn: Conn, version: i16) -> Option<Told> {
     assert!(frames.len() <= 1);
     let frame = frames.first()?;
     let (_, mut reader) = opened(ApiKey::Fetch, version, frame);
-    let response = FetchResponse::decode(&mut reader, version).expect("an answer");
+    let response = FetchResponse::decode(&mut reader, version).expect("a response");
     assert_eq!(reader.left(), 0);
     let said = response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|p| {
@@ -233,7 +233,7 @@ fn response_interleaves_file_ranges_with_bytes() {
     };
     harness.tell(vec![ShardReply::Answer(ticket, Answer::Read(read))]);
     harness.turn();
-    let got = told(&mut harness, conn, 11).expect("an answer");
+    let got = told(&mut harness, conn, 11).expect("a response");
     assert_eq!(
         got.said[0].4,
         Bytes::from_static(b"head\x03\x04\x05\x06\x07")
@@ -878,7 +878,7 @@ fn order_of_read_results_does_not_change_the_response() {
     );
     assert_eq!(told(&mut harness, conn, 11), None);
     harness.release(true);
-    let got = told(&mut harness, conn, 11).expect("an answer");
+    let got = told(&mut harness, conn, 11).expect("a response");
     assert_eq!(
         got.names(),
         (0..4)

@@ -93,7 +93,7 @@ impl Harness {
     pub fn with(settings: &[(&str, &str)]) -> Harness {
         let mut statics = StaticConfig::new();
         for (name, value) in [("node.id", "1")].iter().chain(settings) {
-            statics.set(name, value).expect("a setting of Kafka's");
+            statics.set(name, value).expect("a valid setting");
         }
         let listener = |name: &str, port| ListenerAddress {
             name: name.into(),

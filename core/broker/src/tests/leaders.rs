@@ -76,7 +76,7 @@ fn produce(harness: &mut Harness, conn: Conn, version: i16, id: Uuid) -> Pointed
     );
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::Produce, version, &frames[0]);
-    let answer = ProduceResponse::decode(&mut reader, version).expect("an answer");
+    let answer = ProduceResponse::decode(&mut reader, version).expect("a response");
     let said = answer.responses[0].partition_responses.iter();
     let leaders = said.map(|said| &said.current_leader);
     let endpoints = answer.node_endpoints.into_iter().map(|at| {
@@ -112,7 +112,7 @@ fn fetch(harness: &mut Harness, conn: Conn, version: i16, id: Uuid) -> Pointed {
     );
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::Fetch, version, &frames[0]);
-    let answer = FetchResponse::decode(&mut reader, version).expect("an answer");
+    let answer = FetchResponse::decode(&mut reader, version).expect("a response");
     let said = answer.responses[0].partitions.iter();
     let leaders = said.map(|said| &said.current_leader);
     let endpoints = answer.node_endpoints.into_iter().map(|at| {

@@ -24,7 +24,7 @@ macro_rules! answered {
         );
         let (correlation, mut reader) = opened(ApiKey::$key, version, &frames[0]);
         assert_eq!(correlation, 42);
-        let $answer = $response::decode(&mut reader, version).expect("an answer");
+        let $answer = $response::decode(&mut reader, version).expect("a response");
         assert_eq!(reader.left(), 0);
         $judge
     }};

@@ -82,7 +82,7 @@ fn answer(harness: &mut Harness, conn: Conn, version: i16) -> (i16, i64, i64) {
     let frames = harness.frames(conn);
     assert_eq!(frames.len(), 1);
     let (_, mut reader) = opened(ApiKey::Produce, version, &frames[0]);
-    let response = ProduceResponse::decode(&mut reader, version).expect("an answer");
+    let response = ProduceResponse::decode(&mut reader, version).expect("a response");
     assert_eq!((reader.left(), response.throttle_time_ms), (0, 0));
     let said = &response.responses[0].partition_responses[0];
     (said.error_code, said.base_offset, said.log_start_offset)
@@ -217,7 +217,7 @@ fn partition_responses_keep_the_request_order() {
     harness.release(true);
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::Produce, 9, &frames[0]);
-    let response = ProduceResponse::decode(&mut reader, 9).expect("an answer");
+    let response = ProduceResponse::decode(&mut reader, 9).expect("a response");
     let said: Vec<(String, i32, i16)> = response
         .responses
         .iter()

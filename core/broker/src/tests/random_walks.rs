@@ -234,7 +234,7 @@ impl Reader {
             return false;
         };
         let (_, mut reader) = opened(ApiKey::Fetch, 11, frame);
-        let said = FetchResponse::decode(&mut reader, 11).expect("an answer");
+        let said = FetchResponse::decode(&mut reader, 11).expect("a response");
         assert_eq!(said.error_code, 0);
         self.session = (said.session_id, self.session.1 + 1);
         for said in said.responses.iter().flat_map(|topic| &topic.partitions) {

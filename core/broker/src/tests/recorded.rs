@@ -183,7 +183,7 @@ fn advertised_versions_match_kafkas() {
         let frames = harness.frames(conn);
         let versions = |frame: &Bytes| -> BTreeMap<i16, (i16, i16)> {
             let (_, mut reader) = opened(ApiKey::ApiVersions, version, frame);
-            let said = ApiVersionsResponse::decode(&mut reader, version).expect("an answer");
+            let said = ApiVersionsResponse::decode(&mut reader, version).expect("a response");
             said.api_keys
                 .iter()
                 .map(|api| (api.api_key, (api.min_version, api.max_version)))

@@ -31,7 +31,7 @@ fn created(harness: &mut Harness, conn: Conn, version: i16) -> Vec<Said> {
     let frames = harness.frames(conn);
     assert_eq!(frames.len(), 1);
     let (_, mut reader) = opened(ApiKey::CreateTopics, version, &frames[0]);
-    let said = CreateTopicsResponse::decode(&mut reader, version).expect("an answer");
+    let said = CreateTopicsResponse::decode(&mut reader, version).expect("a response");
     let topic = |topic: &create_topics_response::CreatableTopicResult<'_>| {
         let configs = topic.configs.as_ref().map_or(0, Vec::len);
         let message = topic.error_message.as_deref().map(str::to_owned);
@@ -119,7 +119,7 @@ fn the_settings_of_a_new_topic_have_sources() {
     harness.controller(|_| Response::CreateTopics(vec![("t".into(), Ok(one))]));
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::CreateTopics, 7, &frames[0]);
-    let said = CreateTopicsResponse::decode(&mut reader, 7).expect("an answer");
+    let said = CreateTopicsResponse::decode(&mut reader, 7).expect("a response");
     assert_eq!(said.topics[0].topic_id, Uuid([3; 16]));
     let configs = said.topics[0].configs.as_ref().expect("settings");
     let find = |name: &str| {
@@ -240,7 +240,7 @@ fn delete(
     }
     let frames = harness.frames(conn);
     let (_, mut reader) = opened(ApiKey::DeleteTopics, version, &frames[0]);
-    let said = DeleteTopicsResponse::decode(&mut reader, version).expect("an answer");
+    let said = DeleteTopicsResponse::decode(&mut reader, version).expect("a response");
     said.responses
         .iter()
         .map(|said| {

@@ -27,7 +27,7 @@ use crate::{PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, Response
 
 /// The responses of the other voters since this node started.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct VoterSurvey {
     /// Voters that have responded or failed to.
     tried: BTreeSet<NodeId>,
     /// Voters whose log was empty.
@@ -41,7 +41,7 @@ pub(crate) struct Survey {
     next_round: Time,
 }
 
-impl Survey {
+impl VoterSurvey {
     pub(crate) fn deadline(&self) -> Time {
         self.next_round
     }
@@ -73,9 +73,9 @@ impl Quorum {
         plant!(fx, "empty-voter-votes" => let is_suspect = false);
         self.state.catching_up = is_suspect && self.raft.settings.controller && !is_harmless;
         if self.state.catching_up && self.is_voter() {
-            self.raft.survey = Some(Survey {
+            self.raft.survey = Some(VoterSurvey {
                 next_round: now.mono,
-                ..Survey::default()
+                ..VoterSurvey::default()
             });
         }
     }
@@ -121,7 +121,7 @@ impl Quorum {
 
     /// An operator who runs `kafka-storage.sh format` declares a new cluster. As in Kafka, a
     /// majority is enough then, unless a reachable voter contradicts.
-    fn is_new_cluster(&self, survey: &Survey) -> bool {
+    fn is_new_cluster(&self, survey: &VoterSurvey) -> bool {
         let others = self.current_voters().len() - 1;
         let uncontradicted = survey.tried.len() == others && !survey.found_history;
         let declared = self.raft.preformatted && uncontradicted;

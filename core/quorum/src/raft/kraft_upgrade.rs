@@ -81,7 +81,8 @@ impl Quorum {
     pub fn upgrade(&mut self, now: Now, fx: &mut impl Emit) -> Result<Offset, String> {
         let after = self.upgraded()?;
         let records = after.records();
-        let text = "upgraded to kraft.version 1: the metadata log now defines the voters, instead of \
+        let text = "upgraded to kraft.version 1: the metadata log now defines the voters, \
+                    instead of \
              controller.quorum.voters";
         let appended = self.append_voter_set(now, after, &records, text.to_owned(), fx);
         appended.map_err(|(_, why)| format!("{why}."))

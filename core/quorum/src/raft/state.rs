@@ -10,7 +10,7 @@ use ottla_machine::{
 use ottla_protocol::Uuid;
 
 use crate::committed::Anchor;
-use crate::raft::catch_up::Survey;
+use crate::raft::catch_up::VoterSurvey;
 use crate::raft::role::{FetchParams, RaftRole};
 use crate::{
     Peer, Quorum, QuorumEvent, QuorumSettings, QuorumState, ReplicaKey, SnapshotId, Voter,
@@ -147,7 +147,7 @@ pub(crate) struct RaftState {
     /// formatted.
     pub(crate) preformatted: bool,
     /// The survey of the other voters, while it runs.
-    pub(crate) survey: Option<Survey>,
+    pub(crate) survey: Option<VoterSurvey>,
     /// The last committed batch, if it is in the log.
     pub(crate) anchor: Option<Anchor>,
     /// The committed offset in `quorum-state` is not rewritten before this time.

@@ -119,8 +119,8 @@ impl Quorum {
             return reject(ErrorCode::NotLeaderOrFollower, why);
         };
         if self.voters.kraft_version < KRAFT_VERSION {
-            let why = "the quorum is static (controller.quorum.voters, kraft.version 0): upgrade it \
-                 first with kafka-features.sh upgrade --feature kraft.version=1";
+            let why = "the quorum is static (controller.quorum.voters, kraft.version 0): \
+                       upgrade it first with kafka-features.sh upgrade --feature kraft.version=1";
             return reject(ErrorCode::UnsupportedVersion, why);
         }
         let early = self.epoch_start.is_some();
@@ -214,8 +214,11 @@ impl Quorum {
         let RaftRole::Leader(leadership) = &mut self.raft.role else {
             return;
         };
-        let of = |change: &VoterChange| matches!(&change.step, VoterChangeStep::Verifying(voter, _) if Some(voter.id) == id);
-        let Some(at) = leadership.changes.iter().position(of) else {
+        let is_for_node = |change: &VoterChange| match &change.step {
+            VoterChangeStep::Verifying(voter, _) => Some(voter.id) == id,
+            _ => false,
+        };
+        let Some(at) = leadership.changes.iter().position(is_for_node) else {
             return;
         };
         let VoterChange { ticket, step } = leadership.changes.remove(at);
@@ -436,12 +439,15 @@ impl Quorum {
         let RaftRole::Leader(leadership) = &mut self.raft.role else {
             return;
         };
-        let over = |change: &VoterChange| matches!(change.step, VoterChangeStep::Appended(at) if at < committed);
+        let is_committed = |change: &VoterChange| match change.step {
+            VoterChangeStep::Appended(at) => at < committed,
+            _ => false,
+        };
         let changes = std::mem::take(&mut leadership.changes);
-        let (over, still): (Vec<VoterChange>, Vec<VoterChange>) =
-            changes.into_iter().partition(over);
-        leadership.changes = still;
-        for ticket in over.into_iter().filter_map(|change| change.ticket) {
+        let (done, pending): (Vec<VoterChange>, Vec<VoterChange>) =
+            changes.into_iter().partition(is_committed);
+        leadership.changes = pending;
+        for ticket in done.into_iter().filter_map(|change| change.ticket) {
             self.respond_to_change(ticket, Ok(()), fx, out);
         }
         if !self.is_voter() && !self.has_uncommitted_voters() {

@@ -29,7 +29,7 @@ pub const DIR: &str = "__cluster_metadata-0";
 pub const STATE: &str = "__cluster_metadata-0/quorum-state";
 pub const LOG_PART: u16 = 5;
 
-/// What a quorum emits.
+/// The quorum's effects.
 #[derive(Default)]
 struct Out {
     issued: Vec<(Op, DiskOp)>,

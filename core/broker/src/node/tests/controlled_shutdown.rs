@@ -47,7 +47,7 @@ impl Two {
         world.quiet();
         let answers = world.answers(conn, ApiKey::BrokerRegistration, 4);
         let answer = BrokerRegistrationResponse::decode(&mut Reader::new(&answers[0]), 4);
-        let epoch = answer.expect("an answer").broker_epoch;
+        let epoch = answer.expect("a response").broker_epoch;
         let mut two = Two { world, epoch };
         two.beat();
         two.world.create(CreatableTopic {
@@ -76,9 +76,9 @@ impl Two {
         self.world.send(conn, &beat);
         self.world.quiet();
         let answers = self.world.answers(conn, ApiKey::BrokerHeartbeat, 1);
-        let last = answers.last().expect("an answer");
+        let last = answers.last().expect("a response");
         let answer = BrokerHeartbeatResponse::decode(&mut Reader::new(last), 1);
-        assert!(!answer.expect("an answer").is_fenced);
+        assert!(!answer.expect("a response").is_fenced);
     }
 
     fn leader(&self) -> NodeId {

@@ -202,7 +202,7 @@ impl World {
         let answers = self.answers(conn, ApiKey::Produce, PRODUCE);
         let read = |body: &Bytes| {
             let answer = ProduceResponse::decode(&mut Reader::new(body), PRODUCE);
-            let answer = answer.expect("an answer");
+            let answer = answer.expect("a response");
             let said = &answer.responses[0].partition_responses[0];
             (said.error_code, said.base_offset)
         };
@@ -239,7 +239,7 @@ impl World {
         self.quiet();
         let answers = self.answers(conn, ApiKey::CreateTopics, 7);
         let answer = CreateTopicsResponse::decode(&mut Reader::new(&answers[0]), 7);
-        assert_eq!(answer.expect("an answer").topics[0].error_code, 0);
+        assert_eq!(answer.expect("a response").topics[0].error_code, 0);
     }
 
     /// The log end offset of the topic.
@@ -262,7 +262,7 @@ impl World {
         self.quiet();
         let answers = self.answers(conn, ApiKey::ListOffsets, 5);
         let answer = ListOffsetsResponse::decode(&mut Reader::new(&answers[0]), 5);
-        let said = &answer.expect("an answer").topics[0].partitions[0];
+        let said = &answer.expect("a response").topics[0].partitions[0];
         assert_eq!(said.error_code, 0);
         said.offset
     }

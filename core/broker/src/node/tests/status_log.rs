@@ -84,7 +84,7 @@ fn node_without_a_cluster_id_reports_no_mismatch() {
     world.send(conn, &frame(ApiKey::Vote, 0, |w, v| request.encode(w, v)));
     world.quiet();
     let answers = world.answers(conn, ApiKey::Vote, 0);
-    let answer = VoteResponse::decode(&mut Reader::new(&answers[0]), 0).expect("an answer");
+    let answer = VoteResponse::decode(&mut Reader::new(&answers[0]), 0).expect("a response");
     let said = answer.topics[0].partitions[0].error_code;
     assert_ne!(said, ErrorCode::InconsistentClusterId.code());
 }
