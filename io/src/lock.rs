@@ -1,5 +1,5 @@
 //! The lock on a data directory's `.lock` file. The lock belongs to the open file, not to the
-//! process. It therefore excludes other brokers in this process as well as in others, and any
+//! process. It therefore excludes other machines in this process as well as in others, and any
 //! program that takes a POSIX record lock on the file.
 
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Fault injection for testing applications: partitions the network between machines in one
+//! Fault injection for testing applications: splits the network between machines in one
 //! process, or between a machine and its clients.
 //!
 //! A connection between two machines is blocked at the end that opened it, because that end knows

@@ -5,7 +5,7 @@
 //!   never cleared for another reason, because no wakeup would follow.
 //! - A listener pauses instead of spinning if it has no descriptor, or would use one that is
 //!   reserved for files. If the shortage lasts, it accepts and closes the waiting connections, so
-//!   that their clients retry or try another broker.
+//!   that their clients retry or try another server.
 //! - Sockets are shut down before they are closed, because a forked child may share them. Only the
 //!   machine's thread drops them, and a child does not inherit that thread.
 

@@ -14,6 +14,7 @@ mod lane;
 pub(crate) mod log_bounds;
 mod probes;
 pub(crate) mod raft;
+mod raft_request;
 mod replica_session;
 pub(crate) mod replicas;
 #[cfg(test)]

@@ -16,10 +16,9 @@ use ottla_protocol::messages::{
     fetch_snapshot_response, vote_request, vote_response,
 };
 use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Records, Uuid, Writer};
-use ottla_quorum::{
-    PeerRequest, PeerResponse, ReplicaKey, ResponseBody, SnapshotId, VoterEndpoint,
-};
+use ottla_quorum::{PeerRequest, PeerResponse, ReplicaKey, ResponseBody, SnapshotId};
 
+use super::raft_request::{DecodedRaftRequest, decoded, endpoint};
 use super::voters;
 
 const TOPIC: &str = "__cluster_metadata";
@@ -308,14 +307,6 @@ fn write_fetch(
     request.encode(w, version)
 }
 
-/// A decoded quorum request.
-pub(crate) struct DecodedRaftRequest {
-    /// The sender's cluster id, if the request has one.
-    pub cluster_id: Option<String>,
-    /// The request, or `None` if it is not for the metadata partition.
-    pub request: Option<PeerRequest>,
-}
-
 /// Decodes a request.
 pub(crate) fn read_request(
     key: ApiKey,
@@ -445,16 +436,6 @@ fn read_fetch(version: i16, r: &mut Reader<'_>) -> Result<DecodedRaftRequest, De
     Ok(decoded(request.cluster_id, converted))
 }
 
-pub(super) fn decoded(
-    cluster_id: Option<Cow<'_, str>>,
-    request: Option<PeerRequest>,
-) -> DecodedRaftRequest {
-    DecodedRaftRequest {
-        cluster_id: cluster_id.map(Cow::into_owned),
-        request,
-    }
-}
-
 /// The only partition of a message, if it is the metadata partition.
 fn only<'t, T, P>(
     topics: &'t [T],
@@ -481,14 +462,6 @@ fn candidates(partition: &end::PartitionData) -> Vec<ReplicaKey> {
         directory_id: Uuid::ZERO,
     }));
     candidates
-}
-
-pub(super) fn endpoint(name: &str, host: &str, port: u16) -> VoterEndpoint {
-    VoterEndpoint {
-        name: name.to_owned(),
-        host: host.to_owned(),
-        port,
-    }
 }
 
 /// Encodes a response.

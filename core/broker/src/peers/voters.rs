@@ -14,7 +14,7 @@ use ottla_quorum::{
     KRAFT_VERSION, PeerRequest, PeerResponse, ReplicaKey, ResponseBody, VoterEndpoint,
 };
 
-use super::raft::{DecodedRaftRequest, decoded, endpoint};
+use super::raft_request::{DecodedRaftRequest, decoded, endpoint};
 
 /// The timeout in this node's voter change requests. The leader usually responds sooner.
 pub(super) const TIMEOUT_MS: i32 = 5_000;

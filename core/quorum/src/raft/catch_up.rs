@@ -15,37 +15,13 @@
 //! A log has records only after a majority of the voters has durably left this state. So a crash
 //! while a cluster is founded never leaves it without a majority that can vote.
 
-use std::collections::BTreeSet;
-
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Time, plant};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::election::VoteParams;
 use crate::raft::role::RaftRole;
-use crate::raft::state::RequestPurpose;
+use crate::raft::state::{RequestPurpose, VoterSurvey};
 use crate::{PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody};
-
-/// The responses of the other voters since this node started.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct VoterSurvey {
-    /// Voters that have responded or failed to.
-    tried: BTreeSet<NodeId>,
-    /// Voters whose log was empty.
-    empty: BTreeSet<NodeId>,
-    /// Voters that do not support pre-votes (Kafka 3.9), and so cannot report an empty log.
-    without_pre_vote: BTreeSet<NodeId>,
-    /// Whether any voter has records or a leader.
-    found_history: bool,
-    /// Intact voters that have reported their epoch.
-    witnesses: BTreeSet<NodeId>,
-    next_round: Time,
-}
-
-impl VoterSurvey {
-    pub(crate) fn deadline(&self) -> Time {
-        self.next_round
-    }
-}
 
 impl Quorum {
     /// Whether this controller abstains from elections because its disk was empty.

@@ -14,7 +14,7 @@ use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::committed::Anchor;
-use crate::raft::role::RaftRole;
+use crate::raft::role::{Continuity, RaftRole};
 use crate::raft::state::RequestPurpose;
 use crate::{PeerResponse, Quorum, QuorumEvent, ResponseBody, limits};
 
@@ -22,15 +22,6 @@ use crate::{PeerResponse, Quorum, QuorumEvent, ResponseBody, limits};
 pub const OTHER_HISTORY: &str = "The controllers were probably started on empty or outdated disks. \
     This node stops to protect its data: start the controllers on their original data directories, \
     then start it again (see docs/controllers.md)";
-
-/// The result of comparing a follower's history with its leader's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Continuity {
-    Unknown,
-    /// One of the two logs no longer holds the anchor: the next fetch decides.
-    Trimmed,
-    Confirmed,
-}
 
 impl Quorum {
     /// Whether this node may join the leader's cluster: it leads itself, has no history to lose, or

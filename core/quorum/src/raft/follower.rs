@@ -10,8 +10,7 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time, plant, sometime
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 
-use crate::raft::continuity::Continuity;
-use crate::raft::role::{FollowerState, RaftRole};
+use crate::raft::role::{Continuity, FollowerState, RaftRole};
 use crate::raft::state::{InFlightRequest, RequestPurpose};
 use crate::startup::DIR;
 use crate::{

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Ticket, Time, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
-use crate::raft::role::{FetchParams, LeaderState, RaftRole, ReplicaProgress, WaitingFetch};
+use crate::raft::role::{
+    FetchParams, LeaderState, RaftRole, ReplicaProgress, VoterChange, WaitingFetch,
+};
 use crate::raft::state::{PendingFetch, RequestPurpose, is_replica};
-use crate::raft::voter_changes::VoterChange;
 use crate::{
     Peer, PeerRequest, Quorum, QuorumEvent, Replica, ReplicaKey, ResponseBody, SnapshotId, limits,
 };

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Ticket, Time};
 
-use crate::raft::continuity::Continuity;
-use crate::raft::voter_changes::VoterChange;
 use crate::{Peer, ReplicaKey, Voter};
 
 /// A node's role in the quorum.
@@ -111,4 +109,38 @@ pub(crate) struct LeaderState {
     pub(crate) static_voters: BTreeMap<NodeId, Voter>,
     /// When to send BeginQuorumEpoch again to the voters that do not fetch.
     pub(crate) begin_at: Time,
+}
+
+/// The result of comparing a follower's history with its leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Continuity {
+    Unknown,
+    /// One of the two logs no longer holds the anchor: the next fetch decides.
+    Trimmed,
+    Confirmed,
+}
+
+/// A voter change in progress.
+#[derive(Clone, Debug)]
+pub(crate) struct VoterChange {
+    /// The request that waits for the change, until it has its response.
+    pub(crate) ticket: Option<Ticket>,
+    pub(crate) step: VoterChangeStep,
+}
+
+impl VoterChange {
+    /// The request that waits for the change.
+    pub(crate) fn ticket(&self) -> Option<Ticket> {
+        self.ticket
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum VoterChangeStep {
+    /// The voter to add, and whether the response waits for the commit.
+    Verifying(Voter, bool),
+    /// This voter is to be removed. The request arrived at this time.
+    Confirming(ReplicaKey, Time),
+    /// The change's record is at this offset.
+    Appended(Offset),
 }

@@ -1,7 +1,7 @@
 //! The state of a multi-node quorum: this node's role, the voters, and the requests and reads in
 //! flight. A single-node quorum does not use it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::{BlockKey, Blocks};
 use ottla_machine::{
@@ -10,7 +10,6 @@ use ottla_machine::{
 use ottla_protocol::Uuid;
 
 use crate::committed::Anchor;
-use crate::raft::catch_up::VoterSurvey;
 use crate::raft::role::{FetchParams, RaftRole};
 use crate::{
     Peer, Quorum, QuorumEvent, QuorumSettings, QuorumState, ReplicaKey, SnapshotId, Voter,
@@ -94,6 +93,28 @@ pub(crate) struct PendingRead {
     pub(crate) fetch: PendingFetch,
     /// The index block that is being read, or `None` for a read of records.
     pub(crate) key: Option<BlockKey>,
+}
+
+/// The responses of the other voters since this node started.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VoterSurvey {
+    /// Voters that have responded or failed to.
+    pub(crate) tried: BTreeSet<NodeId>,
+    /// Voters whose log was empty.
+    pub(crate) empty: BTreeSet<NodeId>,
+    /// Voters that do not support pre-votes (Kafka 3.9), and so cannot report an empty log.
+    pub(crate) without_pre_vote: BTreeSet<NodeId>,
+    /// Whether any voter has records or a leader.
+    pub(crate) found_history: bool,
+    /// Intact voters that have reported their epoch.
+    pub(crate) witnesses: BTreeSet<NodeId>,
+    pub(crate) next_round: Time,
+}
+
+impl VoterSurvey {
+    pub(crate) fn deadline(&self) -> Time {
+        self.next_round
+    }
 }
 
 /// The state that only a multi-node quorum needs.

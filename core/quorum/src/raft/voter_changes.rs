@@ -18,37 +18,17 @@
 //! - Caught-up additions: an added voter has just caught up, so its promise counts immediately.
 //! - Live majority: a voter is removed only while the remaining voters can commit the removal.
 
-use ottla_machine::{
-    Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, Time, plant, sometimes,
-};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::control_batch;
 
-use crate::raft::role::RaftRole;
+use crate::raft::role::{RaftRole, VoterChange, VoterChangeStep};
 use crate::raft::state::RequestPurpose;
 use crate::startup::DIR;
 use crate::{
     KRAFT_VERSION, Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody,
     Voter, VoterEndpoint, VoterSet,
 };
-
-/// A voter change in progress.
-#[derive(Clone, Debug)]
-pub(crate) struct VoterChange {
-    /// The request that waits for the change, until it has its response.
-    ticket: Option<Ticket>,
-    step: VoterChangeStep,
-}
-
-#[derive(Clone, Debug)]
-enum VoterChangeStep {
-    /// The voter to add, and whether the response waits for the commit.
-    Verifying(Voter, bool),
-    /// This voter is to be removed. The request arrived at this time.
-    Confirming(ReplicaKey, Time),
-    /// The change's record is at this offset.
-    Appended(Offset),
-}
 
 /// The error code and message of a rejected change.
 pub(crate) type VoterChangeError = (ErrorCode, String);
@@ -460,13 +440,6 @@ impl Quorum {
         let mut changes = self.raft.voters_before.iter();
         let later = changes.find(|(at, _)| *at >= end);
         later.map_or(&self.voters, |(_, before)| before)
-    }
-}
-
-impl VoterChange {
-    /// The request that waits for the change.
-    pub(crate) fn ticket(&self) -> Option<Ticket> {
-        self.ticket
     }
 }
 
