@@ -234,7 +234,7 @@ impl Broker {
         let at = self.dirs.iter().position(|(known, _)| *known == dir);
         match at {
             Some(at) if at > 0 => {
-                sometimes!(fx, "a log directory went offline");
+                sometimes!(fx, "a node continued without a failed log directory");
                 let (_, id) = self.dirs.remove(at);
                 let name = self.dir_name(dir);
                 let text = format!(
