@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use ottla_machine::Why;
+use ottla_machine::{CloseReason, NodeId};
 
 use crate::draw::{Domain, Draw, mix};
 use crate::script::Nanos;
@@ -16,6 +16,16 @@ impl Link {
     /// The `nth` of this client.
     pub fn new(client: u32, nth: u64) -> Link {
         Link(u64::from(client) << 32 | nth)
+    }
+
+    /// The handle by which a node uses a connection that it has opened itself.
+    pub fn outbound(self) -> Link {
+        Link(self.0 | 1 << 63)
+    }
+
+    /// The connection behind a handle, if it is an [`outbound`](Link::outbound) one.
+    pub fn dialed(self) -> Option<Link> {
+        (self.0 >> 63 == 1).then_some(Link(self.0 << 1 >> 1))
     }
 }
 
@@ -44,7 +54,7 @@ pub enum NetEvent {
     /// Something arrives at this end.
     Arrive(Link, Side),
     /// This end learns that the link is no more.
-    End(Link, Side, Why),
+    End(Link, Side, CloseReason),
 }
 
 /// Something that a host put on the agenda for itself.
@@ -71,10 +81,14 @@ pub enum Happening {
     Client(u32),
     /// A fault of the script, by its place there.
     Fault(usize),
+    /// A fault whose trigger has occurred.
+    Triggered(usize, Occasion),
     /// Something that lasted is over.
     Over(Over),
     /// The process is started.
-    Start,
+    Start(NodeId),
+    /// A cluster's periodic checks run.
+    Tick,
     /// Faults and operations end.
     Horizon,
 }
@@ -92,11 +106,24 @@ impl Happening {
             Happening::Client(id) => (7, u64::from(*id), 0),
             Happening::Fault(_) => (8, 0, 0),
             Happening::Over(_) => (9, 0, 0),
-            Happening::Start => (10, 0, 0),
+            Happening::Start(node) => (10, node.0 as u64 - 1, 0),
+            Happening::Triggered(place, _) => (12, *place as u64, 0),
+            Happening::Tick => (13, 0, 0),
             Happening::Horizon => (11, 0, 0),
         };
         mix(kind ^ mix(of ^ mix(nth)))
     }
+}
+
+/// The nodes and the connection that an occurrence of a trigger involves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Occasion {
+    /// The node that acted.
+    pub source: NodeId,
+    /// The node that was affected.
+    pub target: NodeId,
+    /// The connection of the request, if the trigger is one.
+    pub link: Option<Link>,
 }
 
 /// What lasted.
@@ -105,7 +132,9 @@ pub enum Over {
     /// The wall clock stood still.
     WallFreeze,
     /// The disk was full.
-    DiskFull,
+    DiskFull(NodeId),
+    /// The volume was unmounted.
+    Unmount(NodeId),
     /// A client did not read.
     SlowReader(u32),
     /// Nobody had anything under way.

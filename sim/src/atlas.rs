@@ -5,6 +5,8 @@
 //! T2: with `log.flush.on.ack=false` a power cut excuses the loss of what was not synced when it came, and nothing below that.
 //! T3: damage to a segment excuses its own batches and what follows them in the same partition, damage to anything else excuses nothing.
 
+use ottla_machine::NodeId;
+
 use crate::history::{Death, Partition};
 use crate::script::{Damage, Nanos, Target};
 
@@ -31,8 +33,20 @@ pub enum Entry {
         /// For a segment: the first offset that may be lost.
         offset: Option<i64>,
     },
-    /// The disk was emptied.
+    /// The disk of the only node was emptied.
     Wiped,
+    /// An unclean election, which the topic allows, may have replaced all of this partition.
+    ElectedUncleanly(Partition),
+    /// A node of a cluster is down, paused or isolated from all others.
+    Away {
+        /// The end of it.
+        until: Nanos,
+    },
+    /// A proxy refuses other nodes' connections to a running node.
+    Refuses {
+        /// The end of it.
+        until: Nanos,
+    },
     /// A disk operation was made to fail: the call's name and path.
     Failed {
         /// What failed.
@@ -57,6 +71,20 @@ pub enum Entry {
     },
 }
 
+impl Entry {
+    /// The end of a fault that lasts.
+    fn until(&self) -> Option<Nanos> {
+        match self {
+            Entry::Late { until, .. }
+            | Entry::Away { until }
+            | Entry::Refuses { until }
+            | Entry::Full { until }
+            | Entry::Stops { until } => Some(*until),
+            _ => None,
+        }
+    }
+}
+
 /// What is slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slow {
@@ -64,30 +92,73 @@ pub enum Slow {
     Node,
     /// Its disk.
     Disk,
+    /// The connections of all clients.
+    Clients,
     /// What this client and the node say to each other.
     Client(u32),
 }
 
-/// The map.
+/// The record of all injected faults.
 #[derive(Clone, Debug, Default)]
 pub struct Atlas {
-    /// Whether acknowledged means durable.
+    /// Whether acknowledged data survives every fault. A cluster gets only faults that it tolerates.
     pub flush_on_ack: bool,
+    /// How long the nodes may take to recover after a fault: in a cluster, to fail over.
+    pub recovery: Nanos,
     entries: Vec<(Nanos, Entry)>,
+    /// The node that each entry concerns, unless it concerns all.
+    nodes: Vec<Option<NodeId>>,
 }
 
 impl Atlas {
-    /// An empty map.
+    /// An empty atlas.
     pub fn new(flush_on_ack: bool) -> Atlas {
         Atlas {
             flush_on_ack,
-            entries: Vec::new(),
+            ..Atlas::default()
         }
     }
 
-    /// Puts an entry down.
+    /// Records something that concerns all nodes.
     pub fn note(&mut self, at: Nanos, entry: Entry) {
         self.entries.push((at, entry));
+        self.nodes.push(None);
+    }
+
+    /// Records something that concerns one node.
+    pub fn note_for(&mut self, node: NodeId, at: Nanos, entry: Entry) {
+        self.entries.push((at, entry));
+        self.nodes.push(Some(node));
+    }
+
+    /// The entries that concern this node.
+    pub fn of(&self, node: NodeId) -> Atlas {
+        let all = self.entries.iter().cloned().zip(self.nodes.iter().copied());
+        let (entries, nodes) = all.filter(|(_, of)| of.is_none_or(|of| of == node)).unzip();
+        Atlas {
+            entries,
+            nodes,
+            ..*self
+        }
+    }
+
+    /// Since when the only faults are nodes that are away entirely, and which nodes those are.
+    pub fn stable_since(&self, now: Nanos) -> (Nanos, Vec<NodeId>) {
+        let (mut since, mut away) = (0, Vec::new());
+        for ((at, entry), node) in self.entries().zip(&self.nodes) {
+            since = since.max(match entry {
+                Entry::Away { until } if *until > now => {
+                    away.extend(*node);
+                    at
+                }
+                Entry::Late {
+                    what: Slow::Client(_) | Slow::Clients,
+                    ..
+                } => 0,
+                entry => entry.until().unwrap_or(at),
+            });
+        }
+        (since, away)
     }
 
     /// All entries, in order of time.
@@ -145,7 +216,7 @@ impl Atlas {
 
     /// Since when nothing ends or holds up what the node and this client say to each other.
     pub fn heard_since(&self, client: u32) -> Nanos {
-        let between = [Slow::Node, Slow::Client(client)];
+        let between = [Slow::Node, Slow::Clients, Slow::Client(client)];
         let (mut stops, mut late) = (0, 0);
         for (at, entry) in self.entries() {
             match entry {
@@ -153,6 +224,7 @@ impl Atlas {
                 // What has ended stops no more.
                 Entry::Died { .. } => stops = at,
                 Entry::Late { what, until } if between.contains(what) => late = late.max(*until),
+                Entry::Away { until } => late = late.max(*until),
                 // An answer whose bytes cannot be read ends its connection.
                 Entry::Failed { what } if what.starts_with("read-fails") => late = late.max(at),
                 _ => {}
@@ -176,10 +248,9 @@ impl Atlas {
     fn quiet(&self, counts: impl Fn(Slow) -> bool) -> Nanos {
         let end = |(at, entry): (Nanos, &Entry)| match entry {
             Entry::Late { what, until } => counts(*what).then_some(*until),
-            Entry::Full { until } | Entry::Stops { until } => Some(*until),
-            _ => Some(at),
+            entry => entry.until().or(Some(at)),
         };
-        self.entries().filter_map(end).max().unwrap_or(0)
+        self.entries().filter_map(end).max().unwrap_or(0) + self.recovery
     }
 
     /// Whether the node was asked to stop since then.
@@ -222,6 +293,7 @@ impl Atlas {
                 offset: Some(offset),
                 ..
             } => Some((*of, *offset)),
+            Entry::ElectedUncleanly(of) => Some((*of, 0)),
             _ => None,
         })
     }

@@ -81,6 +81,7 @@ impl Chance {
 #[derive(Clone, Debug)]
 pub struct Dice {
     draw: Draw,
+    node: usize,
     chances: Arc<Chances>,
     stopped: bool,
     /// The next sync of a segment fails.
@@ -89,10 +90,11 @@ pub struct Dice {
 }
 
 impl Dice {
-    /// The dice of one run.
-    pub fn new(draw: Draw, chances: Chances) -> Dice {
+    /// The dice of the node with this index.
+    pub fn new(draw: Draw, node: usize, chances: Chances) -> Dice {
         Dice {
             draw,
+            node,
             chances: Arc::new(chances),
             stopped: false,
             armed: false,
@@ -105,13 +107,19 @@ impl Dice {
         if self.stopped {
             return false;
         }
-        let place = Fired { chance, entity, n };
+        let node = self.node;
+        let place = Fired {
+            chance,
+            node,
+            entity,
+            n,
+        };
         let wrong = match &self.chances.only {
             Some(only) => only.contains(&place),
             None => {
                 let many = self.chances.rates.get(&chance).copied().unwrap_or(0);
-                let entity = mix(entity ^ mix(chance as u64));
-                self.draw.one_in(Domain::DiskFault, entity, n, many)
+                let entity = || mix(entity ^ mix(chance as u64));
+                many > 0 && self.draw.one_in(Domain::DiskFault, entity(), n, many)
             }
         };
         if wrong {

@@ -4,6 +4,8 @@
 use ottla_machine::{Now, Time, WallMs};
 
 use crate::script::{MS, Nanos, Weather};
+use crate::topology::{MAX_NODES, index};
+use ottla_machine::NodeId;
 
 /// The clocks.
 #[derive(Clone, Debug)]
@@ -13,6 +15,10 @@ pub struct Clock {
     jumped: i64,
     frozen: Option<i64>,
     changes: Vec<Change>,
+    /// How far each node's wall clock is ahead of the clients', in milliseconds.
+    skews: [i64; MAX_NODES],
+    /// The smallest and the largest skew so far, including the clients' zero.
+    extremes: (i64, i64),
 }
 
 /// The wall clock was set, stopped or started.
@@ -34,6 +40,8 @@ impl Clock {
             jumped: 0,
             frozen: None,
             changes: Vec::new(),
+            skews: [0; MAX_NODES],
+            extremes: (0, 0),
         }
     }
 
@@ -41,12 +49,12 @@ impl Clock {
     pub fn aged(&self, from: Nanos, to: Nanos, now: Nanos) -> i64 {
         let least = self.walls(from, to).min();
         let most = self.walls(from, now).max();
-        most.unwrap_or(0) - least.unwrap_or(0)
+        most.unwrap_or(0) - least.unwrap_or(0) + self.extremes.1 - self.extremes.0
     }
 
     /// The latest time that the wall clock has shown until then, milliseconds.
     pub fn latest(&self, now: Nanos) -> i64 {
-        self.walls(0, now).max().unwrap_or(self.begins)
+        self.walls(0, now).max().unwrap_or(self.begins) + self.extremes.1
     }
 
     /// What the wall clock showed between two times, where it turned: the others lie between these.
@@ -80,12 +88,37 @@ impl Clock {
         self.begins + self.jumped + self.passed(now)
     }
 
-    /// Both, for a life whose monotonic clock showed `origin` when the run began.
-    pub fn now(&self, now: Nanos, origin: Nanos) -> Now {
+    /// The wall clock of a node.
+    pub fn wall_of(&self, node: NodeId, now: Nanos) -> i64 {
+        self.wall(now) + self.skews[index(node)]
+    }
+
+    /// Both clocks of a process whose monotonic clock showed `origin` when the run began.
+    pub fn now(&self, node: NodeId, now: Nanos, origin: Nanos) -> Now {
         Now {
             mono: Time(origin + now),
-            wall: WallMs(self.wall(now)),
+            wall: WallMs(self.wall_of(node, now)),
         }
+    }
+
+    /// Moves the wall clock of one node.
+    pub fn skew(&mut self, node: NodeId, ms: i64) {
+        let skew = &mut self.skews[index(node)];
+        *skew += ms;
+        self.extremes = (self.extremes.0.min(*skew), self.extremes.1.max(*skew));
+    }
+
+    /// Corrects every node's wall clock that is off by more than a second.
+    pub fn synchronize(&mut self) {
+        self.skews
+            .iter_mut()
+            .filter(|skew| skew.abs() > 1_000)
+            .for_each(|skew| *skew = 0);
+    }
+
+    /// The largest difference between any two wall clocks so far, in milliseconds.
+    pub fn spread(&self) -> i64 {
+        self.extremes.1 - self.extremes.0
     }
 
     /// The wall clock jumps.

@@ -12,6 +12,7 @@ use crate::draw::{Domain, Draw, Stream};
 use crate::history::Partition;
 use crate::on_disk;
 use crate::script::{Damage, DamageKind, Target};
+use ottla_media::Opening;
 
 /// The log that says which topics there are: losing any of it would be excused by nothing.
 const METADATA: &str = "__cluster_metadata-0";
@@ -190,6 +191,60 @@ fn first_lost(base: i64, segment: &[u8], from: usize) -> i64 {
         next = header.next_offset();
     }
     next
+}
+
+/// Whether the replica's directory exists and has no segment.
+pub fn is_empty_replica(media: &Media, dir: &str) -> bool {
+    on_disk::topic_id(&media.durable_image(), dir).is_some() && !has_segments(media, dir)
+}
+
+/// Gives an empty replica a segment without records at this offset.
+pub fn start_at(media: &mut Media, dir: &str, offset: i64) {
+    let segment = media.open(
+        &format!("{dir}/{offset:020}.log"),
+        Opening {
+            create: true,
+            truncate: false,
+        },
+    );
+    media.close(segment.expect("the directory exists").node);
+    media.sync_dir(dir).expect("the directory exists");
+}
+
+/// A copy of the disk on which one replica is deleted, or has a corrupt batch in its active
+/// segment. Startup reads only that segment; corruption in an older one waits for a reader.
+pub fn lose_replica(media: &Media, place: u64, corrupt: bool, draw: Draw) -> Media {
+    let mut media = media.durable_image();
+    let mut stream = draw.stream(Domain::Damage, place);
+    let mut dirs = on_disk::names(&media, "");
+    dirs.retain(|dir| dir != on_disk::METADATA_DIR && has_segments(&media, dir));
+    if dirs.is_empty() {
+        return media;
+    }
+    let dir = stream.pick(&dirs);
+    if !corrupt {
+        for name in on_disk::names(&media, dir) {
+            media
+                .unlink(&format!("{dir}/{name}"))
+                .expect("the file was listed");
+        }
+        media.remove_dir(dir).expect("the directory is empty");
+        media.sync_dir("").expect("the root exists");
+    } else if let Some((_, name)) = on_disk::segments(&media, dir).pop_last()
+        && let Ok(segment) = media.status(&format!("{dir}/{name}"))
+        && segment.len >= ottla_record::HEADER_LEN as u64
+    {
+        // After a clean shutdown, nothing is read.
+        if media.unlink(ottla_broker::clean_shutdown::FILE).is_ok() {
+            media.sync_dir("").expect("the root exists");
+        }
+        // The checksum does not cover the first 16 bytes of a batch.
+        let at = stream.within(16, 55);
+        media
+            .rot(segment.node, at, at + 1, |_| 1 << stream.below(8))
+            .expect("the segment exists");
+    }
+    media
 }
 
 #[cfg(test)]

@@ -46,6 +46,11 @@ impl Draw {
         Draw { seed }
     }
 
+    /// Independent draws for the node with this index. The first node uses the seed's own.
+    pub fn of_node(self, index: usize) -> Draw {
+        Draw::new(self.seed ^ (index as u64).wrapping_mul(0xd6e8_feb8_6659_fd93))
+    }
+
     /// The `n`th draw for `entity` in `domain`: 64 random bits.
     pub fn at(self, domain: Domain, entity: u64, n: u64) -> u64 {
         let entity = mix(entity ^ mix(domain as u64));

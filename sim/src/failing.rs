@@ -35,6 +35,24 @@ fn configuration(script: &Script) -> String {
         Some(from) => format!("limits drawn from {from}"),
         None => "limits as shipped".to_owned(),
     });
+    let roles = script.topology.nodes.iter().map(|node| {
+        format!(
+            "{:?}{}",
+            node.role,
+            if node.older { " (older)" } else { "" }
+        )
+    });
+    said.push(roles.collect::<Vec<_>>().join(" + "));
+    let flags = [
+        ("dynamic quorum", script.topology.dynamic_quorum),
+        ("aged", script.aged),
+    ];
+    said.extend(
+        flags
+            .iter()
+            .filter(|(_, is_set)| *is_set)
+            .map(|(name, _)| (*name).to_owned()),
+    );
     said.extend(script.planted.iter().map(|id| format!("planted {id}")));
     let settings = script.settings.iter();
     said.extend(settings.map(|(key, value)| format!("{key}={value}")));

@@ -196,8 +196,13 @@ pub struct Assignment {
 }
 
 impl Subscription {
-    /// As bytes.
+    /// Its encoding.
     pub fn bytes(&self) -> Bytes {
+        self.padded(0)
+    }
+
+    /// Its encoding, with so many bytes of user data.
+    pub fn padded(&self, padding: usize) -> Bytes {
         let mut owned: Vec<consumer_protocol_subscription::TopicPartition<'_>> = Vec::new();
         for (topic, index) in &self.owned {
             match owned.last_mut().filter(|last| *last.topic == **topic) {
@@ -211,6 +216,7 @@ impl Subscription {
         let subscription = ConsumerProtocolSubscription {
             topics: self.topics.iter().map(|topic| (**topic).into()).collect(),
             owned_partitions: owned,
+            user_data: (padding > 0).then(|| vec![b'.'; padding].into()),
             ..ConsumerProtocolSubscription::default()
         };
         let bytes = data(|w| {

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_machine::NodeId;
+
 use crate::groups::{GroupAsk, GroupReply};
+use crate::net::Rpc;
+use crate::observer::ClusterEvent;
 pub use crate::places::{Named, Partition, TopicId};
-use crate::script::Nanos;
+use crate::script::{Nanos, Operation};
 use crate::transactions::{TransactionAsk, TransactionReply};
 
 /// A record's value says who made it: no two records of a run are alike.
@@ -77,6 +81,8 @@ pub struct Asked {
     pub number: u64,
     /// Who asked.
     pub client: u32,
+    /// The node that it was sent to.
+    pub node: NodeId,
     /// Over which connection, counted over the whole run.
     pub link: u64,
     /// When.
@@ -143,6 +149,8 @@ pub enum Ask {
     DeleteRecords {
         parts: Vec<(Named, i64)>,
     },
+    /// A reassignment, an election or a config change.
+    Admin(Operation),
     /// Of consumer groups.
     Group(GroupAsk),
     /// Of transactions.
@@ -187,6 +195,9 @@ pub enum Reply {
     DeleteTopic {
         error: i16,
     },
+    Admin {
+        error: i16,
+    },
     DescribeConfigs {
         error: i16,
         settings: Vec<(String, Option<String>)>,
@@ -211,6 +222,8 @@ pub struct TopicShown {
     pub id: TopicId,
     /// Partition, leader, leader epoch (-1 where the version has none), error.
     pub partitions: Vec<(i32, i32, i32, i16)>,
+    /// The offline replicas: partition and node.
+    pub offline: Vec<(i32, i32)>,
 }
 
 /// A partition in a Produce response.
@@ -349,7 +362,7 @@ pub enum What {
 }
 
 /// One thing that happened, as oracles are told of it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub enum Seen<'a> {
     /// A request left a client.
     Asked(&'a Asked),
@@ -393,6 +406,14 @@ pub enum Seen<'a> {
         /// What, in order.
         left: &'a [Appended],
     },
+    /// The node has made a decision.
+    Cluster(&'a ClusterEvent),
+    /// A node has sent a request to another, or received a response.
+    Rpc(&'a Rpc),
+    /// Some time has passed in a cluster.
+    Tick,
+    /// The node's disk has lost data, or was replaced.
+    DiskLost,
     /// All clients have read all partitions from the start to the end after the last fault: nothing more will be shown.
     Over,
 }

@@ -16,6 +16,7 @@ use crate::history::{
     Appended, Ask, Asked, Batch, BatchShown, Death, Fetched, Key, Named, Partition, Produced,
     RecordId, Reply, Seen, TopicId, What,
 };
+use crate::observer::ClusterEvent;
 use crate::on_disk;
 use crate::script::{NEVER, Nanos, Operation, Script};
 use crate::transactions::{self, TransactionAsk};
@@ -118,8 +119,10 @@ pub struct Ledger {
     pub unsure: BTreeSet<Arc<str>>,
     /// Partitions.
     pub books: BTreeMap<Partition, Book>,
-    /// When a process died last.
+    /// When a process last died, or a partition last changed its leader epoch.
     died: Option<Nanos>,
+    /// Whether there are several nodes.
+    is_cluster: bool,
     /// When a process died last in a way that may have lost what no sync covered.
     pub lossy: Option<Nanos>,
     /// All batches.
@@ -167,7 +170,10 @@ fn batch_of(record: RecordId) -> BatchId {
 impl Ledger {
     /// Nothing is known but what the script will have.
     pub fn new(script: &Script) -> Ledger {
-        let mut ledger = Ledger::default();
+        let mut ledger = Ledger {
+            is_cluster: script.is_cluster(),
+            ..Ledger::default()
+        };
         let setting = |name: &str| script.settings.get(name).map(String::as_str);
         if setting("log.cleaner.enable") == Some("false") {
             return ledger;
@@ -294,7 +300,7 @@ impl Ledger {
             .is_none_or(|topic| topic.delete_asked.is_some() || self.unsure.contains(&topic.name))
     }
 
-    /// Whether a process has ended since then.
+    /// Whether a process has ended since then, or a leader has changed.
     pub fn died_since(&self, at: Nanos) -> bool {
         self.died.is_some_and(|died| died >= at)
     }
@@ -310,6 +316,7 @@ impl Ledger {
             Seen::Asked(asked) => self.asked(at, asked),
             Seen::Answered(asked, reply) => self.answered(at, asked, reply, atlas),
             Seen::Died { how, .. } => self.died(at, how, atlas, media),
+            Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
             Seen::Started { .. } => self.started(at, atlas, media),
             Seen::Visited { left } => left.iter().for_each(|left| self.visited(at, left)),
             _ => {}
@@ -390,7 +397,9 @@ impl Ledger {
                 for (named, produced) in answers {
                     let batch = parts.iter().find(|(asked, _)| same(asked, named));
                     let weak = *acks != -1 || !atlas.flush_on_ack;
-                    if let Some((_, batch)) = batch.filter(|_| !(late && weak)) {
+                    // A new leader may lack what only the old one had.
+                    let revocable = *acks != -1 && self.is_cluster;
+                    if let Some((_, batch)) = batch.filter(|_| !(late && weak || revocable)) {
                         self.produced(at, asked, *acks, named, batch, produced);
                     }
                 }
@@ -569,6 +578,23 @@ impl Ledger {
         }
     }
 
+    /// Each replica applies retention by itself, so a new leader's log may start earlier.
+    fn on_cluster(&mut self, at: Nanos, event: &ClusterEvent) {
+        let partition = match event {
+            ClusterEvent::LeaderEstablished(partition) => partition,
+            ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            } if before.leader_epoch != after.leader_epoch => partition,
+            _ => return,
+        };
+        self.died = Some(at);
+        if let Some(book) = self.books.get_mut(partition) {
+            book.told.push((at, 0, book.high_watermark));
+        }
+    }
+
     /// G1.
     fn died(&mut self, at: Nanos, how: &Death, atlas: &Atlas, media: &Media) {
         self.died = Some(at);
@@ -577,7 +603,7 @@ impl Ledger {
             book.told.push((at, 0, book.high_watermark));
         }
         let lossy = *how == Death::PowerCut || atlas.failed_in_last_life();
-        if !lossy {
+        if !lossy || self.is_cluster {
             return;
         }
         self.lossy = Some(at);

@@ -8,7 +8,7 @@ use crate::oracle::{Verdict, Violation};
 use crate::script::{ClientScript, MS, Nanos, Operation, SECOND, Script, Span, TimedOp, Versions};
 
 /// Where a run is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// Things go wrong.
     Faulty,
@@ -24,6 +24,8 @@ pub enum Phase {
     Over,
 }
 
+/// The interval of a cluster's periodic checks.
+pub const TICK: Nanos = 250 * MS;
 /// From the horizon until the node serves and no call is open: a recovery, plus the longest patience of a client.
 pub const HEALING: Nanos = 180 * SECOND;
 /// Until the last client has written everywhere and read everything.
@@ -61,6 +63,9 @@ pub fn rest(script: &Script) -> Nanos {
     let longest = busy.chain(LATER.iter().filter_map(set)).max().unwrap_or(0);
     let wanted = longest.saturating_mul(TIMES);
     let ms = wanted.min(shortest.saturating_mul(MOST)).min(LONGEST_MS);
+    if script.is_cluster() {
+        return REST.max(ms.min(LONGEST_IN_CLUSTER_MS) * MS);
+    }
     // A slow disk is busy for a while with the logs of transactions, of which there are more than others.
     let more = script.transacted().map_or(0, |_| TRANSACTED);
     let sync = &script.weather.sync;
@@ -72,6 +77,8 @@ const TRANSACTED: u64 = 12;
 
 /// What takes longer than this comes in nobody's run.
 const LONGEST_MS: u64 = 600_000;
+/// An idle cluster still exchanges fetches and heartbeats, which takes CPU time.
+const LONGEST_IN_CLUSTER_MS: u64 = 6_000;
 
 /// Files that recovery makes anew beside a segment, and what each waits for: it is synced, and so is its name.
 const SIDECARS: u64 = 3;
@@ -179,6 +186,7 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
         retries: u32::MAX,
         patience: CHECKING,
         listener: 0,
+        padding: 0,
         ops,
     };
     // When all transactions are over, it asks which offsets they have committed.

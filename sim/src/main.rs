@@ -14,7 +14,7 @@ use ottla_sim::mutants::{self, Search};
 use ottla_sim::script::Script;
 use ottla_sim::swarm::Profile;
 use ottla_sim::world::{Failure, Report, World};
-use ottla_sim::{determinism, failing, panics, several, shrink, sites, text};
+use ottla_sim::{determinism, failing, panics, shrink, sites, text};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -109,6 +109,12 @@ enum Command {
         /// Give a search up after so many seeds
         #[arg(long, default_value_t = 3_000)]
         within: u64,
+        /// Give a search up after so many CPU-seconds
+        #[arg(long, default_value_t = 120)]
+        seconds: u64,
+        /// The kind of seeds
+        #[arg(long, value_enum, default_value = "mixed")]
+        profile: Hardness,
         /// On how many threads
         #[arg(long, default_value_t = 2)]
         jobs: usize,
@@ -196,6 +202,9 @@ enum Hardness {
     Crashes,
     Network,
     Idle,
+    Single,
+    Cluster,
+    Quorum,
 }
 
 impl From<Hardness> for Profile {
@@ -206,6 +215,9 @@ impl From<Hardness> for Profile {
             Hardness::Crashes => Profile::Crashes,
             Hardness::Network => Profile::Network,
             Hardness::Idle => Profile::Idle,
+            Hardness::Single => Profile::Single,
+            Hardness::Cluster => Profile::Cluster,
+            Hardness::Quorum => Profile::Quorum,
         }
     }
 }
@@ -218,9 +230,9 @@ fn seeds(text: &str) -> Result<(u64, u64), String> {
 }
 
 fn planted(id: &str) -> Result<String, String> {
-    match mutants::planted().any(|(_, bug)| bug.id == id) {
+    match ottla_sim::planted::PLANTED.iter().any(|bug| bug.id == id) {
         true => Ok(id.to_owned()),
-        false => Err("no bug of this name is planted; sim/src/planted*.rs list them".to_owned()),
+        false => Err("no bug of this name is planted; sim/planted/ lists them".to_owned()),
     }
 }
 
@@ -274,6 +286,8 @@ fn main() -> ExitCode {
             starts,
             only,
             within,
+            seconds,
+            profile,
             jobs,
             json,
         } => look_for_bugs(
@@ -282,7 +296,8 @@ fn main() -> ExitCode {
                 only,
                 within,
                 jobs,
-                profile: Profile::Mixed,
+                budget: Duration::from_secs(seconds),
+                profile: profile.into(),
             },
             json,
         ),
@@ -308,7 +323,17 @@ fn main() -> ExitCode {
             seeds,
             planted,
             jobs,
-        } => cluster(seeds, jobs, planted.as_deref()),
+        } => {
+            let hunt = Hunt {
+                seeds: seeds.0..=seeds.1,
+                profile: Profile::Cluster,
+                jobs,
+                planted,
+                first: false,
+                time: None,
+            };
+            campaign(&hunt, false, None, None)
+        }
         Command::History { seed, planted } => history(seed, planted.as_deref()),
         Command::CheckDeterminism { seeds, how, beside } => {
             check_determinism(seeds, how.profile, beside.as_deref())
@@ -512,49 +537,15 @@ fn coverage(hunt: &Hunt, most: usize, save: Option<&Path>, hashes: Option<&Path>
     code(never <= most && !rows.is_empty() && summary.failures.is_empty())
 }
 
-fn cluster(seeds: (u64, u64), jobs: usize, planted: Option<&str>) -> ExitCode {
-    let line = |summary: &several::Summary| {
-        let (seeds, failed) = (summary.seeds, summary.failures.len());
-        let each = summary.busy.as_secs_f64() / seeds.max(1) as f64;
-        format!("{seeds} seeds of several nodes, {each:.2} CPU-seconds each, {failed} failures")
-    };
-    let tell = |seed: u64, ended: &several::Ended| {
-        let failure = ended.failure.as_ref();
-        failure.map(|(oracle, why)| format!("seed {seed}: {oracle}: {why}"))
-    };
-    let summary = several::hunt(seeds.0..=seeds.1, jobs, planted, |seed, summary| {
-        let ended = summary.failures.get(&seed);
-        // Who hunts for hours wants to look at it before the end.
-        if let Some(failure) = ended.and_then(|ended| tell(seed, ended)) {
-            eprintln!("{failure}");
-        }
-        if ended.is_some() || summary.seeds.is_multiple_of(100) {
-            eprintln!("{}", line(summary));
-        }
-    });
-    for name in &several::rare_among_brokers() | &sites::of_quorums() {
-        let count = summary.sites.get(name.as_str()).unwrap_or(&0);
-        println!("{count:>12}  {name}");
-    }
-    if let Some((seed, ended)) = summary.failures.first_key_value() {
-        println!("{}", ended.story);
-        println!("that was seed {seed}");
-    }
-    let failures = summary.failures.iter();
-    for failure in failures.filter_map(|(seed, ended)| tell(*seed, ended)) {
-        println!("{failure}");
-    }
-    println!("{}", line(&summary));
-    code(summary.failures.is_empty())
-}
-
 fn history(seed: u64, planted: Option<&str>) -> ExitCode {
-    let (lines, failure) = several::history(seed, planted);
-    lines.iter().for_each(|line| println!("{line}"));
-    if let Some(why) = &failure {
-        eprintln!("seed {seed}: {why}");
+    let report = World::new(hunt::script(seed, Profile::Cluster, planted), false)
+        .exporting()
+        .run();
+    report.history.iter().for_each(|line| println!("{line}"));
+    if let Some(failure) = &report.failure {
+        eprintln!("seed {seed}: {}", failure.violation.what);
     }
-    code(failure.is_none())
+    code(report.failure.is_none())
 }
 
 fn check_determinism(seeds: (u64, u64), profile: Hardness, beside: Option<&Path>) -> ExitCode {
@@ -614,8 +605,9 @@ fn show(name: &str, script: &Arc<Script>, report: &Report) {
 
 fn line(summary: &Summary) -> String {
     format!(
-        "{} seeds, {} events, {} events per core-second, {} x real time, {} failures",
+        "{} seeds, {:.1} per CPU-second, {} events, {} events per CPU-second, {} x real time, {} failures",
         summary.seeds,
+        summary.seeds as f64 / summary.busy.as_secs_f64().max(1e-9),
         summary.events,
         summary.speed(),
         summary.pace(),

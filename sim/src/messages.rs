@@ -5,7 +5,16 @@ use crate::history::{Appended, Ask, Reply, Seen, What};
 /// One line.
 pub fn say(seen: &Seen<'_>) -> String {
     match seen {
-        Seen::Asked(asked) => format!("#{} v{} {}", asked.number, asked.version, ask(&asked.ask)),
+        Seen::Asked(asked) => format!(
+            "#{} to {} v{} {}",
+            asked.number,
+            asked.node.0,
+            asked.version,
+            ask(&asked.ask)
+        ),
+        Seen::Rpc(rpc) => format!("to node {}: {:?}", rpc.to.0, rpc.event),
+        Seen::DiskLost => "has lost data".to_owned(),
+        Seen::Cluster(_) | Seen::Tick => String::new(),
         Seen::Answered(asked, reply) => format!("#{} -> {}", asked.number, answer(reply)),
         Seen::Lost(asked) => format!("#{} -> nothing: lost", asked.number),
         Seen::HungUp { client, open } => {

@@ -18,21 +18,27 @@
 //! the other one finds out by sending, or much later.
 
 mod link;
+mod peers;
 mod pipe;
+mod tap;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::Why;
+use ottla_machine::CloseReason;
+pub use ottla_machine::NodeId;
 
 use crate::agenda::{Agenda, Side};
 pub use crate::agenda::{Link, NetEvent};
 use crate::chance::Dice;
 use crate::draw::Draw;
-use crate::script::{BreakHow, Nanos, Weather};
+use crate::script::{BreakHow, Nanos, Topology, Weather};
 use link::State;
+use peers::Peers;
+pub use peers::{CONTROLLER_PORT, LISTENERS};
+pub use tap::{Rpc, RpcEvent};
 
 /// What every call needs.
 pub struct Air<'a> {
@@ -48,22 +54,20 @@ pub struct Air<'a> {
     pub agenda: &'a mut Agenda,
 }
 
-/// A node, by its `node.id`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NodeId(pub u32);
-
-/// The only node of a world that runs one.
+/// The first node.
 pub const NODE: NodeId = NodeId(1);
 
 /// Whose connections a fault concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
-    /// All.
+    /// Those of all clients.
     All,
     /// Those of a client.
     Client(u32),
-    /// Those to a node.
+    /// Those of all clients to a node.
     Node(NodeId),
+    /// One connection.
+    Link(Link),
 }
 
 impl From<Option<u32>> for Whose {
@@ -84,12 +88,14 @@ pub enum NodeTell {
         /// The client's address, for people.
         address: Box<str>,
     },
+    /// A connection from [`Net::dial`] is established.
+    Connected(Link, Box<str>),
     /// [`Net::recv`] would say something else than `Nothing`; told when that begins.
     Readable(Link),
     /// [`Net::send`] would take something again, or say that it is broken; told once after a send that took less than it was given.
     Writable(Link),
     /// It is no more.
-    Gone(Link, Why),
+    Gone(Link, CloseReason),
 }
 
 /// What a client is told.
@@ -168,14 +174,18 @@ pub struct Net {
     links: BTreeMap<Link, State>,
     peers: BTreeMap<u32, Peer>,
     hosts: BTreeMap<NodeId, Host>,
-    /// Everyone is cut off until then.
+    /// All clients are cut off until then.
     cut_until: Nanos,
+    between_nodes: Peers,
 }
 
 impl Net {
     /// A network without connections, on which nobody listens.
-    pub fn new() -> Net {
-        Net::default()
+    pub fn new(topology: &Topology) -> Net {
+        Net {
+            between_nodes: Peers::new(topology),
+            ..Net::default()
+        }
     }
 
     /// What was on the agenda has come.
@@ -186,16 +196,33 @@ impl Net {
         };
         let peer = self.peers.entry(state.client).or_default();
         let host = self.hosts.entry(state.node).or_default();
-        let cut = self.cut_until.max(peer.cut_until).max(host.cut_until);
+        let (cut, listening) = match peers::dialer(state.client) {
+            None => (
+                self.cut_until.max(peer.cut_until).max(host.cut_until),
+                host.listening,
+            ),
+            Some(dialer) => {
+                let nodes = &self.between_nodes;
+                let (from, to) = match side {
+                    Side::Node => (dialer, state.node),
+                    Side::Client => (state.node, dialer),
+                };
+                let accepts = host.listening && !nodes.refuses(dialer, state, air.now);
+                (nodes.cut_until(from, to), accepts)
+            }
+        };
+        let told = out.len();
         match event {
             NetEvent::Arrive(..) if !state.is_due(side, air.now) => return,
             NetEvent::Arrive(..) if cut > air.now => state.held_up(side, cut, air, out),
-            NetEvent::Arrive(..) => state.arrive(side, (host.listening, peer.reads), air, out),
-            NetEvent::End(_, _, why) if cut > air.now && why != Why::TimedOut => {
+            NetEvent::Arrive(..) if state.stalled_until > air.now => state.stall(side, air),
+            NetEvent::Arrive(..) => state.arrive(side, (listening, peer.reads), air, out),
+            NetEvent::End(_, _, why) if cut > air.now && why != CloseReason::TimedOut => {
                 state.learns_later(side, cut, why, air);
             }
             NetEvent::End(_, _, why) => state.end(side, why, air, out),
         }
+        self.hand_to_dialers(out, told);
         self.sweep(link);
     }
 
@@ -244,11 +271,15 @@ impl Net {
         for state in self.links.values_mut().filter(|state| state.node == node) {
             state.process_died(air);
         }
+        self.close_dialed(node, air);
         self.links.retain(|_, state| !state.is_over());
     }
 
     /// The node receives at most `most` bytes.
     pub fn recv(&mut self, link: Link, most: usize, air: &mut Air<'_>) -> Got {
+        if let Some(link) = link.dialed() {
+            return self.between_nodes.recv(link, most);
+        }
         match self.links.get_mut(&link) {
             Some(state) => state.recv(most, air),
             None => Got::Broken,
@@ -257,6 +288,9 @@ impl Net {
 
     /// The node sends; at most what there is room for is taken, from the front.
     pub fn send(&mut self, link: Link, bytes: &[Bytes], air: &mut Air<'_>) -> Took {
+        if let Some(link) = link.dialed() {
+            return self.send_dialed(link, bytes, air);
+        }
         match self.links.get_mut(&link) {
             Some(state) => state.send(bytes, air),
             None => Took::Broken,
@@ -265,11 +299,18 @@ impl Net {
 
     /// How many bytes a send would take now.
     pub fn room(&self, link: Link, air: &Air<'_>) -> usize {
+        if link.dialed().is_some() {
+            return usize::MAX;
+        }
         self.links.get(&link).map_or(0, |state| state.room(air))
     }
 
     /// The node closes; it is told nothing more. What it sent still goes out, unless there are bytes that it did not read.
     pub fn node_close(&mut self, link: Link, air: &mut Air<'_>) {
+        if let Some(link) = link.dialed() {
+            self.between_nodes.forget(link);
+            return self.client_close(link, air);
+        }
         if let Some(state) = self.links.get_mut(&link) {
             state.node_close(air);
             self.sweep(link);
@@ -284,14 +325,20 @@ impl Net {
         air: &mut Air<'_>,
         out: &mut Vec<NetTell>,
     ) {
-        let concerned = |state: &&mut State| match whose {
-            Whose::All => true,
-            Whose::Client(client) => client == state.client,
-            Whose::Node(node) => node == state.node,
-        };
-        for state in self.links.values_mut().filter(concerned) {
-            state.breaks(how, air, out);
+        let told = out.len();
+        for (link, state) in &mut self.links {
+            let of_client = peers::dialer(state.client).is_none();
+            let concerned = match whose {
+                Whose::All => of_client,
+                Whose::Client(client) => client == state.client,
+                Whose::Node(node) => of_client && node == state.node,
+                Whose::Link(one) => one == *link,
+            };
+            if concerned {
+                state.breaks(how, air, out);
+            }
         }
+        self.hand_to_dialers(out, told);
         self.links.retain(|_, state| !state.is_over());
     }
 
@@ -301,6 +348,10 @@ impl Net {
             Whose::All => &mut self.cut_until,
             Whose::Client(client) => &mut self.peers.entry(client).or_default().cut_until,
             Whose::Node(node) => &mut self.hosts.entry(node).or_default().cut_until,
+            Whose::Link(link) => match self.links.get_mut(&link) {
+                Some(state) => &mut state.stalled_until,
+                None => return,
+            },
         };
         *cut_until = until.max(*cut_until);
     }
@@ -308,6 +359,7 @@ impl Net {
     /// Nothing goes wrong any more: cuts are over, everyone reads, and who is alone on a link will know it.
     pub fn heal(&mut self, air: &mut Air<'_>) {
         self.cut_until = 0;
+        self.between_nodes.heal();
         for peer in self.peers.values_mut() {
             peer.cut_until = 0;
             peer.reads = true;

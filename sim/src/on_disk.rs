@@ -15,6 +15,11 @@ use crate::history::{Partition, Producer};
 /// Where a batch's attributes stand: its checksum covers them and all that follows.
 const COVERED_FROM: usize = 21;
 
+/// The directory of the metadata log.
+pub const METADATA_DIR: &str = "__cluster_metadata-0";
+/// More than any batch of a run decompresses to.
+pub const DECOMPRESSED_LIMIT: usize = 64 << 20;
+
 /// One whole batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchOnDisk {
@@ -95,6 +100,16 @@ pub fn topic_id(media: &Media, dir: &str) -> Option<[u8; 16]> {
         .lines()
         .find_map(|line| line.strip_prefix("topic_id: "))?;
     id.parse::<Uuid>().ok().map(|id| id.0)
+}
+
+/// The id in a log directory's `meta.properties`.
+pub fn directory_id(media: &Media) -> Option<Uuid> {
+    let text = file(media, "meta.properties")?;
+    let mut lines = std::str::from_utf8(&text).ok()?.lines();
+    lines
+        .find_map(|line| line.strip_prefix("directory.id="))?
+        .parse()
+        .ok()
 }
 
 /// What one of the offset checkpoints says, by the partition's directory.

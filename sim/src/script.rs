@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::draw::{Domain, Draw};
 pub use crate::nanos::{MS, Nanos, SECOND, US};
+pub use crate::topology::{NodeScript, Role, Topology};
 
 /// Everything that is decided before a run.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -21,6 +22,12 @@ pub struct Script {
     /// What the core's own limits are drawn from; none: as they ship.
     #[serde(default)]
     pub limits: Option<u64>,
+    /// Whether counters such as epochs and offsets start near their limits.
+    #[serde(default)]
+    pub aged: bool,
+    /// The nodes.
+    #[serde(default)]
+    pub topology: Topology,
     /// What the broker stands on.
     pub arm: Arm,
     /// Faults and operations end here; then the node must recover.
@@ -39,6 +46,22 @@ pub struct Script {
 }
 
 impl Script {
+    /// Whether there is more than one node.
+    pub fn is_cluster(&self) -> bool {
+        self.topology.is_cluster()
+    }
+
+    /// The value of an integer setting that all nodes share.
+    pub fn setting(&self, name: &str) -> Option<u64> {
+        self.settings.get(name)?.parse().ok()
+    }
+
+    /// The operations of all clients.
+    pub fn operations(&self) -> impl Iterator<Item = &Operation> {
+        let ops = self.clients.iter().flat_map(|client| &client.ops);
+        ops.map(|op| &op.what)
+    }
+
     /// Whether what was acknowledged may be lost with the power.
     pub fn is_lossy(&self) -> bool {
         self.settings
@@ -181,6 +204,9 @@ pub enum Chance {
 pub struct Fired {
     /// What went wrong.
     pub chance: Chance,
+    /// The index of the node. The network counts as the first node.
+    #[serde(default)]
+    pub node: usize,
     /// For whom (a path, a connection).
     pub entity: u64,
     /// Which of its calls.
@@ -196,14 +222,93 @@ pub struct Chances {
     pub only: Option<BTreeSet<Fired>>,
 }
 
-/// What goes wrong at a time.
+/// A scheduled fault.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct TimedFault {
-    /// When.
+    /// When it is injected, or starts to wait for its trigger.
     #[serde(with = "crate::nanos")]
     pub at: Nanos,
-    /// What.
+    /// The event to wait for, and the delay after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<(Trigger, Nanos)>,
+    /// The node that it affects.
+    #[serde(default)]
+    pub aim: Aim,
+    /// How long the node stays down if the fault ends its process. Zero means up to two seconds.
+    #[serde(default, with = "crate::nanos")]
+    pub down: Nanos,
+    /// The fault.
     pub what: Fault,
+}
+
+impl TimedFault {
+    /// A fault of the first node at a fixed time.
+    pub fn new(at: Nanos, what: Fault) -> TimedFault {
+        TimedFault {
+            at,
+            after: None,
+            aim: Aim::default(),
+            down: 0,
+            what,
+        }
+    }
+}
+
+/// An event that a fault waits for. Each has a source node and a target node.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trigger {
+    /// The source sends the target a request with this API key.
+    Request(i16),
+    /// The source replaces the target as the leader of a partition.
+    LeaderChange,
+    /// The target enters or leaves the ISR of a partition that the source leads.
+    IsrChange,
+    /// The source replaces the target as the active controller.
+    Election,
+    /// The source, which is also the target, starts.
+    Start,
+}
+
+/// Selects the nodes that a fault affects. A number picks among the candidates, modulo their count.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aim {
+    /// The node with this id.
+    Node(i32),
+    /// Every node.
+    All,
+    /// The active controller.
+    Controller,
+    /// A voter other than the active controller.
+    Standby(u32),
+    /// The leader of a partition of a client's topic.
+    Leader(u32),
+    /// An in-sync follower of such a partition.
+    Follower(u32),
+    /// A replica that is out of its partition's ISR.
+    OutOfSync(u32),
+    /// A group or transaction coordinator.
+    Coordinator(u32),
+    /// The source of the trigger.
+    Source,
+    /// The target of the trigger.
+    Target,
+}
+
+impl Default for Aim {
+    fn default() -> Aim {
+        Aim::Node(1)
+    }
+}
+
+/// The directions in which a network partition drops packets.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Both.
+    Both,
+    /// To the node.
+    In,
+    /// From the node.
+    Out,
 }
 
 /// What goes wrong.
@@ -341,6 +446,57 @@ pub enum Fault {
     Damage(Damage),
     /// The node loses its disk and starts on an empty one.
     Wipe,
+    /// The node restarts on an empty directory, and later on its volume again.
+    Unmount {
+        /// How long the volume is away.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// All nodes restart, and every partition that is still empty starts just below offset 2^31.
+    Age,
+    /// Copies the node's disk, for a later `Restore`.
+    Backup,
+    /// The node restarts on its last backup.
+    Restore,
+    /// The node restarts with one of its replicas deleted, or corrupt in the active segment.
+    LoseReplica {
+        /// Selects the replica and the position.
+        place: u64,
+        /// Whether a batch is corrupt. Otherwise the directory is deleted.
+        corrupt: bool,
+    },
+    /// The network drops packets between the node and some others.
+    Isolate {
+        /// The other nodes, as one bit each. The lowest bit is node 1.
+        peers: u8,
+        /// Which packets are dropped.
+        direction: Direction,
+        /// Whether clients cannot reach the node either.
+        clients: bool,
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Some connections between the node and others stall, and then deliver what was sent, even if
+    /// the sender has closed them or died. If a request triggered the fault, only its connection
+    /// stalls.
+    StallPeers {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Some connections between the node and others break; selected as for `StallPeers`.
+    BreakPeers {
+        /// How.
+        how: BreakHow,
+    },
+    /// A proxy in front of the running node restarts: it resets and refuses other nodes'
+    /// connections.
+    Refuse {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
 }
 
 /// How a connection breaks.
@@ -425,6 +581,9 @@ pub struct ClientScript {
     pub patience: Nanos,
     /// Which listener it uses.
     pub listener: u16,
+    /// The most bytes of padding in its commit metadata and in its subscriptions.
+    #[serde(default)]
+    pub padding: u32,
     /// What it does, in order of time; the next begins when its time has come and there is room in flight.
     pub ops: Vec<TimedOp>,
 }
@@ -468,6 +627,17 @@ pub enum Assignor {
     Cooperative,
 }
 
+/// The owner of a dynamic config.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigResource {
+    /// The topic with this number.
+    Topic(u32),
+    /// The broker with this id.
+    Broker(i32),
+    /// The default for all brokers.
+    Cluster,
+}
+
 /// An offset that no run comes to.
 pub const NEVER: i64 = 1 << 40;
 
@@ -478,7 +648,23 @@ pub enum Operation {
     CreateTopic {
         topic: u32,
         partitions: i32,
+        /// The replication factor, or 0 for the broker's default.
+        #[serde(default)]
+        replicas: i16,
         settings: Vec<(String, String)>,
+    },
+    /// Moves a partition to these brokers, or cancels its move if there are none.
+    Reassign {
+        place: Place,
+        replicas: Vec<i32>,
+    },
+    /// Elects the preferred leader of every partition.
+    ElectLeaders,
+    /// Sets a dynamic config, or deletes it if there is no value.
+    AlterConfig {
+        resource: ConfigResource,
+        name: String,
+        value: Option<String>,
     },
     DeleteTopic {
         topic: u32,

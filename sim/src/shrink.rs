@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::script::NodeScript;
 use crate::script::{Arm, Chances, Operation, Script, Span, TimedOp};
 use crate::world::{Failure, World};
 
@@ -165,7 +166,35 @@ impl Shrinker {
     }
 
     fn weather(&mut self) {
-        let simple: [fn(&mut Script); 10] = [
+        let simple: [fn(&mut Script); 15] = [
+            |script| script.aged = false,
+            |script| script.topology.dynamic_quorum = false,
+            |script| {
+                for node in &mut script.topology.nodes {
+                    *node = NodeScript {
+                        role: node.role,
+                        ..NodeScript::default()
+                    };
+                }
+            },
+            |script| {
+                // Requests to a broker that does not exist would fail for another reason.
+                let names_broker = |op: &Operation| {
+                    matches!(
+                        op,
+                        Operation::Reassign { .. } | Operation::AlterConfig { .. }
+                    )
+                };
+                if script.topology.brokers().count() > 3 && !script.operations().any(names_broker) {
+                    script.topology.nodes.pop();
+                }
+            },
+            |script| {
+                script
+                    .clients
+                    .iter_mut()
+                    .for_each(|client| client.padding = 0)
+            },
             |script| script.limits = None,
             |script| script.arm = Arm::Contract,
             |script| script.weather.turn = 256,

@@ -62,6 +62,7 @@ fn outcome(reply: &Reply) -> (&'static str, bool) {
         }
         Reply::CreateTopic { error, .. } => ("CreateTopics", *error == 0),
         Reply::DeleteTopic { error } => ("DeleteTopics", *error == 0),
+        Reply::Admin { error } => ("Admin", *error == 0),
         Reply::DescribeConfigs { error, .. } => ("DescribeConfigs", *error == 0),
         Reply::DeleteRecords { parts } => {
             let mut parts = parts.iter();

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_broker::Held;
+use ottla_broker::ReplicaView;
 
 use crate::draw::mix;
 use crate::script::{Nanos, SECOND};
+use ottla_machine::NodeId;
 
 /// A rolling hash of 128 bits over everything that happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,10 +44,12 @@ impl Hash {
 /// Who a line is about: the lanes of the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// The node.
-    Node,
+    /// A node.
+    Node(NodeId),
     /// Its disk.
-    Disk,
+    Disk(NodeId),
+    /// The observer of the cluster.
+    Cluster,
     /// A client.
     Client(u32),
     /// What goes wrong.
@@ -61,7 +64,7 @@ pub struct Lines {
     wanted: bool,
     lines: Vec<String>,
     /// Where the cursors of each log stood when that was written last.
-    cursors: BTreeMap<String, [i64; 5]>,
+    cursors: BTreeMap<(NodeId, String), [i64; 5]>,
 }
 
 impl Lines {
@@ -80,8 +83,9 @@ impl Lines {
             return;
         }
         let lane = match lane {
-            Lane::Node => "node".to_owned(),
-            Lane::Disk => "disk".to_owned(),
+            Lane::Node(id) => format!("node {}", id.0),
+            Lane::Disk(id) => format!("disk {}", id.0),
+            Lane::Cluster => "cluster".to_owned(),
             Lane::Client(id) => format!("client {id}"),
             Lane::Fault => "FAULT".to_owned(),
             Lane::Oracle => "ORACLE".to_owned(),
@@ -92,11 +96,16 @@ impl Lines {
     }
 
     /// Writes where the cursors of these logs stand, if anybody reads and they have moved.
-    pub fn cursors<'a>(&mut self, at: Nanos, logs: impl Iterator<Item = Held<'a>>) {
+    pub fn cursors<'a>(
+        &mut self,
+        at: Nanos,
+        node: NodeId,
+        logs: impl Iterator<Item = ReplicaView<'a>>,
+    ) {
         if !self.wanted {
             return;
         }
-        for held in logs.filter(Held::is_open) {
+        for held in logs.filter(ReplicaView::is_open) {
             let name = format!("{}-{}", held.topic, held.id.index);
             let stand = [
                 held.log_start,
@@ -106,9 +115,9 @@ impl Lines {
                 held.assigned,
             ];
             let stand = stand.map(|offset| offset.0);
-            if self.cursors.insert(name.clone(), stand) != Some(stand) {
+            if self.cursors.insert((node, name.clone()), stand) != Some(stand) {
                 let [start, high, flushed, written, assigned] = stand;
-                self.say(at, Lane::Node, || {
+                self.say(at, Lane::Node(node), || {
                     format!("= {name}: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {assigned}")
                 });
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
-    CloseMode, CloseReason, Conn, Effect, Effects, Endpoint, Machine, Now, Rng, Time, Want,
+    CloseMode, CloseReason, Conn, Effect, Effects, Endpoint, Machine, Now, Rng, Time, Want, age,
     sometimes,
 };
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -295,6 +295,7 @@ impl<C: OutboundRequest> Channel<C> {
             return None;
         }
         self.state = ChannelState::Open(conn, Versions::new(&response));
+        age!(fx => self.correlation_id = i32::MAX - 5);
         Some(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{NodeId, plant};
+use ottla_machine::{NodeId, age, plant};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, ProducerIdsRecord};
 
@@ -20,6 +20,7 @@ pub(crate) fn decide(
 ) -> Result<Range<i64>, ApiError> {
     let broker = registered(draft.image(), broker, epoch)?;
     let first = draft.image().next_producer_id();
+    age!(ctx.view.switch => let first = first.max(i64::from(i32::MAX) - 2));
     let Some(next_producer_id) = first.checked_add(limits::PRODUCER_IDS) else {
         let why = "Cannot allocate a producer id block: all producer ids are in use.".to_owned();
         return Err((ErrorCode::UnknownServerError, why));

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{NodeId, Rng, plant};
+use ottla_machine::{NodeId, Rng, age, plant};
 use ottla_metadata::config::{BadConfig, Layers, check_topic, given};
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
@@ -19,6 +19,7 @@ use crate::soft::ControllerSoftState;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
 use crate::{ApiError, CreatedTopic, NewTopic, internal_topics, limits};
+use ottla_protocol::messages::PartitionRecord;
 
 /// The name of the metadata log, whose directory is next to those of the topics.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
@@ -99,6 +100,7 @@ fn create(
     }
     for (index, replicas) in placed.iter().enumerate() {
         let record = new_partition(draft.image(), created.id, index as i32, replicas);
+        age!(ctx.view.switch => let record = aged(record));
         draft.push(MetadataRecord::Partition(record));
     }
     Ok(created)
@@ -190,5 +192,15 @@ fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {
         if image.topic(id).is_none() {
             return id;
         }
+    }
+}
+
+/// The partition after nearly all of its epochs, for the simulator.
+fn aged(record: PartitionRecord) -> PartitionRecord {
+    let epoch = i32::MAX - 100_000;
+    PartitionRecord {
+        leader_epoch: epoch,
+        partition_epoch: epoch,
+        ..record
     }
 }

@@ -212,6 +212,12 @@ impl<M: Machine> Effects<M> {
         self.switch = Switch::new(name, limits);
     }
 
+    /// Makes counters start near their limits; see [`crate::age!`].
+    #[cfg(feature = "planted")]
+    pub fn age(&mut self, aged: bool) {
+        self.switch.aged = aged;
+    }
+
     /// Returns the hit count of each coverage site and resets the counts.
     #[cfg(feature = "planted")]
     pub fn take_sites(&mut self) -> BTreeMap<&'static str, u64> {

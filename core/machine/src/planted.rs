@@ -15,6 +15,8 @@ pub struct Switch {
     on: Option<u64>,
     #[cfg(feature = "planted")]
     limits: Option<u64>,
+    #[cfg(feature = "planted")]
+    pub(crate) aged: bool,
 }
 
 /// The ID of a planted bug: the FNV-1a hash of its name.
@@ -37,6 +39,7 @@ impl Switch {
         Switch {
             on: name.map(planted_id),
             limits,
+            aged: false,
         }
     }
 
@@ -64,7 +67,7 @@ impl Switch {
 
     /// Whether the planted bug `id` is enabled; see [`crate::planted!`].
     pub fn planted(&self, id: u64) -> bool {
-        self.on == Some(id)
+        self.on == Some(id) || self.aged && id == const { planted_id("aged") }
     }
 }
 
@@ -90,6 +93,15 @@ macro_rules! plant {
         if $crate::planted!($fx, $name) {
             $wrong;
         }
+    };
+}
+
+/// Starts a counter near its limit if the simulator imitates an old cluster. The forms are those
+/// of [`crate::plant!`], without the name.
+#[macro_export]
+macro_rules! age {
+    ($fx:expr => $($statement:tt)+) => {
+        $crate::plant!($fx, "aged" => $($statement)+)
     };
 }
 

@@ -126,6 +126,11 @@ impl Quorum {
         self.log.as_ref().map_or(Offset(0), |log| log.assigned())
     }
 
+    /// The current epoch.
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.state.epoch
+    }
+
     /// The state of the quorum, for DescribeQuorum.
     pub fn view(&self) -> View {
         let own = Replica {

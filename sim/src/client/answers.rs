@@ -15,6 +15,8 @@ const REFRESH: Nanos = 20 * MS;
 const IDS_SINCE: i16 = 10;
 
 const UNSUPPORTED_VERSION: i16 = 35;
+/// Too few brokers have registered yet.
+const INVALID_REPLICATION_FACTOR: i16 = 38;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 const INCONSISTENT_TOPIC_ID: i16 = 103;
 
@@ -75,12 +77,13 @@ impl Client {
                 if let Some(number) = self.topic_of(&task) {
                     self.topics.stale(number, false);
                 }
-                if *error != 0 && is_retriable(*error) {
+                if *error == INVALID_REPLICATION_FACTOR || is_retriable(*error) {
                     self.again_a_few_times(task);
                 }
             }
+            Reply::Admin { error } if is_retriable(*error) => self.again_a_few_times(task),
             Reply::Group(reply) => self.on_group(task, &asked.ask, reply, asked.at),
-            Reply::DescribeConfigs { .. } | Reply::Transaction(_) => {}
+            Reply::Admin { .. } | Reply::DescribeConfigs { .. } | Reply::Transaction(_) => {}
         }
     }
 
@@ -92,9 +95,9 @@ impl Client {
             return self.send_versions(known.min(*most.end()), acts);
         }
         if error == 0 {
-            self.line.ranges = Some(ranges.into());
+            self.lines[self.at].ranges = Some(ranges.into());
         }
-        self.line.greeted = true;
+        self.lines[self.at].greeted = true;
     }
 
     fn on_producer_id(&mut self, task: Task, error: i16, id: i64, epoch: i16) {
@@ -184,7 +187,7 @@ impl Client {
             }
             What::Produce(_) => self.produce_again(task),
             What::Fetch { .. } => {
-                if self.reader.fetching {
+                if self.reader.is_fetching() {
                     self.reader.broken();
                 }
                 self.again_a_few_times(task);
@@ -206,7 +209,8 @@ impl Client {
     }
 
     pub(super) fn again_a_few_times(&mut self, task: Task) {
-        if task.tries < self.me().retries.max(TRIES) {
+        let persists = matches!(task.what, What::Create(_)) && self.script.is_cluster();
+        if persists || task.tries < self.me().retries.max(TRIES) {
             self.again(task);
         } else {
             self.give_up(task);

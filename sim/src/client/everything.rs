@@ -183,6 +183,12 @@ impl Whole {
         self.not_before = now + (REST << self.least().min(DOUBLED));
     }
 
+    /// The next step's partition has no known leader.
+    pub fn lacks_leader(&mut self, now: Nanos) {
+        self.told = false;
+        self.failed(now);
+    }
+
     /// All topics.
     pub fn on_topics(&mut self, now: Nanos, shown: &[TopicShown]) {
         self.busy = false;

@@ -41,15 +41,31 @@ impl Client {
         else {
             return Sent::Gone;
         };
-        if sessions && self.reader.fetching {
-            return Sent::Waits(task);
-        }
+        let index = *index;
         let mut places = match self.resolve(task.raw, places) {
             Places::At(places) => places,
             Places::Later => return Sent::Waits(task),
             Places::Nowhere => return self.wait_for_topic(task),
         };
-        if self.begin_reading(&mut task, &places) {
+        let rest = self.split_by_leader(&mut places, |place| *place);
+        if !rest.is_empty() {
+            self.put(Task {
+                what: What::Fetch {
+                    index,
+                    places: rest,
+                },
+                ..task
+            });
+            task.what = What::Fetch {
+                index,
+                places: places.clone(),
+            };
+        }
+        let mut task = match self.reach_leader(task, places.first().copied()) {
+            Ok(task) => task,
+            Err(sent) => return *sent,
+        };
+        if sessions && self.reader.is_fetching() || self.begin_reading(&mut task, &places) {
             return Sent::Waits(task);
         }
         let limits = Limits {

@@ -25,6 +25,8 @@ const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 
 /// Longer than any broker takes beside an offset.
 const TOO_LONG: usize = 5_000;
+/// The longest commit metadata that the protocol can encode, less room for the request's number.
+const MAX_METADATA: u64 = 32_000;
 
 /// A join that waits for others may take so much longer than they were given.
 const JOINING: Nanos = 5_000 * MS;
@@ -192,6 +194,13 @@ impl Client {
             },
             _ => BTreeMap::new(),
         };
+        let is_ready = match step {
+            Step::FindCoordinator => self.select_any(),
+            _ => self.select_coordinator(&who.group),
+        };
+        if !is_ready {
+            return false;
+        }
         self.member.busy = true;
         let task = self.task(OWN, Nanos::MAX, What::Member);
         match step {
@@ -252,7 +261,12 @@ impl Client {
         let frame = self.frame(ApiKey::JoinGroup, version);
         let protocols = terms.assignors.iter().map(|assignor| {
             let name = Arc::from(assignor.name());
-            (name, self.member.subscription(*assignor).bytes())
+            (
+                name,
+                self.member
+                    .subscription(*assignor)
+                    .padded(self.me().padding as usize),
+            )
         });
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, terms.session_ms, terms.rebalance_ms, &protocols);
@@ -352,6 +366,9 @@ impl Client {
                 Places::Nowhere => return self.wait_for_topic(task),
             }
         }
+        if !self.select_coordinator(&who.group) {
+            return Sent::Waits(task);
+        }
         let least = if who.instance.is_some() { 7 } else { 0 };
         let named = |by_id: bool, client: &mut Client| -> Vec<Named> {
             let places = places.iter();
@@ -364,9 +381,12 @@ impl Client {
         let version = self.version(ApiKey::OffsetCommit, &mut task.stream, least, most);
         let frame = self.frame(ApiKey::OffsetCommit, version);
         let mut metadata = format!("{:x}", self.number(frame));
-        if committing.long {
-            metadata.extend(std::iter::repeat_n('.', TOO_LONG));
-        }
+        let padding = match self.me().padding {
+            _ if committing.long => TOO_LONG,
+            0 => 0,
+            most => task.stream.size(1, u64::from(most).min(MAX_METADATA)) as usize,
+        };
+        metadata.extend(std::iter::repeat_n('.', padding));
         let metadata: Arc<str> = metadata.into();
         let parts = named(version >= 10, self)
             .into_iter()
@@ -384,6 +404,26 @@ impl Client {
 
     /// What anybody may ask of a group.
     pub(super) fn send_group(
+        &mut self,
+        task: Task,
+        operation: &Operation,
+        acts: &mut Vec<Act>,
+    ) -> Sent {
+        let is_ready = match operation {
+            Operation::KnockAtGroup { group, .. }
+            | Operation::FetchOffsets { group, .. }
+            | Operation::DeleteOffsets { group, .. }
+            | Operation::DescribeGroup { group }
+            | Operation::DeleteGroup { group } => self.select_coordinator(&group_name(*group)),
+            _ => self.select_any(),
+        };
+        if !is_ready {
+            return Sent::Waits(task);
+        }
+        self.send_to_coordinator(task, operation, acts)
+    }
+
+    fn send_to_coordinator(
         &mut self,
         mut task: Task,
         operation: &Operation,

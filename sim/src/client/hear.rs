@@ -66,6 +66,7 @@ pub(crate) fn answer(
         Ask::DeleteTopic { name, id, by_id } => {
             delete_topic(&mut reader, version, (!by_id).then_some(name), id)
         }
+        Ask::Admin(operation) => super::admin::decode(&mut reader, version, operation),
         Ask::DescribeConfigs { name } => describe_configs(&mut reader, version, name),
         Ask::Group(ask) => super::group_answers::group(&mut reader, version, ask).map(Reply::Group),
         Ask::Transaction(ask) => {
@@ -190,6 +191,15 @@ fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wrong> {
             name: topic.name.as_deref().unwrap_or("").into(),
             id: topic.topic_id.0,
             partitions: partitions.collect(),
+            offline: topic
+                .partitions
+                .iter()
+                .flat_map(|it| {
+                    it.offline_replicas
+                        .iter()
+                        .map(|node| (it.partition_index, *node))
+                })
+                .collect(),
         });
     }
     Ok(Reply::Metadata { topics })

@@ -17,7 +17,7 @@ use ottla_protocol::ApiKey;
 
 use super::task::Task;
 use crate::history::Asked;
-use crate::net::Link;
+use crate::net::{Link, NodeId};
 use crate::script::Nanos;
 
 /// No answer is so large.
@@ -53,6 +53,10 @@ pub(crate) struct Seat {
 /// A connection, or what was one.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
+    /// The broker at the other end.
+    pub node: NodeId,
+    /// A request waits for this connection.
+    pub wanted: bool,
     pub state: State,
     pub seats: VecDeque<Seat>,
     /// Which versions the node serves, as it said on this connection or an earlier one.
@@ -65,14 +69,15 @@ pub(crate) struct Line {
     pub opened: u64,
     /// How many failed in a row.
     pub failures: u32,
-    correlation: i32,
     whole: Bytes,
     partial: BytesMut,
 }
 
 impl Line {
-    pub fn new() -> Line {
+    pub fn new(node: NodeId) -> Line {
         Line {
+            node,
+            wanted: false,
             state: State::Down { until: 0 },
             seats: VecDeque::new(),
             ranges: None,
@@ -80,7 +85,7 @@ impl Line {
             draining: false,
             opened: 0,
             failures: 0,
-            correlation: 0,
+
             whole: Bytes::new(),
             partial: BytesMut::new(),
         }
@@ -110,12 +115,6 @@ impl Line {
         self.greeted = false;
         self.draining = false;
         std::mem::take(&mut self.seats)
-    }
-
-    /// The next request's number on the wire.
-    pub fn correlate(&mut self) -> i32 {
-        self.correlation = self.correlation.wrapping_add(1);
-        self.correlation
     }
 
     /// A request was sent that the node may take so long to answer on purpose.
@@ -190,7 +189,7 @@ mod tests {
             sent.extend_from_slice(frame);
         }
         for piece in [1, 2, 3, 5, 11, 200, sent.len()] {
-            let mut line = Line::new();
+            let mut line = Line::new(crate::net::NODE);
             line.up(Link(1));
             let mut seen = Vec::new();
             for bytes in sent.chunks(piece) {
@@ -207,7 +206,7 @@ mod tests {
 
     #[test]
     fn what_is_no_length_is_told() {
-        let mut line = Line::new();
+        let mut line = Line::new(crate::net::NODE);
         line.feed(Bytes::from_static(&[0xff, 0, 0, 0, 1]));
         assert!(line.frame().is_err());
     }

@@ -12,6 +12,7 @@
 //! C3: an operation begins when its time has come and there is room in flight, in the order of the script.
 //! C4: what is drawn for an operation depends on the client and its number alone.
 
+mod admin;
 mod answers;
 mod assignor;
 mod everything;
@@ -26,6 +27,7 @@ mod operations;
 mod producer;
 mod producing;
 mod reader;
+mod routing;
 mod sending;
 mod speak;
 mod steps;
@@ -40,6 +42,7 @@ mod transaction_answers;
 mod transaction_frames;
 mod transactor;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -47,7 +50,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::draw::{Domain, Draw, Stream, mix};
 use crate::history::{Asked, Reply};
-use crate::net::{ClientTell, Link};
+use crate::net::{ClientTell, Link, NodeId};
 use crate::script::{ClientScript, MS, Nanos, Script, Versions};
 use everything::Whole;
 use line::{Line, Seat, State};
@@ -65,11 +68,16 @@ const IDEMPOTENT_IN_FLIGHT: u32 = 5;
 /// As many tasks as may rest after a failure while others begin.
 const RESTING: usize = 8;
 
+/// How long a client of a cluster waits for a connection.
+const CONNECT_TIMEOUT: Nanos = 2_000 * MS;
+
 /// What a client does.
 #[derive(Clone, Debug)]
 pub enum Act {
     /// It wants a connection; the answer is [`Client::connecting`].
     Connect {
+        /// To which broker.
+        node: NodeId,
         /// To which listener.
         listener: u16,
     },
@@ -84,9 +92,9 @@ pub enum Act {
     /// It will never be answered.
     Lost(Arc<Asked>),
     /// The node has closed the connection over these, the oldest first; each is lost.
-    HungUp(Vec<Arc<Asked>>),
+    HungUp(NodeId, Vec<Arc<Asked>>),
     /// The node sent what is no answer.
-    Garbled(String),
+    Garbled(NodeId, String),
 }
 
 /// One client.
@@ -97,7 +105,15 @@ pub struct Client {
     draw: Draw,
     now: Nanos,
     wall: i64,
-    line: Line,
+    /// One connection per broker.
+    lines: Vec<Line>,
+    /// The connection that is being served, or on which the next request is sent.
+    at: usize,
+    /// The connection to try first for a request that any broker can serve.
+    home: usize,
+    correlation: i32,
+    /// The known coordinators, by group or transactional id.
+    coordinators: BTreeMap<Arc<str>, NodeId>,
     topics: Topics,
     producer: Producer,
     reader: Reader,
@@ -126,13 +142,18 @@ impl Client {
     pub fn new(script: Arc<Script>, place: usize, draw: Draw) -> Client {
         Client {
             topics: Topics::new(&script),
+            lines: script.topology.brokers().map(Line::new).collect(),
+            at: 0,
+            home: place,
+            correlation: if script.aged { i32::MAX - 40 } else { 0 },
+            coordinators: BTreeMap::new(),
+            producer: Producer::new(if script.aged { i32::MAX - 20 } else { 0 }),
             script,
             place,
             draw,
             now: 0,
             wall: 0,
-            line: Line::new(),
-            producer: Producer::new(),
+
             reader: Reader::default(),
             member: Member::new(),
             transactor: Transactor::default(),
@@ -157,17 +178,21 @@ impl Client {
     /// When it wants to look at the clock.
     pub fn wake_at(&self) -> Option<Nanos> {
         let me = self.me();
-        let mut at = match self.line.state {
-            State::Down { until } => self.wants_line().then_some(until),
-            State::Wanted { since } | State::Connecting { since, .. } => {
-                Some(since.saturating_add(me.patience))
-            }
-            State::Up { .. } if self.is_over() => Some(self.now),
-            State::Up { .. } => None,
-        };
+        let mut at: Option<Nanos> = None;
         let mut also = |when: Nanos| at = Some(at.map_or(when, |at| at.min(when)));
-        if let Some(seat) = self.line.seats.front() {
-            also(seat.deadline);
+        let is_over = self.is_over();
+        for line in &self.lines {
+            match line.state {
+                State::Down { until } if line.wanted => also(until),
+                State::Wanted { since } | State::Connecting { since, .. } => {
+                    also(self.connect_deadline(since))
+                }
+                State::Up { .. } if is_over => also(self.now),
+                State::Down { .. } | State::Up { .. } => {}
+            }
+            if let Some(seat) = line.seats.front() {
+                also(seat.deadline);
+            }
         }
         for task in &self.tasks {
             also(task.until);
@@ -212,42 +237,41 @@ impl Client {
     }
 
     /// The answer to [`Act::Connect`].
-    pub fn connecting(&mut self, link: Link) {
-        if let State::Wanted { since } = self.line.state {
-            self.line.state = State::Connecting { link, since };
+    pub fn connecting(&mut self, node: NodeId, link: Link) {
+        let line = self.lines.iter_mut().find(|line| line.node == node);
+        if let Some(line) = line
+            && let State::Wanted { since } = line.state
+        {
+            line.state = State::Connecting { link, since };
         }
     }
 
     /// The network has something to tell.
     pub fn on_net(&mut self, now: Nanos, wall_ms: i64, tell: ClientTell, acts: &mut Vec<Act>) {
         (self.now, self.wall) = (now, wall_ms);
+        let (ClientTell::Connected(link)
+        | ClientTell::Received(link, _)
+        | ClientTell::HungUp(link)
+        | ClientTell::Gone(link)) = tell;
+        let Some(at) = self.lines.iter().position(|line| line.link() == Some(link)) else {
+            return;
+        };
+        self.choose(at);
+        let line = &mut self.lines[at];
         match tell {
-            ClientTell::Connected(link) => {
-                let ours =
-                    matches!(self.line.state, State::Connecting { link: own, .. } if own == link);
-                if ours {
-                    self.line.up(link);
-                    self.greet(acts);
-                }
+            ClientTell::Connected(_) => {
+                line.up(link);
+                self.greet(acts);
             }
-            ClientTell::Received(link, bytes) => {
-                if self.line.state == (State::Up { link }) {
-                    self.line.feed(bytes);
-                    self.read(acts);
-                }
+            ClientTell::Received(_, bytes) => {
+                line.feed(bytes);
+                self.read(acts);
             }
-            ClientTell::HungUp(link) => {
-                if self.line.link() == Some(link) {
-                    let open = self.line.seats.iter();
-                    let open = open.map(|seat| Arc::clone(&seat.asked));
-                    acts.push(Act::HungUp(open.collect()));
-                }
+            ClientTell::HungUp(_) => {
+                let open = line.seats.iter().map(|seat| Arc::clone(&seat.asked));
+                acts.push(Act::HungUp(line.node, open.collect()));
             }
-            ClientTell::Gone(link) => {
-                if self.line.link() == Some(link) {
-                    self.lose_line(acts);
-                }
-            }
+            ClientTell::Gone(_) => self.lose_line(acts),
         }
         self.go_on(acts);
     }
@@ -279,7 +303,7 @@ impl Client {
     pub fn is_idle(&self) -> bool {
         let of_member = |seat: &Seat| matches!(seat.task.what, What::Member);
         self.tasks.is_empty()
-            && self.line.seats.iter().all(of_member)
+            && self.seats().all(of_member)
             && self.whole.is_none()
             && self.member.is_content()
             && self.transactor.is_content()
@@ -288,14 +312,22 @@ impl Client {
 
     /// It needs its connection no more.
     fn is_over(&self) -> bool {
-        self.finished && self.is_idle() && !self.member.is_awake() && self.line.seats.is_empty()
+        self.finished && self.is_idle() && !self.member.is_awake() && self.seats().next().is_none()
     }
 
-    fn wants_line(&self) -> bool {
-        !self.tasks.is_empty()
-            || self.whole.is_some()
-            || self.member.is_awake()
-            || !self.transactor.is_content()
+    /// The requests in flight, on all connections.
+    fn seats(&self) -> impl Iterator<Item = &Seat> {
+        self.lines.iter().flat_map(|line| &line.seats)
+    }
+
+    /// When a connection attempt is given up. With other brokers to try, that is soon.
+    fn connect_deadline(&self, since: Nanos) -> Nanos {
+        let most = if self.lines.len() > 1 {
+            CONNECT_TIMEOUT
+        } else {
+            Nanos::MAX
+        };
+        since.saturating_add(self.me().patience.min(most))
     }
 
     fn in_flight(&self) -> usize {
@@ -310,12 +342,12 @@ impl Client {
     fn may_begin(&self) -> bool {
         let resting = self.tasks.iter().filter(|task| task.not_before > self.now);
         let resting = resting.count().min(RESTING);
-        let under_way = self.tasks.len() - resting + self.line.seats.len();
+        let under_way = self.tasks.len() - resting + self.seats().count();
         !self.finished
             && self.member.frozen <= self.now
             && self.whole.is_none()
-            && !self.line.draining
-            && under_way < self.in_flight()
+            && !self.lines.iter().any(|line| line.draining)
+            && under_way < self.in_flight() * self.lines.len()
     }
 
     /// How long a request may take.
@@ -330,18 +362,20 @@ impl Client {
 
     /// What has taken too long is given up.
     fn look_at_clock(&mut self, acts: &mut Vec<Act>) {
-        let slow = match self.line.state {
-            State::Wanted { since } | State::Connecting { since, .. } => {
-                since.saturating_add(self.me().patience) <= self.now
+        for at in 0..self.lines.len() {
+            let line = &self.lines[at];
+            let deadline = match line.state {
+                State::Wanted { since } | State::Connecting { since, .. } => {
+                    Some(self.connect_deadline(since))
+                }
+                State::Up { .. } | State::Down { .. } => {
+                    line.seats.front().map(|seat| seat.deadline)
+                }
+            };
+            if deadline.is_some_and(|deadline| deadline <= self.now) {
+                self.choose(at);
+                self.end_line(acts);
             }
-            State::Up { .. } => {
-                let front = self.line.seats.front();
-                front.is_some_and(|seat| seat.deadline <= self.now)
-            }
-            State::Down { .. } => false,
-        };
-        if slow {
-            self.end_line(acts);
         }
         let now = self.now;
         for task in self
@@ -359,45 +393,51 @@ impl Client {
     /// Everything that can be done now is done.
     fn go_on(&mut self, acts: &mut Vec<Act>) {
         loop {
-            self.tend_line(acts);
             let begun = self.begin(acts);
             let sent = self.send(acts);
-            if !begun && !sent {
+            let closed = self.tend_lines(acts);
+            if !begun && !sent && !closed {
                 return;
             }
         }
     }
 
-    fn tend_line(&mut self, acts: &mut Vec<Act>) {
-        match self.line.state {
-            State::Up { .. }
-                if self.line.seats.is_empty() && (self.line.draining || self.is_over()) =>
-            {
-                self.line.failures = 0;
-                self.end_line(acts);
-                self.line.state = State::Down { until: self.now };
-                self.tend_line(acts);
+    /// Opens the connections that requests wait for, and closes those that are no longer needed.
+    /// Returns whether it closed one.
+    fn tend_lines(&mut self, acts: &mut Vec<Act>) -> bool {
+        let (now, listener, is_over) = (self.now, self.me().listener, self.is_over());
+        let mut closed = false;
+        for line in &mut self.lines {
+            match line.state {
+                State::Up { link } if line.seats.is_empty() && (line.draining || is_over) => {
+                    acts.push(Act::Close(link));
+                    line.failures = 0;
+                    line.down(now);
+                    closed = true;
+                }
+                State::Down { until } if until <= now && std::mem::take(&mut line.wanted) => {
+                    line.state = State::Wanted { since: now };
+                    acts.push(Act::Connect {
+                        node: line.node,
+                        listener,
+                    });
+                }
+                _ => {}
             }
-            State::Down { until } if until <= self.now && self.wants_line() => {
-                self.line.state = State::Wanted { since: self.now };
-                acts.push(Act::Connect {
-                    listener: self.me().listener,
-                });
-            }
-            _ => {}
         }
+        closed
     }
 
     /// Answers are read as far as they are there.
     fn read(&mut self, acts: &mut Vec<Act>) {
         loop {
-            match self.line.frame() {
+            match self.lines[self.at].frame() {
                 Ok(None) => return,
                 Ok(Some(frame)) => {
                     if let Err(what) = self.take(&frame, acts) {
                         return self.garbled(what, acts);
                     }
-                    if !matches!(self.line.state, State::Up { .. }) {
+                    if !matches!(self.lines[self.at].state, State::Up { .. }) {
                         return;
                     }
                 }
@@ -408,14 +448,15 @@ impl Client {
 
     /// An answer is taken: C2.
     fn take(&mut self, frame: &Bytes, acts: &mut Vec<Act>) -> Result<(), String> {
-        let Some(seat) = self.line.seats.front() else {
+        let Some(seat) = self.lines[self.at].seats.front() else {
             return Err("an answer to nothing".to_owned());
         };
         let (key, version) = (seat.key, seat.version);
         let reply = hear::answer(key, version, seat.correlation, &seat.asked.ask, frame)?;
-        if let Some(seat) = self.line.seats.pop_front() {
-            self.line.failures = 0;
+        if let Some(seat) = self.lines[self.at].seats.pop_front() {
+            self.lines[self.at].failures = 0;
             let mut next = Vec::new();
+            self.learn_coordinator(&seat.asked.ask, &reply);
             self.on_answer(seat.task, version, &seat.asked, &reply, &mut next);
             acts.push(Act::Answered(seat.asked, reply));
             acts.append(&mut next);
@@ -424,13 +465,13 @@ impl Client {
     }
 
     fn garbled(&mut self, what: String, acts: &mut Vec<Act>) {
-        acts.push(Act::Garbled(what));
+        acts.push(Act::Garbled(self.lines[self.at].node, what));
         self.end_line(acts);
     }
 
     /// The connection is given up.
     fn end_line(&mut self, acts: &mut Vec<Act>) {
-        if let Some(link) = self.line.link() {
+        if let Some(link) = self.lines[self.at].link() {
             acts.push(Act::Close(link));
         }
         self.lose_line(acts);
@@ -438,9 +479,10 @@ impl Client {
 
     /// The connection is gone, and what was under way with it.
     fn lose_line(&mut self, acts: &mut Vec<Act>) {
-        let rest = self.rest(self.line.failures, self.line.opened);
-        self.line.failures += 1;
-        for seat in self.line.down(self.now + rest) {
+        let rest = self.rest(self.lines[self.at].failures, self.lines[self.at].opened);
+        self.lines[self.at].failures += 1;
+        self.forget_routes();
+        for seat in self.lines[self.at].down(self.now + rest) {
             acts.push(Act::Lost(seat.asked));
             self.on_lost(seat.task);
         }
@@ -489,7 +531,10 @@ impl Client {
     /// A version that both sides know, of those from `least` to `most` if there are any.
     fn version(&self, key: ApiKey, stream: &mut Stream, least: i16, most: i16) -> i16 {
         let own = ottla_protocol::versions(key);
-        let mut served = self.line.ranges.iter().flat_map(|ranges| ranges.iter());
+        let mut served = self.lines[self.at]
+            .ranges
+            .iter()
+            .flat_map(|ranges| ranges.iter());
         let served = served.find(|range| range.0 == key.code());
         let (low, high) = served.map_or((*own.start(), *own.end()), |range| (range.1, range.2));
         let (low, high) = (low.max(*own.start()), high.min(*own.end()));

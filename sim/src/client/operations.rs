@@ -44,6 +44,10 @@ impl Client {
     fn begin_task(&mut self, number: u32, until: Nanos, what: What) {
         let mut task = self.task(number, until, what);
         task.raw = task.stream.one_in(32);
+        if matches!(task.what, What::Create(_)) && self.script.is_cluster() {
+            // Everything else needs the topic, and the cluster may still be starting.
+            task.until = task.until.max(self.script.horizon);
+        }
         if let What::Produce(produce) = &mut task.what
             && produce.meant == Meant::Corrupt
             && !self.me().idempotent
@@ -66,6 +70,9 @@ impl Client {
             Operation::DeleteTopic { .. } => What::Delete(index),
             Operation::Metadata { .. } => What::Metadata(index),
             Operation::DescribeConfigs { .. } => What::Configs(index),
+            Operation::Reassign { .. }
+            | Operation::ElectLeaders
+            | Operation::AlterConfig { .. } => What::Admin(index),
             Operation::EpochEnd { .. } => What::EpochEnd(index),
             Operation::DeleteRecords { .. } => What::DeleteRecords(index),
             Operation::InitProducerId => What::ProducerId { anew: true },
@@ -81,6 +88,7 @@ impl Client {
                     meant: Meant::Twice,
                     acks: -1,
                     places: Vec::new(),
+                    first_batch: 0,
                     parcels: vec![parcel.clone()],
                     first: Some(*number),
                     life: 0,
@@ -128,7 +136,7 @@ impl Client {
 
     /// At once, perhaps with the length of a frame that cannot be as last words, or when what is under way was answered.
     fn reconnect(&mut self, number: u32, acts: &mut Vec<Act>) {
-        let State::Up { link } = self.line.state else {
+        let State::Up { link } = self.lines[self.at].state else {
             return;
         };
         let mut stream = self.stream(number);
@@ -140,7 +148,7 @@ impl Client {
             }
             self.end_line(acts);
         } else {
-            self.line.draining = true;
+            self.lines[self.at].draining = true;
         }
     }
 }
@@ -151,6 +159,7 @@ fn produce(index: usize, meant: Meant, acks: i16, places: &[Place]) -> What {
         meant,
         acks,
         places: sorted(places),
+        first_batch: 0,
         parcels: Vec::new(),
         first: None,
         life: 0,

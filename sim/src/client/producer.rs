@@ -52,13 +52,16 @@ pub(crate) struct Producer {
     pub asking: bool,
     /// Counts how often it began anew.
     pub life: u32,
+    /// The sequence at which a new producer id starts. A broker must accept any.
+    first_sequence: i32,
     lanes: BTreeMap<Place, Lane>,
     answered: VecDeque<(u64, Parcel)>,
 }
 
 impl Producer {
-    pub fn new() -> Producer {
+    pub fn new(first_sequence: i32) -> Producer {
         Producer {
+            first_sequence,
             id: None,
             asking: false,
             life: 0,
@@ -99,8 +102,8 @@ impl Producer {
 
     /// The sequence of a batch that is about to be sent for the first time.
     pub fn sequence(&mut self, place: Place, order: u64, records: usize) -> i32 {
+        let sequence = self.next_sequence(place);
         let lane = self.lanes.entry(place).or_default();
-        let sequence = lane.next;
         lane.next = sequence_after(sequence, i32::try_from(records).unwrap_or(i32::MAX));
         lane.open.push_back(Open {
             order,
@@ -112,7 +115,12 @@ impl Producer {
 
     /// The sequence that the next batch will have.
     pub fn next_sequence(&self, place: Place) -> i32 {
-        self.lanes.get(&place).map_or(0, |lane| lane.next)
+        let first = if self.id.is_some_and(|(_, epoch)| epoch == 0) {
+            self.first_sequence
+        } else {
+            0
+        };
+        self.lanes.get(&place).map_or(first, |lane| lane.next)
     }
 
     /// The topic that has taken batches of this producer, all of them, the newest from then: a gap behind it must be refused.
@@ -180,7 +188,7 @@ mod tests {
 
     #[test]
     fn sequences_are_in_a_row_and_five_are_open() {
-        let mut producer = Producer::new();
+        let mut producer = Producer::new(0);
         producer.begin(9, 0);
         for order in 0..5 {
             assert!(producer.may_begin(PLACE));
@@ -194,7 +202,7 @@ mod tests {
 
     #[test]
     fn what_waits_goes_first() {
-        let mut producer = Producer::new();
+        let mut producer = Producer::new(0);
         producer.begin(9, 0);
         producer.sequence(PLACE, 0, 1);
         producer.sequence(PLACE, 1, 1);
@@ -209,7 +217,7 @@ mod tests {
 
     #[test]
     fn the_sequence_of_what_was_refused_is_given_again_only_to_the_next() {
-        let mut producer = Producer::new();
+        let mut producer = Producer::new(0);
         producer.begin(9, 0);
         producer.sequence(PLACE, 0, 4);
         assert!(producer.refused(PLACE, 0));
@@ -221,7 +229,7 @@ mod tests {
 
     #[test]
     fn it_begins_anew_with_another_epoch_or_id() {
-        let mut producer = Producer::new();
+        let mut producer = Producer::new(0);
         producer.begin(9, 0);
         producer.sequence(PLACE, 0, 4);
         producer.anew(true);

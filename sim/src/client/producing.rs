@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::ApiKey;
+use ottla_record::sequence_after;
 
 use super::sending::Places;
 use super::task::{Meant, Parcel, Produce, Task, What};
@@ -52,15 +53,17 @@ enum Ready {
 }
 
 impl Client {
-    pub(super) fn send_produce(&mut self, mut task: Task, acts: &mut Vec<Act>) -> Sent {
+    pub(super) fn send_produce(&mut self, task: Task, acts: &mut Vec<Act>) -> Sent {
+        let mut task = match self.route_produce(task) {
+            Ok(task) => task,
+            Err(sent) => return *sent,
+        };
         let What::Produce(mut produce) = task.what.clone() else {
             return Sent::Gone;
         };
-        let made = !produce.parcels.is_empty();
-        let ready = if made {
-            self.may_leave_again(&task, &produce)
-        } else {
-            self.make(&mut task, &mut produce)
+        let ready = match produce.parcels.is_empty() {
+            true => self.make(&mut task, &mut produce),
+            false => self.may_leave_again(&task, &produce),
         };
         match ready {
             Ready::Now => {}
@@ -77,6 +80,38 @@ impl Client {
         task.what = What::Produce(produce);
         self.send_batches(task, acks, &parcels, first, acts);
         Sent::Gone
+    }
+
+    /// Keeps the batches for one leader and chooses that leader. The others become a second task.
+    fn route_produce(&mut self, mut task: Task) -> Result<Task, Box<Sent>> {
+        let What::Produce(produce) = &mut task.what else {
+            return Ok(task);
+        };
+        let mut rest = produce.clone();
+        if produce.parcels.is_empty() {
+            produce.places = match self.resolve(task.raw, &produce.places) {
+                Places::At(places) => places,
+                Places::Later => return Err(Box::new(Sent::Waits(task))),
+                Places::Nowhere => return Err(Box::new(self.wait_for_topic(task))),
+            };
+            rest.places = self.split_by_leader(&mut produce.places, |place| *place);
+            rest.first_batch += produce.places.len() as u16;
+        } else {
+            rest.parcels = self.split_by_leader(&mut produce.parcels, |parcel| parcel.place);
+            rest.places.clear();
+        }
+        let first = produce
+            .parcels
+            .first()
+            .map(|parcel| parcel.place)
+            .or(produce.places.first().copied());
+        if !rest.places.is_empty() || !rest.parcels.is_empty() {
+            self.put(Task {
+                what: What::Produce(rest),
+                ..task
+            });
+        }
+        self.reach_leader(task, first)
     }
 
     /// Whether the producer keeps count of these batches.
@@ -110,11 +145,7 @@ impl Client {
 
     /// The batches of a task are made, if they can leave now.
     fn make(&mut self, task: &mut Task, produce: &mut Produce) -> Ready {
-        let places = match self.resolve(task.raw, &produce.places) {
-            Places::At(places) => places,
-            Places::Later => return Ready::Later,
-            Places::Nowhere => return Ready::Nowhere,
-        };
+        let places = produce.places.clone();
         if self.me().idempotent {
             let anew = |other: &Task| {
                 other.order < task.order && matches!(other.what, What::ProducerId { anew: true })
@@ -129,7 +160,9 @@ impl Client {
         }
         produce.life = self.producer.life;
         for (number, place) in places.into_iter().enumerate() {
-            let Some(parcel) = self.parcel(task, produce, place, number as u16) else {
+            let Some(parcel) =
+                self.parcel(task, produce, place, produce.first_batch + number as u16)
+            else {
                 return Ready::Never;
             };
             produce.parcels.push(parcel);
@@ -160,7 +193,10 @@ impl Client {
                     if !(same && young && self.producers_are_remembered()) {
                         return None;
                     }
-                    self.producer.next_sequence(place) + GAP + task.stream.below(1_000) as i32
+                    sequence_after(
+                        self.producer.next_sequence(place),
+                        GAP + task.stream.below(1_000) as i32,
+                    )
                 }
             };
             recipe.producer = Some(Producer {

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use crate::history::{Fetched, Named};
 use crate::ledger::same;
 use crate::script::Place;
+use crate::topology::MAX_NODES;
 
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 
@@ -61,18 +62,31 @@ struct Session {
     epoch: i32,
     version: i16,
     kept: Vec<Want>,
+    /// A fetch of the session is in flight.
+    fetching: bool,
 }
 
 /// Positions and the session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reader {
     positions: BTreeMap<Place, Position>,
-    session: Session,
-    /// A fetch of the session is under way.
-    pub fetching: bool,
+    /// One session per connection.
+    sessions: [Session; MAX_NODES],
+    /// The connection whose session is meant.
+    at: usize,
 }
 
 impl Reader {
+    /// Selects the session of this connection.
+    pub fn choose(&mut self, at: usize) {
+        self.at = at;
+    }
+
+    /// Whether a fetch of the session is in flight.
+    pub fn is_fetching(&self) -> bool {
+        self.sessions[self.at].fetching
+    }
+
     /// Where reading stands, if it has begun.
     pub fn position(&self, place: Place) -> Option<Position> {
         self.positions.get(&place).copied()
@@ -107,7 +121,7 @@ impl Reader {
 
     /// The partitions that the session remembers.
     pub fn kept(&self) -> impl Iterator<Item = Place> {
-        self.session.kept.iter().map(|want| want.place)
+        self.sessions[self.at].kept.iter().map(|want| want.place)
     }
 
     /// What the session remembers of a partition from which nothing was read since. An older version may not be able to say it.
@@ -118,19 +132,19 @@ impl Reader {
         let unmoved = |kept: &&Want| {
             (kept.place, kept.offset) == (want.place, want.offset) && kept.named == want.named
         };
-        self.session.kept.iter().find(unmoved).cloned()
+        self.sessions[self.at].kept.iter().find(unmoved).cloned()
     }
 
     /// The version that the open session speaks.
     pub fn session_version(&self) -> Option<i16> {
-        (self.session.epoch != 0).then_some(self.session.version)
+        (self.sessions[self.at].epoch != 0).then_some(self.sessions[self.at].version)
     }
 
     /// What to say without a session. `closing`: the one there is ends with it.
     pub fn alone(&mut self, wants: Vec<Want>, closing: bool) -> Plan {
         let mut id = 0;
         if closing {
-            id = std::mem::take(&mut self.session).id;
+            id = std::mem::take(&mut self.sessions[self.at]).id;
         }
         Plan {
             session: (id, -1),
@@ -143,8 +157,8 @@ impl Reader {
 
     /// What to say so that these partitions are served, and no other.
     pub fn in_session(&mut self, wants: Vec<Want>, version: i16) -> Plan {
-        self.fetching = true;
-        let session = &mut self.session;
+        self.sessions[self.at].fetching = true;
+        let session = &mut self.sessions[self.at];
         let number = (session.id, session.epoch);
         let kept = std::mem::take(&mut session.kept);
         let whole = session.epoch == 0;
@@ -177,8 +191,8 @@ impl Reader {
 
     /// A fetch of the session was answered.
     pub fn answered(&mut self, session: (i32, i32), error: i16, id: i32) {
-        self.fetching = false;
-        let own = &mut self.session;
+        self.sessions[self.at].fetching = false;
+        let own = &mut self.sessions[self.at];
         match error {
             0 if id == 0 => *own = Session::default(),
             0 => {
@@ -196,9 +210,9 @@ impl Reader {
 
     /// What the node has of the session is not known any more.
     pub fn broken(&mut self) {
-        self.fetching = false;
-        self.session = Session {
-            id: self.session.id,
+        self.sessions[self.at].fetching = false;
+        self.sessions[self.at] = Session {
+            id: self.sessions[self.at].id,
             ..Session::default()
         };
     }

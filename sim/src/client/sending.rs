@@ -33,13 +33,7 @@ pub(super) enum Places {
 impl Client {
     /// The next request leaves, if one may. Whether something was done.
     pub(super) fn send(&mut self, acts: &mut Vec<Act>) -> bool {
-        let up = matches!(self.line.state, State::Up { .. });
-        if !up
-            || self.member.frozen > self.now
-            || !self.line.greeted
-            || self.line.draining
-            || self.is_full()
-        {
+        if self.member.frozen > self.now {
             return false;
         }
         self.send_own(acts)
@@ -50,13 +44,9 @@ impl Client {
             || self.send_own(acts)
     }
 
-    fn is_full(&self) -> bool {
-        self.line.seats.len() >= self.in_flight()
-    }
-
     /// What must be known for others to be sent.
     fn send_own(&mut self, acts: &mut Vec<Act>) -> bool {
-        if self.topics.wants() && self.topics.not_before <= self.now {
+        if self.topics.wants() && self.topics.not_before <= self.now && self.select_any() {
             let (topics, creates) = self.topics.next();
             let task = self.task(OWN, Nanos::MAX, What::Refresh { topics, creates });
             self.topics.asking = true;
@@ -93,8 +83,25 @@ impl Client {
 
     fn send_task(&mut self, mut task: Task, acts: &mut Vec<Act>) -> Sent {
         let script = Arc::clone(&self.script);
-        let operation = |index: usize| &script.clients[self.place].ops[index].what;
+        let ops = &script.clients[self.place].ops;
+        let operation = |index: usize| &ops[index].what;
+        let needs_any = matches!(
+            task.what,
+            What::ProducerId { .. }
+                | What::Create(_)
+                | What::Delete(_)
+                | What::Metadata(_)
+                | What::Configs(_)
+                | What::Find(_)
+        );
+        if needs_any && !self.select_any() {
+            return Sent::Waits(task);
+        }
         match &mut task.what {
+            What::Admin(index) => {
+                let index = *index;
+                return self.send_admin(task, operation(index), acts);
+            }
             What::ProducerId { anew } => {
                 if *anew && !self.producer.is_quiet() {
                     return Sent::Waits(task);
@@ -102,14 +109,8 @@ impl Client {
                 self.send_producer_id(task, acts);
             }
             What::Create(index) => {
-                if let Operation::CreateTopic {
-                    topic,
-                    partitions,
-                    settings,
-                } = operation(*index)
-                {
-                    self.send_create(task, *topic, *partitions, settings, acts);
-                }
+                let index = *index;
+                self.send_create(task, operation(index), acts);
             }
             What::Delete(index) => {
                 if let Operation::DeleteTopic { topic, by_id } = operation(*index) {
@@ -189,6 +190,15 @@ impl Client {
         Places::At(at)
     }
 
+    /// Resolves the one partition of a task, and chooses its leader.
+    fn reach_partition(&mut self, task: Task, place: Place) -> Result<(Task, Place), Box<Sent>> {
+        match self.resolve(task.raw, &[place]) {
+            Places::At(places) => Ok((self.reach_leader(task, Some(places[0]))?, places[0])),
+            Places::Later => Err(Box::new(Sent::Waits(task))),
+            Places::Nowhere => Err(Box::new(self.wait_for_topic(task))),
+        }
+    }
+
     /// A task that found no topic waits a while, or is given up.
     pub(super) fn wait_for_topic(&mut self, task: Task) -> Sent {
         // What was sent before waits for its topic as long as it may wait for an answer.
@@ -203,10 +213,11 @@ impl Client {
     }
 
     pub(super) fn frame(&mut self, key: ApiKey, version: i16) -> Frame {
+        self.correlation = self.correlation.wrapping_add(1);
         Frame {
             key,
             version,
-            correlation: self.line.correlate(),
+            correlation: self.correlation,
         }
     }
 
@@ -220,12 +231,13 @@ impl Client {
         waits: Nanos,
         acts: &mut Vec<Act>,
     ) {
-        let State::Up { link } = self.line.state else {
+        let State::Up { link } = self.lines[self.at].state else {
             unreachable!("requests leave over a connection");
         };
         let asked = Arc::new(Asked {
             number: self.number(frame),
             client: self.id(),
+            node: self.lines[self.at].node,
             link: link.0,
             at: self.now,
             version: frame.version,
@@ -247,7 +259,7 @@ impl Client {
             expected: 0,
             deadline: 0,
         };
-        self.line.sit(self.now, waits, patience, seat);
+        self.lines[self.at].sit(self.now, waits, patience, seat);
     }
 
     pub(super) fn number(&self, frame: Frame) -> u64 {
@@ -256,10 +268,12 @@ impl Client {
 
     /// A new connection: which versions does the node serve? Sometimes it is not asked, or in a version that nobody knows.
     pub(super) fn greet(&mut self, acts: &mut Vec<Act>) {
-        let entity = u64::from(self.id()) << 32 | self.line.opened;
+        let entity =
+            u64::from(self.id()) << 32 | (self.at as u64) << 24 | self.lines[self.at].opened;
         let mut stream = self.draw.stream(Domain::ClientVersion, entity);
-        if stream.one_in(8) {
-            self.line.greeted = true;
+        // Brokers of a cluster may offer different versions.
+        if stream.one_in(8) && !self.script.is_cluster() {
+            self.lines[self.at].greeted = true;
             return;
         }
         let version = if stream.one_in(8) {
@@ -361,19 +375,24 @@ impl Client {
         timeout as i32
     }
 
-    fn send_create(
-        &mut self,
-        mut task: Task,
-        topic: u32,
-        partitions: i32,
-        settings: &[(String, String)],
-        acts: &mut Vec<Act>,
-    ) {
+    fn send_create(&mut self, mut task: Task, operation: &Operation, acts: &mut Vec<Act>) {
+        let &Operation::CreateTopic {
+            topic,
+            partitions,
+            replicas,
+            ref settings,
+        } = operation
+        else {
+            return;
+        };
         let version = self.version(ApiKey::CreateTopics, &mut task.stream, 0, i16::MAX);
-        let replicas = if version >= 4 && task.stream.coin() {
-            -1
-        } else {
-            1
+        let replicas = match replicas {
+            0 if version >= 4 && task.stream.coin() => -1,
+            0 => self
+                .script
+                .setting("default.replication.factor")
+                .unwrap_or(1) as i16,
+            replicas => replicas,
         };
         let timeout = self.timeout_ms(&mut task.stream);
         let name = self.topics.name(topic);
@@ -426,15 +445,14 @@ impl Client {
 
     fn send_epoch_end(
         &mut self,
-        mut task: Task,
+        task: Task,
         place: Place,
         epoch: i32,
         acts: &mut Vec<Act>,
     ) -> Sent {
-        let place = match self.resolve(task.raw, &[place]) {
-            Places::At(places) => places[0],
-            Places::Later => return Sent::Waits(task),
-            Places::Nowhere => return self.wait_for_topic(task),
+        let (mut task, place) = match self.reach_partition(task, place) {
+            Ok(reached) => reached,
+            Err(sent) => return *sent,
         };
         let version = self.version(ApiKey::OffsetForLeaderEpoch, &mut task.stream, 0, i16::MAX);
         let named = self.topics.named(place, false);
@@ -454,15 +472,14 @@ impl Client {
 
     fn send_delete_records(
         &mut self,
-        mut task: Task,
+        task: Task,
         place: Place,
         back: Option<u32>,
         acts: &mut Vec<Act>,
     ) -> Sent {
-        let place = match self.resolve(task.raw, &[place]) {
-            Places::At(places) => places[0],
-            Places::Later => return Sent::Waits(task),
-            Places::Nowhere => return self.wait_for_topic(task),
+        let (mut task, place) = match self.reach_partition(task, place) {
+            Ok(reached) => reached,
+            Err(sent) => return *sent,
         };
         let read = self
             .reader
@@ -500,11 +517,25 @@ impl Client {
             Places::Later => return Sent::Waits(task),
             Places::Nowhere => return self.wait_for_topic(task),
         }
-        let (places, timestamp) = (list.places.clone(), list.timestamp);
-        if list.seek {
+        let rest = self.split_by_leader(&mut list.places, |place| *place);
+        if !rest.is_empty() {
+            self.put(Task {
+                what: What::List(List {
+                    places: rest,
+                    ..list
+                }),
+                ..task
+            });
+        }
+        let (places, timestamp, seek) = (list.places.clone(), list.timestamp, list.seek);
+        task.what = What::List(list);
+        let task = match self.reach_leader(task, places.first().copied()) {
+            Ok(task) => task,
+            Err(sent) => return *sent,
+        };
+        if seek {
             places.iter().for_each(|place| self.reader.ask(*place));
         }
-        task.what = What::List(list);
         self.send_list(task, &places, timestamp, acts);
         Sent::Gone
     }

@@ -11,6 +11,7 @@ use super::task::{OWN, Parcel, Task, What};
 use super::{Act, Client};
 use crate::batch::{self, Recipe};
 use crate::history::{Partition, Producer, Reply};
+use crate::net::NodeId;
 use crate::script::{Nanos, Place};
 
 /// What was damaged, so that a node may refuse it for good.
@@ -63,14 +64,47 @@ impl Client {
                 bytes,
             }
         });
-        let Some(step) = step else {
+        let Some(mut step) = step else {
             self.whole = None;
             return true;
         };
-        whole.busy = true;
+        let leader = self.keep_one_leader(&mut step);
+        let is_ready = match leader {
+            Some(Some(leader)) => self.select(leader),
+            Some(None) => false,
+            None => self.select_any(),
+        };
+        match &mut self.whole {
+            Some(whole) if is_ready => whole.busy = true,
+            Some(whole) if leader == Some(None) => whole.lacks_leader(now),
+            _ => {}
+        }
+        if !is_ready {
+            return false;
+        }
         let task = self.task(OWN, Nanos::MAX, What::Whole(step.clone()));
         self.send_step(task, step, acts);
         true
+    }
+
+    /// Reduces a step to the partitions of one leader and returns it. `None` if it has no partitions.
+    fn keep_one_leader(&self, step: &mut Step) -> Option<Option<NodeId>> {
+        let first = match step {
+            Step::Topics | Step::ProducerId => return None,
+            Step::Produce(parcels) => {
+                self.split_by_leader(parcels, |parcel| parcel.place);
+                parcels.first()?.place
+            }
+            Step::List { places, .. } => {
+                self.split_by_leader(places, |place| *place);
+                *places.first()?
+            }
+            Step::Fetch(positions) => {
+                self.split_by_leader(positions, |(place, _)| *place);
+                positions.first()?.0
+            }
+        };
+        Some(self.leader(first))
     }
 
     fn send_step(&mut self, mut task: Task, step: Step, acts: &mut Vec<Act>) {
@@ -110,15 +144,14 @@ impl Client {
         };
         let of_groups =
             |task: &Task| matches!(task.what, What::Commit(_) | What::Group(_) | What::Find(_));
-        let mut seats = self.line.seats.iter();
-        let asks_hurt = hurt.groups && seats.any(|seat| of_groups(&seat.task));
+        let asks_hurt = hurt.groups && self.seats().any(|seat| of_groups(&seat.task));
         if idle(self) && !asks_hurt {
             return false;
         }
         if hurt.groups {
             self.tasks.retain(|task| !of_groups(task));
             // What is under way at this moment is not tried again.
-            for seat in &mut self.line.seats {
+            for seat in self.lines.iter_mut().flat_map(|line| &mut line.seats) {
                 if of_groups(&seat.task) {
                     seat.task.until = self.now;
                 }

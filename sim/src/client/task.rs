@@ -52,6 +52,7 @@ pub(crate) enum What {
     Delete(usize),
     Metadata(usize),
     Configs(usize),
+    Admin(usize),
     EpochEnd(usize),
     DeleteRecords(usize),
     List(List),
@@ -103,6 +104,8 @@ pub(crate) struct Produce {
     pub acks: i16,
     /// Where to, before the batches are made.
     pub places: Vec<Place>,
+    /// The number of its first batch within the operation, which may be split among leaders.
+    pub first_batch: u16,
     /// What is not answered for good.
     pub parcels: Vec<Parcel>,
     /// The first request's number, once it was sent.

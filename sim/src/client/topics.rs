@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::history::{Named, TopicId, TopicShown};
+use crate::net::NodeId;
 use crate::script::{MS, Nanos, Operation, Place, Script};
 
 /// No topic has it: not known.
@@ -30,8 +31,8 @@ enum Knowledge {
     Missing {
         until: Nanos,
     },
-    /// By partition: its leader's epoch, -1 where that is not known.
-    Here(Vec<i32>),
+    /// By partition: its leader and that leader's epoch, each -1 if unknown.
+    Here(Vec<(i32, i32)>),
 }
 
 #[derive(Clone, Debug)]
@@ -150,16 +151,39 @@ impl Topics {
 
     /// The epoch of a partition's leader, -1 when it is not known.
     pub fn leader_epoch(&self, place: Place) -> i32 {
-        let topic = self.topics.get(&place.topic);
-        match topic.map(|topic| &topic.knowledge) {
-            Some(Knowledge::Here(epochs)) => {
-                let index = usize::try_from(place.partition).ok();
-                index
-                    .and_then(|index| epochs.get(index))
-                    .copied()
-                    .unwrap_or(-1)
+        self.partition(place).map_or(-1, |(_, epoch)| epoch)
+    }
+
+    /// The leader of a partition, if it is known to have one.
+    pub fn leader(&self, place: Place) -> Option<NodeId> {
+        self.partition(place)
+            .filter(|(leader, _)| *leader >= 0)
+            .map(|(leader, _)| NodeId(leader))
+    }
+
+    fn partition(&self, place: Place) -> Option<(i32, i32)> {
+        match &self.topics.get(&place.topic)?.knowledge {
+            Knowledge::Here(partitions) => partitions
+                .get(usize::try_from(place.partition).ok()?)
+                .copied(),
+            _ => None,
+        }
+    }
+
+    /// Requests the topic's metadata again, and keeps using the old one meanwhile.
+    pub fn refresh(&mut self, number: u32) {
+        self.wanted.insert(number);
+    }
+
+    /// Forgets which partitions this broker leads.
+    pub fn forget_leader(&mut self, node: NodeId) {
+        for topic in self.topics.values_mut() {
+            if let Knowledge::Here(partitions) = &mut topic.knowledge {
+                partitions
+                    .iter_mut()
+                    .filter(|(leader, _)| *leader == node.0)
+                    .for_each(|(leader, _)| *leader = -1);
             }
-            _ => -1,
         }
     }
 
@@ -197,11 +221,11 @@ impl Topics {
             }
             known.knowledge = match topic.error {
                 0 => {
-                    let mut epochs = vec![-1; topic.partitions.len()];
-                    for (index, _, epoch, _) in &topic.partitions {
+                    let mut epochs = vec![(-1, -1); topic.partitions.len()];
+                    for (index, leader, epoch, _) in &topic.partitions {
                         let index = usize::try_from(*index).unwrap_or(usize::MAX);
                         if let Some(known) = epochs.get_mut(index) {
-                            *known = *epoch;
+                            *known = (*leader, *epoch);
                         }
                     }
                     Knowledge::Here(epochs)

@@ -27,6 +27,9 @@ const ADD_PARTITIONS: i16 = 3;
 /// From this version on a producer says as whom it has gone on.
 const KNOWN_SINCE: i16 = 3;
 
+/// How long a producer waits before it looks for a missing leader again.
+const LEADER_WAIT: Nanos = 100_000_000;
+
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 const UNKNOWN_TOPIC_ID: i16 = 100;
@@ -51,7 +54,8 @@ impl Client {
         let offsets = offsets.as_ref();
         self.transactor.put(Terms {
             op: number,
-            id: format!("x{id}").into(),
+            // An id above a thousand is that long, which makes the coordinator's records large.
+            id: format!("x{id:.<0$}", if *id > 1_000 { *id as usize } else { 0 }).into(),
             older: *older,
             timeout_ms: *timeout_ms,
             writes: writes.clone(),
@@ -86,9 +90,30 @@ impl Client {
                 return true;
             }
         };
+        let client = self.id();
+        let is_ready = match (step, self.transactor.of(client)) {
+            (Step::FindCoordinator | Step::FindGroup, _) => self.select_any(),
+            (Step::Write(at), Some(of)) => {
+                self.make_writes(&terms, &of, at, &places);
+                match self.select_write(at) {
+                    Some(is_ready) => is_ready,
+                    None => {
+                        self.transactor.not_before = self.now + LEADER_WAIT;
+                        false
+                    }
+                }
+            }
+            (Step::Offsets, _) => terms
+                .offsets
+                .as_ref()
+                .is_some_and(|(group, _)| self.select_coordinator(group)),
+            _ => self.select_coordinator(&terms.id),
+        };
+        if !is_ready {
+            return false;
+        }
         let task = self.task(OWN, Nanos::MAX, What::Transact(step));
         self.transactor.leaves(self.now, step);
-        let client = self.id();
         match (step, self.transactor.of(client)) {
             (Step::FindCoordinator, _) => self.send_find(task, terms.id, true, acts),
             (Step::FindGroup, _) => {
@@ -97,11 +122,39 @@ impl Client {
             }
             (Step::Init, _) => self.send_take(task, &terms, acts),
             (_, None) => unreachable!("who has no producer id asks for it first"),
-            (Step::Write(at), Some(of)) => self.send_writes(task, &terms, &of, at, &places, acts),
+            (Step::Write(at), Some(_)) => self.send_writes(task, &terms, at, acts),
             (Step::Offsets, Some(of)) => self.send_offsets(task, &terms, of, &places, acts),
             (_, Some(of)) => self.send_rest(task, step, &terms, of, &places, acts),
         }
         true
+    }
+
+    /// Chooses the leader of a write's first batch, and the batches that go there. Returns whether
+    /// they can be sent now, or `None` if the leader is unknown.
+    fn select_write(&mut self, at: usize) -> Option<bool> {
+        let writes = &self.transactor.open.as_ref()?.writes;
+        let mut places: Vec<Place> = writes[at]
+            .parcels
+            .iter()
+            .map(|parcel| parcel.place)
+            .collect();
+        self.split_by_leader(&mut places, |place| *place);
+        let first = *places.first()?;
+        let Some(leader) = self.leader(first) else {
+            self.topics.refresh(first.topic);
+            return None;
+        };
+        // A batch may follow an earlier one of its partition, but must not overtake it.
+        let overtakes = writes[..at].iter().any(|earlier| {
+            let mut left = earlier
+                .parcels
+                .iter()
+                .map(|parcel| parcel.place)
+                .filter(|it| places.contains(it));
+            left.any(|place| earlier.to.0 != Some(leader) || !earlier.to.1.contains(&place))
+        });
+        self.transactor.open.as_mut()?.writes[at].to = (Some(leader), places);
+        Some(!overtakes && self.select(leader))
     }
 
     fn soon(&self) -> Nanos {
@@ -161,20 +214,15 @@ impl Client {
         self.leave(task, frame, Ask::Transaction(ask), bytes, 0, acts);
     }
 
-    fn send_writes(
-        &mut self,
-        mut task: Task,
-        terms: &Terms,
-        of: &Of,
-        at: usize,
-        places: &[Place],
-        acts: &mut Vec<Act>,
-    ) {
-        self.make_writes(terms, of, at, places);
-        let Some(open) = &self.transactor.open else {
+    fn send_writes(&mut self, mut task: Task, terms: &Terms, at: usize, acts: &mut Vec<Act>) {
+        let Some(write) = self.transactor.open.as_ref().map(|open| &open.writes[at]) else {
             return;
         };
-        let (parcels, again) = (open.writes[at].parcels.clone(), open.writes[at].first);
+        let parcels = write
+            .parcels
+            .iter()
+            .filter(|parcel| write.to.1.contains(&parcel.place));
+        let (parcels, again): (Vec<Parcel>, _) = (parcels.cloned().collect(), write.first);
         let nameless = |parcel: &Parcel| self.topics.id(parcel.place.topic) == NO_ID;
         let (least, most) = match terms.older {
             true => (3, OLDER_PRODUCE),
@@ -207,7 +255,7 @@ impl Client {
     /// The batches of a request, when it leaves for the first time.
     fn make_writes(&mut self, terms: &Terms, of: &Of, at: usize, places: &[Place]) {
         let made = self.transactor.open.as_ref();
-        if made.is_none_or(|open| open.writes[at].first.is_some()) {
+        if made.is_none_or(|open| !open.writes[at].parcels.is_empty()) {
             return;
         }
         let mut parcels = Vec::with_capacity(places.len());
@@ -332,7 +380,10 @@ impl Client {
         let mut said = Said::Done;
         rest[0].parcels.retain(|parcel| {
             let of = |(named, _): &&(Named, Produced)| topics::place(named) == Some(parcel.place);
-            let error = parts.iter().find(of).map_or(0, |(_, part)| part.error);
+            let Some(error) = parts.iter().find(of).map(|(_, part)| part.error) else {
+                // It is for another leader.
+                return true;
+            };
             if is_retriable(error) {
                 self.topics
                     .stale(parcel.place.topic, error == UNKNOWN_TOPIC_ID);

@@ -22,6 +22,7 @@ use ottla_record::sequence_after;
 
 use super::is_retriable;
 use super::task::Parcel;
+use crate::net::NodeId;
 use crate::script::{Nanos, Place};
 use crate::transactions::{Epoch, Of};
 
@@ -77,6 +78,8 @@ pub(crate) struct Write {
     pub parcels: Vec<Parcel>,
     /// The first request's number, once it was sent.
     pub first: Option<u64>,
+    /// The leader and the partitions of its current request.
+    pub to: (Option<NodeId>, Vec<Place>),
     state: State,
 }
 
@@ -112,6 +115,7 @@ impl Transaction {
         let writes = terms.writes.iter().map(|_| Write {
             parcels: Vec::new(),
             first: None,
+            to: (None, Vec::new()),
             state: State::Waiting,
         });
         Transaction {
@@ -348,6 +352,9 @@ impl Transactor {
             Step::FindGroup => self.found_group |= is_done,
             Step::AddPartitions => open.added |= is_done,
             Step::AddOffsets => open.added_offsets |= is_done,
+            Step::Write(at) if is_done && !open.writes[at].parcels.is_empty() => {
+                open.writes[at].state = State::Waiting
+            }
             Step::Write(at) => open.writes[at].state = state,
             Step::Offsets => open.offsets = state,
             // E3.

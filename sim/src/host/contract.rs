@@ -22,7 +22,7 @@ mod slots;
 mod tests;
 
 use ottla_broker::Broker;
-use ottla_machine::{Dir, Effect, Event, Output, Why};
+use ottla_machine::{Dir, Effect, Event, Output};
 
 use self::connections::Connections;
 use self::disk::Disk;
@@ -59,8 +59,7 @@ impl Host for Contract {
             }
             Effect::Send(conn, parts) => self.connections.send(conn, parts, disk, outside, ready),
             Effect::Close(conn, how) => self.connections.close(conn, how, disk, outside, ready),
-            // This broker connects nowhere yet.
-            Effect::Connect(conn, _) => ready.push(0, Coming::Closed(conn, Why::Refused)),
+            Effect::Connect(conn, to) => self.connections.connect(conn, &to, outside),
             Effect::Reply(_) | Effect::Work(..) | Effect::Note(_) => {
                 unreachable!("none of a host's business")
             }

@@ -20,7 +20,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use ottla_broker::Broker;
-use ottla_driver::{Call, CallDone, CallId, DriverCore, Lane as LaneOf};
+use ottla_driver::{CallDone, CallId, DriverCore, Lane as LaneOf, Syscall};
 use ottla_machine::{Dir, Effect, Event, Switch};
 
 use self::files::Files;
@@ -94,12 +94,12 @@ impl DriverHost {
         self.stirred = false;
         while let Some((id, call)) = self.core.next_call() {
             let made = match call {
-                Call::File(LaneOf::Inline, _, call) => {
+                Syscall::File(LaneOf::Inline, _, call) => {
                     let place = self.files.place(&call, outside);
                     let done = self.files.perform(call, place, outside);
                     Some((done, place.bits))
                 }
-                Call::File(lane, _, call) => {
+                Syscall::File(lane, _, call) => {
                     let lane = match lane {
                         LaneOf::Bulk => &mut self.bulk,
                         _ => &mut self.flush,
@@ -107,7 +107,7 @@ impl DriverHost {
                     lane.push(id, call, &mut self.files, outside);
                     None
                 }
-                Call::Net(call) => self.sockets.submit(id, call, &mut self.files, outside),
+                Syscall::Net(call) => self.sockets.submit(id, call, &mut self.files, outside),
             };
             if let Some((done, bits)) = made {
                 self.answer((id, done), bits, outside);

@@ -10,15 +10,16 @@ mod place;
 mod rig;
 
 use ottla_broker::Broker;
-use ottla_machine::{Effect, Event};
+use ottla_machine::{Effect, Endpoint, Event, NodeId};
 use ottla_media::Media;
 
 use crate::agenda::Agenda;
 pub use crate::agenda::HostEvent;
 use crate::chance::Dice;
 use crate::draw::Draw;
-use crate::net::{Air, Net, NodeTell};
-use crate::script::{Chances, Nanos, Weather};
+use crate::net::{Air, Link, Net, NodeTell};
+use crate::script::{Chances, Nanos, Topology, Weather};
+use crate::topology::{index, node_of};
 
 /// The world around a process while it does something.
 pub struct Outside<'a> {
@@ -47,6 +48,13 @@ pub struct Outside<'a> {
 }
 
 impl Outside<'_> {
+    /// Opens a connection to another node.
+    pub fn dial(&mut self, to: &Endpoint) -> Link {
+        let node = node_of(self.life);
+        let (net, mut air) = self.air();
+        net.dial(node, to, &mut air)
+    }
+
     /// The network, and what every call to it needs.
     pub fn air(&mut self) -> (&mut Net, Air<'_>) {
         let air = Air {
@@ -60,59 +68,83 @@ impl Outside<'_> {
     }
 }
 
-/// What is around a process when it does nothing: whoever lets one live owns this, and makes the [`Outside`] of every call from it.
+/// The parts of a node that outlive its processes.
 #[derive(Clone)]
-pub struct Surroundings {
-    /// Draws by place.
+pub struct Hardware {
+    /// The node's random choices.
     pub draw: Draw,
-    /// How long things take.
-    pub weather: Weather,
-    /// No disk operation ends until then.
-    pub stalled: Nanos,
-    /// The disk has no room.
-    pub full: bool,
-    /// What goes wrong.
+    /// Decides which of its calls fail.
     pub dice: Dice,
-    /// What will happen.
-    pub agenda: Agenda,
-    /// The network.
-    pub net: Net,
     /// The disk.
     pub media: Media,
-    /// What was done to the disk on purpose and is not on the map yet.
+    /// No disk operation ends until then.
+    pub stalled: Nanos,
+    /// Whether the disk is full.
+    pub full: bool,
+    /// Injected disk failures that are not in the atlas yet.
     pub failed: Vec<String>,
 }
 
+/// Everything around the processes. Its owner makes an [`Outside`] from it for each call to a host.
+#[derive(Clone)]
+pub struct Surroundings {
+    /// The random choices that belong to no node.
+    pub draw: Draw,
+    /// How long things take.
+    pub weather: Weather,
+    /// The pending events.
+    pub agenda: Agenda,
+    /// The network.
+    pub net: Net,
+    /// The hardware of each node.
+    pub nodes: Vec<Hardware>,
+}
+
 impl Surroundings {
-    /// An empty agenda, nobody connected, nothing wrong yet.
-    pub fn new(draw: Draw, weather: Weather, chances: Chances, media: Media) -> Surroundings {
-        Surroundings {
-            draw,
-            weather,
+    /// Empty disks, no connections and no pending events.
+    pub fn new(
+        draw: Draw,
+        topology: &Topology,
+        weather: Weather,
+        chances: &Chances,
+    ) -> Surroundings {
+        let hardware = |index| Hardware {
+            draw: draw.of_node(index),
+            dice: Dice::new(draw.of_node(index), index, chances.clone()),
+            media: Media::new(weather.capacity),
             stalled: 0,
             full: false,
-            dice: Dice::new(draw, chances),
-            agenda: Agenda::new(draw),
-            net: Net::new(),
-            media,
             failed: Vec::new(),
+        };
+        Surroundings {
+            draw,
+            nodes: (0..topology.nodes.len()).map(hardware).collect(),
+            weather,
+            agenda: Agenda::new(draw),
+            net: Net::new(topology),
         }
     }
 
-    /// As this life of the process sees them now.
+    /// The hardware of one node.
+    pub fn node(&mut self, id: NodeId) -> &mut Hardware {
+        &mut self.nodes[index(id)]
+    }
+
+    /// The surroundings of the process `life`.
     pub fn outside(&mut self, now: Nanos, life: u32) -> Outside<'_> {
+        let node = &mut self.nodes[index(node_of(life))];
         Outside {
             now,
             life,
-            draw: self.draw,
+            draw: node.draw,
             weather: &self.weather,
-            stalled: self.stalled,
-            full: self.full,
-            dice: &mut self.dice,
+            stalled: node.stalled,
+            full: node.full,
+            dice: &mut node.dice,
             agenda: &mut self.agenda,
             net: &mut self.net,
-            media: &mut self.media,
-            failed: &mut self.failed,
+            media: &mut node.media,
+            failed: &mut node.failed,
         }
     }
 
@@ -122,7 +154,7 @@ impl Surroundings {
             now,
             draw: self.draw,
             weather: &self.weather,
-            dice: &mut self.dice,
+            dice: &mut self.nodes[0].dice,
             agenda: &mut self.agenda,
         };
         (&mut self.net, air)

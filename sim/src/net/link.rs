@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::Why;
+use ottla_machine::CloseReason;
 
 use super::pipe::{Item, Pipe, What};
 use super::{Air, ClientTell, Got, Link, NetEvent, NetTell, NodeId, NodeTell, Side, Took};
@@ -41,7 +41,7 @@ enum ClientEnd {
 enum NodeEnd {
     Absent,
     Open,
-    Broken(Why),
+    Broken(CloseReason),
     Closed,
 }
 
@@ -50,7 +50,11 @@ pub(super) struct State {
     link: Link,
     pub(super) client: u32,
     pub(super) node: NodeId,
-    listener: u16,
+    pub(super) listener: u16,
+    /// Nothing arrives until then, and no end gives up because of it.
+    pub(super) stalled_until: Nanos,
+    /// Why the client's end was lost.
+    pub(super) lost_by: CloseReason,
     counted: u64,
     client_end: ClientEnd,
     node_end: NodeEnd,
@@ -83,6 +87,8 @@ impl State {
             client,
             node,
             listener,
+            stalled_until: 0,
+            lost_by: CloseReason::Reset,
             counted: place::COUNTED,
             client_end: ClientEnd::Connecting,
             node_end: NodeEnd::Absent,
@@ -109,7 +115,7 @@ impl State {
         if let Some(after) = self.doomed.take() {
             self.mute = true;
             self.up.delay(air.now + after);
-            self.end_later(Side::Client, Why::Reset, air);
+            self.end_later(Side::Client, CloseReason::Reset, air);
         }
     }
 
@@ -120,7 +126,7 @@ impl State {
         self.client_end = ClientEnd::Closed;
         if self.down.has_come(air.now) {
             // With bytes unread a kernel does not finish, it resets.
-            self.end_later(Side::Node, Why::Reset, air);
+            self.end_later(Side::Node, CloseReason::Reset, air);
         } else {
             self.finish_up(air);
         }
@@ -246,12 +252,12 @@ impl State {
         }
     }
 
-    fn event(&self, side: Side, why: Why) -> Happening {
+    fn event(&self, side: Side, why: CloseReason) -> Happening {
         Happening::Net(NetEvent::End(self.link, side, why))
     }
 
     /// A reset goes to this end.
-    fn end_later(&mut self, side: Side, why: Why, air: &mut Air<'_>) {
+    fn end_later(&mut self, side: Side, why: CloseReason, air: &mut Air<'_>) {
         if self.is_there(side) {
             let at = air.now + self.trip(air);
             air.agenda.at(at, self.event(side, why));
@@ -259,7 +265,13 @@ impl State {
     }
 
     /// N5: a reset was lost in a cut: this end learns of it by sending again after the cut, or by asking much later.
-    pub(super) fn learns_later(&mut self, side: Side, cut: Nanos, why: Why, air: &mut Air<'_>) {
+    pub(super) fn learns_later(
+        &mut self,
+        side: Side,
+        cut: Nanos,
+        why: CloseReason,
+        air: &mut Air<'_>,
+    ) {
         let trip = self.trip(air);
         let asks = air
             .draw
@@ -300,9 +312,15 @@ impl State {
         let asks = self.patience(KEEPALIVE.min(4 * least), place::KEEPALIVE, air);
         if self.is_there(to) {
             let at = air.now + asks;
-            air.agenda.at(at, self.event(to, Why::TimedOut));
+            air.agenda.at(at, self.event(to, CloseReason::TimedOut));
         }
-        self.end(to.other(), Why::TimedOut, air, out);
+        self.end(to.other(), CloseReason::TimedOut, air, out);
+    }
+
+    /// Postpones an arrival until the stall is over.
+    pub(super) fn stall(&mut self, to: Side, air: &mut Air<'_>) {
+        let (link, until) = (self.link, self.stalled_until);
+        self.pipe(to).plan_at(until, link, to, air);
     }
 
     /// What has come to this end by now.
@@ -339,7 +357,7 @@ impl State {
                 let refused = air.dice.fires(Chance::AcceptRefused, self.link.0, 1);
                 if refused || !listening {
                     self.node_end = NodeEnd::Closed;
-                    return self.end_later(Side::Client, Why::Refused, air);
+                    return self.end_later(Side::Client, CloseReason::Refused, air);
                 }
                 self.node_end = NodeEnd::Open;
                 self.down.push(What::Hello, air);
@@ -361,7 +379,7 @@ impl State {
             }
             (What::Bytes(_), _) => {
                 self.up.shut();
-                self.end_later(Side::Client, Why::Reset, air);
+                self.end_later(Side::Client, CloseReason::Reset, air);
             }
             (What::Finish, _) => {
                 self.finished = true;
@@ -370,8 +388,8 @@ impl State {
                 }
             }
             (What::Break, _) => {
-                self.end_later(Side::Client, Why::Reset, air);
-                self.end(Side::Node, Why::Reset, air, out);
+                self.end_later(Side::Client, CloseReason::Reset, air);
+                self.end(Side::Node, CloseReason::Reset, air, out);
             }
         }
     }
@@ -379,7 +397,7 @@ impl State {
     fn comes_to_client(&mut self, what: What, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
         let link = self.link;
         match (what, self.client_end) {
-            (What::Hello, ClientEnd::Closed) => self.end_later(Side::Node, Why::Reset, air),
+            (What::Hello, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, air),
             (What::Hello, _) => {
                 self.client_end = ClientEnd::Open;
                 out.push(NetTell::Client(self.client, ClientTell::Connected(link)));
@@ -387,7 +405,7 @@ impl State {
             }
             (What::Bytes(_), ClientEnd::Closed) if !self.mute => {
                 self.down.shut();
-                self.end_later(Side::Node, Why::Reset, air);
+                self.end_later(Side::Node, CloseReason::Reset, air);
             }
             (What::Bytes(bytes), end) => {
                 self.down.inside -= bytes.len();
@@ -400,21 +418,28 @@ impl State {
                     out.push(NetTell::Node(self.node, NodeTell::Writable(link)));
                 }
             }
-            (What::Finish, _) => self.end(Side::Client, Why::Eof, air, out),
+            (What::Finish, _) => self.end(Side::Client, CloseReason::Eof, air, out),
             (What::Break, _) => {
-                self.end_later(Side::Node, Why::Reset, air);
-                self.end(Side::Client, Why::Reset, air, out);
+                self.end_later(Side::Node, CloseReason::Reset, air);
+                self.end(Side::Client, CloseReason::Reset, air, out);
             }
         }
     }
 
     /// N2: an end learns that the link is no more.
-    pub(super) fn end(&mut self, side: Side, why: Why, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
+    pub(super) fn end(
+        &mut self,
+        side: Side,
+        why: CloseReason,
+        air: &mut Air<'_>,
+        out: &mut Vec<NetTell>,
+    ) {
         if !self.is_there(side) {
             return;
         }
         if side == Side::Client {
             self.client_end = ClientEnd::Closed;
+            self.lost_by = why;
             if self.hung_up {
                 out.push(NetTell::Client(self.client, ClientTell::HungUp(self.link)));
             }
@@ -439,7 +464,7 @@ impl State {
         self.node_gone(why, out);
     }
 
-    fn node_gone(&mut self, why: Why, out: &mut Vec<NetTell>) {
+    fn node_gone(&mut self, why: CloseReason, out: &mut Vec<NetTell>) {
         self.node_end = NodeEnd::Closed;
         self.unread.clear();
         out.push(NetTell::Node(self.node, NodeTell::Gone(self.link, why)));
@@ -450,7 +475,7 @@ impl State {
         let broken = self.node_end != NodeEnd::Open;
         self.node_end = NodeEnd::Closed;
         if !in_order || broken || !self.unread.is_empty() {
-            self.end_later(Side::Client, Why::Reset, air);
+            self.end_later(Side::Client, CloseReason::Reset, air);
         } else {
             self.down.push(What::Finish, air);
             self.down.plan(self.link, Side::Client, air);
@@ -480,21 +505,22 @@ impl State {
         match how {
             BreakHow::Reset => {
                 if self.is_there(Side::Node) {
-                    self.node_gone(Why::Reset, out);
+                    self.node_gone(CloseReason::Reset, out);
                 }
-                self.end(Side::Client, Why::Reset, air, out);
+                self.end(Side::Client, CloseReason::Reset, air, out);
             }
             BreakHow::Finish => {
                 self.mute = false;
-                self.end(Side::Client, Why::Eof, air, out);
+                self.end(Side::Client, CloseReason::Eof, air, out);
                 self.finish_up(air);
             }
             BreakHow::HalfOpen { lasts } => {
-                self.end(Side::Client, Why::Reset, air, out);
+                self.end(Side::Client, CloseReason::Reset, air, out);
                 let left = self.draw(place::CUT_SHORT, air);
                 self.up.cut_short(left);
                 let at = air.now + lasts;
-                air.agenda.at(at, self.event(Side::Node, Why::TimedOut));
+                air.agenda
+                    .at(at, self.event(Side::Node, CloseReason::TimedOut));
             }
             BreakHow::LateRequest { after } => {
                 let lingers = self.draw(place::LINGERS, air) % after.max(1);
@@ -505,13 +531,14 @@ impl State {
                 }
                 self.mute = true;
                 self.up.delay(air.now + after);
-                self.end(Side::Client, Why::Reset, air, out);
+                self.end(Side::Client, CloseReason::Reset, air, out);
             }
         }
     }
 
     pub(super) fn heal(&mut self, air: &mut Air<'_>) {
         self.doomed = None;
+        self.stalled_until = 0;
         self.up.lingers = 0;
         let alone = match (self.client_end, self.node_end) {
             (ClientEnd::Closed, NodeEnd::Open) if !self.finished && !self.up.will_finish() => {
@@ -530,7 +557,7 @@ impl State {
             self.pipe(to).plan(link, to, air);
         }
         if let Some(side) = alone {
-            self.end_later(side, Why::Reset, air);
+            self.end_later(side, CloseReason::Reset, air);
         }
     }
 

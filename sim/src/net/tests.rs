@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_machine::Why;
+use ottla_machine::CloseReason;
 
 use super::{Air, ClientTell, Got, Link, NODE, Net, NetTell, NodeId, NodeTell, Took, Whose};
 use crate::agenda::{Agenda, Happening};
@@ -140,7 +140,7 @@ impl Wire {
         self.told.iter().any(|(_, tell)| *tell == what)
     }
 
-    fn gone(&self, link: Link) -> Option<Why> {
+    fn gone(&self, link: Link) -> Option<CloseReason> {
         self.told.iter().find_map(|(_, tell)| match tell {
             NetTell::Node(NODE, NodeTell::Gone(gone, why)) if *gone == link => Some(*why),
             _ => None,
@@ -351,7 +351,7 @@ fn a_long_cut_ends_the_patience_of_who_sent() {
     wire.node_sends(sends, b"answer");
     let knocks = wire.connect(2);
     wire.run(400 * SECOND);
-    assert_eq!(wire.gone(sends), Some(Why::TimedOut));
+    assert_eq!(wire.gone(sends), Some(CloseReason::TimedOut));
     assert!(wire.client_was_told(2, &ClientTell::Gone(knocks)));
     assert_eq!(wire.gone(quiet), None);
     assert!(!wire.client_was_told(1, &ClientTell::Gone(quiet)));
@@ -393,10 +393,10 @@ fn a_half_open_end_is_told_nothing_until_it_sends() {
         if sends {
             assert_eq!(wire.node_sends(link, b"answer"), Took::Some(6));
             wire.run(SECOND);
-            assert_eq!(wire.gone(link), Some(Why::Reset));
+            assert_eq!(wire.gone(link), Some(CloseReason::Reset));
         } else {
             wire.run(lasts);
-            assert_eq!(wire.gone(link), Some(Why::TimedOut));
+            assert_eq!(wire.gone(link), Some(CloseReason::TimedOut));
         }
     }
 }
@@ -451,7 +451,7 @@ fn links_break_at_any_byte() {
         }
         lengths.insert(bytes.len());
         assert!(wire.client_was_told(1, &ClientTell::Gone(link)));
-        assert_eq!(wire.gone(link), Some(Why::Reset));
+        assert_eq!(wire.gone(link), Some(CloseReason::Reset));
     }
     assert_eq!(lengths, (0..=7).collect(), "every length is met");
     assert!(whole > 50);
@@ -520,7 +520,7 @@ fn what_came_before_a_reset_is_sometimes_read() {
             other => panic!("{other:?}"),
         }
         wire.run(SECOND);
-        assert_eq!(wire.gone(link), Some(Why::Reset));
+        assert_eq!(wire.gone(link), Some(CloseReason::Reset));
     }
     assert!(read > 5 && lost > 5, "{read} read, {lost} lost");
 }

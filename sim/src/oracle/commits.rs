@@ -127,7 +127,7 @@ impl Oracle for Commits {
         let now = scene.at + rehearsal.lasted;
         for key in self.made.keys() {
             let (group, topic, index) = key;
-            if excuses::hurt_since(scene, group, 0) {
+            if excuses::hurt_since(scene, group, 0) || !excuses::has_replica_of(scene, group) {
                 continue;
             }
             let of = (Arc::clone(topic), *index);

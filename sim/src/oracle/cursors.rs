@@ -3,18 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use ottla_broker::Held;
+use ottla_broker::ReplicaView;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::Partition;
+use crate::observer::ReplicaState;
+use ottla_machine::{LeaderEpoch, NodeId};
 
 /// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Cursors {
-    life: u32,
-    /// Log start, high watermark, flushed, written: as they were seen last in this life.
-    seen: BTreeMap<Partition, [i64; 4]>,
+    /// Log start, high watermark, flushed and written, as last seen in one life and leader epoch.
+    seen: BTreeMap<(NodeId, Partition), (Term, [i64; 4])>,
 }
+
+/// A life, and the epoch in which it leads a partition.
+type Term = (u32, Option<LeaderEpoch>);
 
 const NAME: &str = "cursors";
 
@@ -23,11 +27,7 @@ impl Oracle for Cursors {
         NAME
     }
 
-    fn settled(&mut self, scene: &Scene<'_>) -> Verdict {
-        if scene.life != self.life {
-            self.life = scene.life;
-            self.seen.clear();
-        }
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
@@ -49,7 +49,7 @@ impl Oracle for Cursors {
 }
 
 impl Cursors {
-    fn judge(&mut self, scene: &Scene<'_>, held: &Held<'_>) -> Verdict {
+    fn judge(&mut self, scene: &Scene<'_>, held: &ReplicaView<'_>) -> Verdict {
         if !held.is_open() {
             return Ok(());
         }
@@ -60,7 +60,7 @@ impl Cursors {
             held.written.0,
         ];
         let [start, high, flushed, written] = now;
-        let promised = if scene.atlas.flush_on_ack {
+        let promised = if !scene.script.is_lossy() {
             flushed
         } else {
             written
@@ -81,7 +81,11 @@ impl Cursors {
             topic: held.id.topic_id.0,
             index: held.id.index,
         };
-        let before = self.seen.insert(partition, now);
+        let term = (scene.life, held.leader_epoch);
+        let before = self.seen.insert((scene.node, partition), (term, now));
+        let before = before
+            .filter(|(earlier, _)| *earlier == term)
+            .map(|(_, before)| before);
         match before {
             Some(before) if led && now.iter().zip(before).any(|(now, before)| *now < before) => {
                 fired(
@@ -102,7 +106,7 @@ mod tests {
     use ottla_machine::Offset;
 
     use super::super::rig::{Rig, create, fires, node, passes, script, write};
-    use super::{Cursors, Held};
+    use super::{Cursors, ReplicaView};
 
     #[test]
     fn a_real_log_stands_in_order() {
@@ -120,7 +124,7 @@ mod tests {
     }
 
     /// What an oracle says that was shown a real log of ten records, and now this.
-    fn now(flush_on_ack: bool, change: impl FnOnce(&mut Held<'_>)) -> super::Verdict {
+    fn now(flush_on_ack: bool, change: impl FnOnce(&mut ReplicaView<'_>)) -> super::Verdict {
         let (broker, _) = node(script(vec![create(1), write()]));
         let held = broker.logs().next().expect("one log");
         let mut rig = Rig::<Cursors>::new();
@@ -150,7 +154,7 @@ mod tests {
 
     #[test]
     fn what_is_promised_is_durable_where_acknowledged_means_durable() {
-        let ahead = |held: &mut Held<'_>| {
+        let ahead = |held: &mut ReplicaView<'_>| {
             held.high_watermark = Offset(12);
             held.written = Offset(12);
             held.assigned = Offset(12);
@@ -161,12 +165,12 @@ mod tests {
 
     #[test]
     fn nothing_goes_back_within_a_life() {
-        let back = |held: &mut Held<'_>| held.high_watermark = Offset(9);
+        let back = |held: &mut ReplicaView<'_>| held.high_watermark = Offset(9);
         fires(
             now(true, back),
             "were [0, 10, 10, 10] and are [0, 9, 10, 10]",
         );
-        let on = |held: &mut Held<'_>| held.log_start = Offset(9);
+        let on = |held: &mut ReplicaView<'_>| held.log_start = Offset(9);
         passes(now(true, on));
     }
 }

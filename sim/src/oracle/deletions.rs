@@ -37,14 +37,20 @@ impl Oracle for Deletions {
             }
             Seen::Answered(asked, Reply::Fetch { parts, .. }) => {
                 let since = self.open.remove(&asked.number).unwrap_or(0);
-                for (named, fetched) in parts.iter().filter(|(_, fetched)| fetched.error == 0) {
+                for (named, fetched) in parts
+                    .iter()
+                    .filter(|(named, it)| it.error == 0 && scene.is_from_leader(asked, named))
+                {
                     let last = fetched.batches.first().map(|batch| batch.last_offset);
                     self.judge(scene, named, since, fetched.log_start, last)?;
                 }
             }
             Seen::Answered(asked, Reply::ListOffsets { parts }) => {
                 let since = self.open.remove(&asked.number).unwrap_or(0);
-                for (named, listed) in parts.iter().filter(|(_, listed)| listed.error == 0) {
+                for (named, listed) in parts
+                    .iter()
+                    .filter(|(named, it)| it.error == 0 && scene.is_from_leader(asked, named))
+                {
                     self.judge(scene, named, since, -1, Some(listed.offset))?;
                 }
             }

@@ -43,7 +43,9 @@ impl Oracle for Epochs {
                     let book = scene.ledger.books.get(&partition);
                     let told = book.map_or(0, |book| book.told_before(asked.at).1);
                     // Where a transaction is open, the end is told with the leader's own epoch.
-                    let judged = listed.error == 0 && !scene.is_held_up(asked, named);
+                    let judged = listed.error == 0
+                        && !scene.is_held_up(asked, named)
+                        && scene.is_from_leader(asked, named);
                     if judged && (0..told).contains(&listed.offset) {
                         let said = Said::At {
                             offset: listed.offset,
@@ -57,7 +59,10 @@ impl Oracle for Epochs {
                 let Ask::EpochEnd { parts, .. } = &asked.ask else {
                     return Ok(());
                 };
-                for (named, ended) in answers {
+                for (named, ended) in answers
+                    .iter()
+                    .filter(|(named, _)| scene.is_from_leader(asked, named))
+                {
                     let wanted = parts
                         .iter()
                         .find(|(asked, _)| crate::ledger::same(asked, named));

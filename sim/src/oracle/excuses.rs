@@ -11,6 +11,7 @@ use crate::group_log::TOPIC;
 use crate::groups::GroupReply;
 use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
+use crate::observer::ClusterEvent;
 use crate::script::{MS, Nanos, Operation};
 
 /// How often groups that are gone are looked for when nobody says otherwise, milliseconds.
@@ -37,6 +38,14 @@ pub(super) fn hurt_since(scene: &Scene<'_>, group: &str, since: Nanos) -> bool {
     hurt_log_since(scene, partition_of(group, partitions), since)
 }
 
+/// Whether the node has a replica of this group's log. A single node is expected to have all.
+pub(super) fn has_replica_of(scene: &Scene<'_>, group: &str) -> bool {
+    let topic = scene.observer.image().topic_named(TOPIC);
+    let partition =
+        topic.map(|it| &it.partitions[partition_of(group, it.partitions.len() as i32) as usize]);
+    !scene.script.is_cluster() || partition.is_some_and(|it| it.replicas.contains(&scene.node))
+}
+
 /// The same of a partition of the groups' topic.
 pub(super) fn hurt_log_since(scene: &Scene<'_>, index: i32, since: Nanos) -> bool {
     let dir = format!("{TOPIC}-{index}/");
@@ -47,6 +56,22 @@ pub(super) fn hurt_log_since(scene: &Scene<'_>, index: i32, since: Nanos) -> boo
     };
     let mut entries = scene.atlas.entries();
     entries.any(|(at, entry)| at >= since && hurts(entry))
+}
+
+/// Whether this event may end the tenure of a group coordinator, or start one.
+pub(super) fn is_failover(scene: &Scene<'_>, seen: &Seen<'_>) -> bool {
+    let partition = match seen {
+        Seen::Died { .. } => return true,
+        Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) => partition,
+        Seen::Cluster(ClusterEvent::PartitionChanged {
+            partition,
+            before: Some(before),
+            after,
+        }) if before.leader_epoch != after.leader_epoch => partition,
+        _ => return false,
+    };
+    let truth = scene.observer.partitions.get(partition);
+    scene.script.is_cluster() && truth.is_some_and(|it| &*it.topic == TOPIC)
 }
 
 /// Whether this death may lose what was acknowledged.
@@ -94,7 +119,7 @@ impl Loaded {
     /// Something happened.
     pub(super) fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
-            Seen::Died { .. } => self.since.clear(),
+            seen if is_failover(scene, seen) => self.since.clear(),
             Seen::Answered(asked, Reply::Group(reply)) => {
                 if let Ask::Group(ask) = &asked.ask
                     && let Some(group) = ask.group()

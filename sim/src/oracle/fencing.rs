@@ -53,7 +53,9 @@ impl Oracle for Fencing {
             }
             Seen::Answered(asked, reply) => {
                 for said in self.open.remove(&asked.number).unwrap_or_default() {
-                    self.judge(scene, &said, error(reply, &said.named))?;
+                    if scene.is_from_leader(asked, &said.named) {
+                        self.judge(scene, &said, error(reply, &said.named))?;
+                    }
                 }
                 self.learn(scene, asked, reply);
             }

@@ -11,13 +11,15 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::history::Asked;
 use crate::history::{Ask, Reply, Seen};
+use ottla_machine::NodeId;
 
 /// See above.
 #[derive(Clone, Debug, Default)]
 pub struct FetchSessions {
     /// The epochs that may be next, by session: more than one after a fetch that was lost.
-    next: BTreeMap<i32, Vec<i32>>,
+    next: BTreeMap<(NodeId, i32), Vec<i32>>,
 }
 
 const NAME: &str = "fetch-sessions";
@@ -33,14 +35,12 @@ impl Oracle for FetchSessions {
         match seen {
             Seen::Lost(asked) => {
                 if let Ask::Fetch { session, .. } = &asked.ask {
-                    self.lost(*session);
+                    self.lost(asked.node, *session);
                 }
                 Ok(())
             }
             Seen::Answered(asked, Reply::Fetch { error, session, .. }) => match &asked.ask {
-                Ask::Fetch { session: said, .. } => {
-                    self.answered(asked.number, *said, *error, *session)
-                }
+                Ask::Fetch { session: said, .. } => self.answered(asked, *said, *error, *session),
                 _ => Ok(()),
             },
             _ => Ok(()),
@@ -49,12 +49,12 @@ impl Oracle for FetchSessions {
 }
 
 impl FetchSessions {
-    fn lost(&mut self, (id, epoch): (i32, i32)) {
+    fn lost(&mut self, node: NodeId, (id, epoch): (i32, i32)) {
         if epoch <= 0 {
             // It may have ended the session, or not.
             return;
         }
-        if let Some(next) = self.next.get_mut(&id)
+        if let Some(next) = self.next.get_mut(&(node, id))
             && next.contains(&epoch)
             && !next.contains(&after(epoch))
         {
@@ -64,32 +64,33 @@ impl FetchSessions {
 
     fn answered(
         &mut self,
-        number: u64,
+        asked: &Asked,
         (id, epoch): (i32, i32),
         error: i16,
         given: i32,
     ) -> Verdict {
+        let (number, node) = (asked.number, asked.node);
         let said = |what: &str| {
             fired(
                 NAME,
                 format!("#{number} said epoch {epoch} of session {id}: {what}"),
             )
         };
-        let next = self.next.get(&id).map_or(&[][..], Vec::as_slice);
+        let next = self.next.get(&(node, id)).map_or(&[][..], Vec::as_slice);
         match error {
             0 if epoch <= 0 => {
-                self.next.remove(&id);
+                self.next.remove(&(node, id));
                 if epoch == 0 && given != 0 {
-                    self.next.insert(given, vec![1]);
+                    self.next.insert((node, given), vec![1]);
                 }
                 Ok(())
             }
             0 if next.is_empty() => said("served, and nobody has such a session"),
             0 if !next.contains(&epoch) => said(&format!("served, and {next:?} is next")),
             0 => {
-                self.next.remove(&id);
+                self.next.remove(&(node, id));
                 if given == id {
-                    self.next.insert(id, vec![after(epoch)]);
+                    self.next.insert((node, id), vec![after(epoch)]);
                 }
                 Ok(())
             }

@@ -1,17 +1,24 @@
 //! What the broker holds in memory of groups is what their log on its disk adds up to, no more and no less.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_coordinator::{Groups, Stored};
+use ottla_coordinator::{Groups, StoredGroup};
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::group_log::{self, Formed, Group};
 use crate::groups::Commit;
+use crate::observer::ReplicaState;
+use ottla_machine::NodeId;
 
 /// See above.
 #[derive(Clone, Debug, Default)]
-pub struct GroupsReplay;
+pub struct GroupsReplay {
+    /// The coordinators that were checked since they loaded, by node, partition and leader epoch.
+    checked: BTreeSet<(NodeId, i32, i32)>,
+    /// The coordinators that have not loaded yet, or were not checked since.
+    loading: BTreeSet<(NodeId, i32)>,
+}
 
 const NAME: &str = "groups-replay";
 
@@ -20,27 +27,64 @@ impl Oracle for GroupsReplay {
         NAME
     }
 
-    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
-        let Some(broker) = scene.broker else {
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        let (Some(broker), Some(topic)) = (
+            scene.broker,
+            scene.observer.image().topic_named(group_log::TOPIC),
+        ) else {
             return Ok(());
         };
-        for (partition, groups, end) in broker.groups() {
-            let dir = format!("{}-{}", group_log::TOPIC, partition.index);
-            if excuses::hurt_log_since(scene, partition.index, 0) {
-                continue;
-            }
-            let mut said = BTreeMap::new();
-            match group_log::fold(scene.media, &dir, end.0, &mut said) {
-                Err(what) => return fired(NAME, what),
-                // The disk does not have that much yet, or it ends in a hole.
-                Ok(there) if there < end.0 => continue,
-                Ok(_) => {}
-            }
-            said.retain(|_, group| *group != Group::default());
-            differs(&dir, groups, &said)?;
+        for replica in replicas
+            .iter()
+            .filter(|it| it.partition.topic == topic.id.0)
+        {
+            let index = replica.partition.index;
+            match replica.leader_epoch {
+                Some(epoch) if self.checked.insert((scene.node, index, epoch)) => {
+                    self.loading.insert((scene.node, index))
+                }
+                Some(_) => false,
+                None => self.loading.remove(&(scene.node, index)),
+            };
         }
-        Ok(())
+        let is_loading = self.loading.iter().any(|(node, _)| *node == scene.node);
+        let loaded = broker.groups().take_while(|_| is_loading);
+        let loaded: Vec<i32> = loaded
+            .map(|(id, ..)| id.index)
+            .filter(|index| self.loading.remove(&(scene.node, *index)))
+            .collect();
+        match loaded.is_empty() {
+            true => Ok(()),
+            false => compare(scene, |index| loaded.contains(&index)),
+        }
     }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        compare(scene, |_| true)
+    }
+}
+
+/// Compares the selected coordinators of a node with the replay of their logs.
+fn compare(scene: &Scene<'_>, selected: impl Fn(i32) -> bool) -> Verdict {
+    let Some(broker) = scene.broker else {
+        return Ok(());
+    };
+    for (partition, groups, end) in broker.groups() {
+        let dir = format!("{}-{}", group_log::TOPIC, partition.index);
+        if !selected(partition.index) || excuses::hurt_log_since(scene, partition.index, 0) {
+            continue;
+        }
+        let mut said = BTreeMap::new();
+        match group_log::fold(scene.media, &dir, end.0, &mut said) {
+            Err(what) => return fired(NAME, what),
+            // The disk does not have that much yet, or it ends in a hole.
+            Ok(there) if there < end.0 => continue,
+            Ok(_) => {}
+        }
+        said.retain(|_, group| *group != Group::default());
+        differs(&dir, groups, &said)?;
+    }
+    Ok(())
 }
 
 fn differs(dir: &str, held: &Groups, said: &BTreeMap<Arc<str>, Group>) -> Verdict {
@@ -66,7 +110,7 @@ fn differs(dir: &str, held: &Groups, said: &BTreeMap<Arc<str>, Group>) -> Verdic
     }
 }
 
-fn shown(stored: &Stored) -> Group {
+fn shown(stored: &StoredGroup) -> Group {
     let formed = stored.metadata.as_ref().map(|it| {
         let members = it.members.iter().map(|member| {
             let id = Arc::clone(&member.id);

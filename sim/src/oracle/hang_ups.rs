@@ -70,8 +70,8 @@ impl HangUps {
         let journey = journey(scene, asked);
         // Word of an end that was before the request may have crossed it.
         let before = asked.at.saturating_sub(journey);
-        let disturbed =
-            scene.ledger.died_since(before) || scene.atlas.heard_since(asked.client) > before;
+        let disturbed = scene.ledger.died_since(before)
+            || scene.atlas.of(asked.node).heard_since(asked.client) > before;
         let cramped = super::polls::is_cramped(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);

@@ -71,7 +71,7 @@ impl HighWatermarks {
         let Some(told) = self.told.get(&partition) else {
             return Ok(());
         };
-        if scene.atlas.damaged_from(partition).is_some() {
+        if scene.atlas.damaged_from(partition).is_some() || !scene.is_from_leader(asked, named) {
             return Ok(());
         }
         let known = told.grew.partition_point(|(at, _)| *at < asked.at);

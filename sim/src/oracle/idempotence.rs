@@ -25,7 +25,7 @@ impl Oracle for Idempotence {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Answered(asked, Reply::Produce { parts: answers }) => {
-                let Ask::Produce { parts, .. } = &asked.ask else {
+                let Ask::Produce { parts, acks, .. } = &asked.ask else {
                     return Ok(());
                 };
                 for (named, produced) in answers {
@@ -38,7 +38,7 @@ impl Oracle for Idempotence {
                             format!("{}-{} was not asked about", named.topic, named.index),
                         );
                     };
-                    if produced.error == OUT_OF_ORDER {
+                    if produced.error == OUT_OF_ORDER && scene.is_from_leader(asked, named) {
                         remembered(scene, named, batch)?;
                     }
                     if produced.error != 0 {
@@ -54,7 +54,10 @@ impl Oracle for Idempotence {
                             ),
                         );
                     }
-                    taken_once(scene, named, batch, produced.base_offset)?;
+                    // A replaced leader may acknowledge with acks=1 at offsets that its successor has used.
+                    if *acks == -1 || !scene.script.is_cluster() {
+                        taken_once(scene, named, batch, produced.base_offset)?;
+                    }
                 }
                 Ok(())
             }

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use ottla_broker::Broker;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::observer::ReplicaState;
 
 /// See above.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +23,7 @@ impl Oracle for Invariants {
         NAME
     }
 
-    fn settled(&mut self, scene: &Scene<'_>) -> Verdict {
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
         let Some(broker) = asked(scene) else {
             return Ok(());
         };

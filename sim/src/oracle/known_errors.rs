@@ -1,16 +1,26 @@
-//! What a member is refused with is an error that clients know for that request: Java's consumer ends at any other ("Unexpected error
-//! from ..."), and the others do what they please. The sets are those of its handlers (AbstractCoordinator, ConsumerCoordinator of 4.3),
-//! and of OffsetCommit the two that Kafka answers in addition: UNKNOWN_TOPIC_ID by id, and GROUP_ID_NOT_FOUND from version 9 on.
+//! A client gets no error code that real clients treat as fatal, unless the request or a fault
+//! justifies it.
+//!
+//! The codes for groups are those that Java's consumer handles for each API (AbstractCoordinator
+//! and ConsumerCoordinator of 4.3). For transactions, older clients retry only the coordinator's
+//! own codes. Other APIs may return any retriable code.
+
+mod fenced;
 
 use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::atlas::Entry;
 use crate::groups::{GroupAsk, GroupReply};
 use crate::history::{Ask, Reply, Seen};
+use crate::history::{Asked, Named};
+use crate::transactions::{TransactionAsk, TransactionReply};
 
 /// See above.
 #[derive(Clone, Debug, Default)]
-pub struct KnownErrors;
+pub struct KnownErrors {
+    producers: fenced::Producers,
+}
 
 const NAME: &str = "known-errors";
 
@@ -56,29 +66,148 @@ impl Oracle for KnownErrors {
         NAME
     }
 
-    fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        let Seen::Answered(asked, Reply::Group(reply)) = seen else {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        self.producers.see(seen);
+        let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };
-        let Ask::Group(ask) = &asked.ask else {
-            return Ok(());
-        };
-        match (ask, reply) {
-            (GroupAsk::Join { .. }, GroupReply::Join { error, .. }) => knows("Join", JOIN, *error),
-            (GroupAsk::Sync { .. }, GroupReply::Sync { error, .. }) => knows("Sync", SYNC, *error),
-            (GroupAsk::Heartbeat { .. }, GroupReply::Heartbeat { error }) => {
-                knows("Heartbeat", SYNC, *error)
-            }
-            (GroupAsk::Commit { .. }, GroupReply::Commit { parts }) => parts
-                .iter()
-                .try_for_each(|(_, error)| knows("Commit", COMMIT, *error)),
-            (GroupAsk::Fetch { .. }, GroupReply::Fetch { error, parts }) => {
-                knows("Fetch", FETCH, *error)?;
-                let mut parts = parts.iter();
-                parts.try_for_each(|(.., error)| knows("Fetch", FETCH, *error))
-            }
-            _ => Ok(()),
+        if let (Ask::Group(ask), Reply::Group(reply)) = (&asked.ask, reply) {
+            return of_group(ask, reply);
         }
+        for (named, code) in errors(reply).into_iter().filter(|(_, code)| *code != 0) {
+            let error = ErrorCode::from_code(code);
+            if !error.is_some_and(|error| {
+                is_handled(scene, asked, error)
+                    || self.producers.justifies(scene, asked, named, error)
+            }) {
+                let number = asked.number;
+                return fired(
+                    NAME,
+                    format!(
+                        "request #{number} failed with {error:?} ({code}), which is fatal for clients, and no fault justifies it"
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The error codes of a response, each with its partition if it has one.
+fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
+    match reply {
+        Reply::Produce { parts } => parts
+            .iter()
+            .map(|(named, it)| (Some(named), it.error))
+            .collect(),
+        Reply::Fetch { error, parts, .. } => parts
+            .iter()
+            .map(|(_, it)| (None, it.error))
+            .chain([(None, *error)])
+            .collect(),
+        Reply::ListOffsets { parts } => parts.iter().map(|(_, it)| (None, it.error)).collect(),
+        Reply::EpochEnd { parts } => parts.iter().map(|(_, it)| (None, it.error)).collect(),
+        Reply::DeleteRecords { parts } => parts.iter().map(|(.., error)| (None, *error)).collect(),
+        Reply::Metadata { topics } => topics.iter().map(|it| (None, it.error)).collect(),
+        Reply::Transaction(
+            TransactionReply::AddPartitions { parts } | TransactionReply::Commit { parts },
+        ) => parts.iter().map(|(_, error)| (None, *error)).collect(),
+        Reply::Transaction(
+            TransactionReply::Init { error, .. }
+            | TransactionReply::AddOffsets { error }
+            | TransactionReply::End { error, .. },
+        )
+        | Reply::InitProducerId { error, .. }
+        | Reply::CreateTopic { error, .. }
+        | Reply::DeleteTopic { error }
+        | Reply::Admin { error }
+        | Reply::DescribeConfigs { error, .. } => vec![(None, *error)],
+        Reply::ApiVersions { .. } | Reply::Group(_) => Vec::new(),
+    }
+}
+
+/// Whether clients retry this error, or the request itself may deserve it.
+fn is_handled(scene: &Scene<'_>, asked: &Asked, error: ErrorCode) -> bool {
+    use ErrorCode as E;
+    let is_coordinators = matches!(
+        error,
+        E::CoordinatorLoadInProgress | E::CoordinatorNotAvailable | E::NotCoordinator
+    );
+    let is_missing = matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId);
+    let deserved: &[E] = match &asked.ask {
+        Ask::Transaction(TransactionAsk::Commit { .. }) => {
+            let is_retried = error == E::ConcurrentTransactions && asked.version >= 5;
+            return is_coordinators || is_missing || is_retried || error == E::RequestTimedOut;
+        }
+        Ask::Transaction(_) | Ask::InitProducerId => {
+            return is_coordinators
+                || is_missing
+                || matches!(
+                    error,
+                    E::ConcurrentTransactions
+                        | E::OperationNotAttempted
+                        | E::InvalidTransactionTimeout
+                );
+        }
+        Ask::Produce { parts, .. } if parts.iter().any(|(_, batch)| batch.transactional) => &[
+            E::MessageTooLarge,
+            E::RecordListTooLarge,
+            E::InvalidTimestamp,
+        ],
+        Ask::Produce { .. } => &[
+            E::MessageTooLarge,
+            E::RecordListTooLarge,
+            E::InvalidRecord,
+            E::InvalidTimestamp,
+            E::UnsupportedVersion,
+            // An idempotent producer recovers from these with a new epoch.
+            E::OutOfOrderSequenceNumber,
+            E::UnknownProducerId,
+            E::InvalidProducerEpoch,
+        ],
+        Ask::Fetch { .. } | Ask::ListOffsets { .. } => &[
+            E::OffsetOutOfRange,
+            E::UnsupportedVersion,
+            E::UnsupportedCompressionType,
+        ],
+        Ask::DeleteRecords { .. } => &[E::OffsetOutOfRange, E::PolicyViolation],
+        Ask::CreateTopic { .. } => &[E::TopicAlreadyExists, E::InvalidReplicationFactor],
+        Ask::Metadata { .. } => &[E::InvalidReplicationFactor],
+        Ask::Admin(_) => &[
+            E::NoReassignmentInProgress,
+            E::InvalidReplicaAssignment,
+            E::InvalidConfig,
+            E::InvalidRequest,
+        ],
+        _ => &[],
+    };
+    let has_failed = |(_, entry): (_, &Entry)| {
+        matches!(
+            entry,
+            Entry::Failed { .. } | Entry::Full { .. } | Entry::Damaged { .. }
+        )
+    };
+    error.is_retriable()
+        || deserved.contains(&error)
+        || error == E::UnknownServerError && scene.atlas.entries().any(has_failed)
+}
+
+fn of_group(ask: &GroupAsk, reply: &GroupReply) -> Verdict {
+    match (ask, reply) {
+        (GroupAsk::Join { .. }, GroupReply::Join { error, .. }) => knows("Join", JOIN, *error),
+        (GroupAsk::Sync { .. }, GroupReply::Sync { error, .. }) => knows("Sync", SYNC, *error),
+        (GroupAsk::Heartbeat { .. }, GroupReply::Heartbeat { error }) => {
+            knows("Heartbeat", SYNC, *error)
+        }
+        (GroupAsk::Commit { .. }, GroupReply::Commit { parts }) => parts
+            .iter()
+            .try_for_each(|(_, error)| knows("Commit", COMMIT, *error)),
+        (GroupAsk::Fetch { .. }, GroupReply::Fetch { error, parts }) => {
+            knows("Fetch", FETCH, *error)?;
+            let mut parts = parts.iter();
+            parts.try_for_each(|(.., error)| knows("Fetch", FETCH, *error))
+        }
+        _ => Ok(()),
     }
 }
 

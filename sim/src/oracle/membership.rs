@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use super::{Oracle, Scene, Verdict, excuses, fired, polls};
 use crate::groups::{GroupAsk, GroupReply, Who};
-use crate::history::{Ask, Asked, Death, Reply, Seen};
+use crate::history::{Ask, Asked, Reply, Seen};
 use crate::script::{MS, Nanos};
 use shown::Shown;
 
@@ -126,7 +126,8 @@ impl Oracle for Membership {
             Seen::Answered(asked, Reply::Group(reply)) => {
                 return self.answered(scene, asked, reply);
             }
-            Seen::Died { how, .. } => self.died(scene, how),
+            Seen::Died { how, .. } => self.on_failover(excuses::loses(scene, how)),
+            seen if excuses::is_failover(scene, seen) => self.on_failover(false),
             _ => {}
         }
         Ok(())
@@ -449,8 +450,7 @@ impl Membership {
         )
     }
 
-    fn died(&mut self, scene: &Scene<'_>, how: &Death) {
-        let loses = excuses::loses(scene, how);
+    fn on_failover(&mut self, loses: bool) {
         self.silent.clear();
         self.suitors.clear();
         for member in self.members.values_mut() {

@@ -3,10 +3,11 @@
 //! takes that one. A snapshot that has its name is whole, and the log begins where one reaches.
 
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_metadata::{Fold, Image};
+use ottla_metadata::{Image, ImageBuilder};
 use ottla_record::{Batch, Batches, HEADER_LEN, SNAPSHOT_FOOTER, control_kind};
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::observer;
 use crate::on_disk;
 
 /// See above.
@@ -45,6 +46,12 @@ impl Oracle for MetadataReplay {
         if !view.leads {
             return Ok(());
         }
+        // The `controller` oracle checks that a cluster's nodes apply only committed records.
+        let committed = if scene.script.is_cluster() {
+            image.offset.plus(1)
+        } else {
+            committed
+        };
         let snapshots = match snapshots(scene) {
             Ok(snapshots) => snapshots,
             Err(what) => return fired(NAME, what),
@@ -137,9 +144,9 @@ fn replay(
         ));
     }
     let mut fold = if snapshot.values.is_empty() {
-        Fold::new()
+        ImageBuilder::new()
     } else {
-        Fold::snapshot(&snapshot.values, Offset(next - 1), snapshot.epoch)
+        ImageBuilder::snapshot(&snapshot.values, Offset(next - 1), snapshot.epoch)
             .map_err(|why| format!("a snapshot: {why:?}"))?
     };
     for (_, name) in segments {
@@ -157,32 +164,15 @@ fn replay(
             if header.base_offset != next || !batch.crc_is_right() {
                 break;
             }
-            take(&mut fold, &batch)?;
+            observer::replay(&mut fold, &batch)?;
             next = header.next_offset();
         }
     }
     Ok((next >= to.0).then(|| fold.image().clone()))
 }
 
-fn take(fold: &mut Fold, batch: &Batch<'_>) -> Result<(), String> {
-    let header = batch.header();
-    let epoch = LeaderEpoch(header.partition_leader_epoch);
-    if header.is_control() {
-        fold.passed(Offset(header.last_offset()), epoch);
-        return Ok(());
-    }
-    let records = batch.records(UNPACKED).map_err(|why| format!("{why:?}"))?;
-    for record in records.iter() {
-        let record = record.map_err(|why| format!("{why:?}"))?;
-        let offset = Offset(header.offset_of(&record));
-        let value = record.value.ok_or("a metadata record without a value")?;
-        fold.apply(offset, epoch, value)
-            .map_err(|why| format!("{offset}: {why:?}"))?;
-    }
-    Ok(())
-}
-
-fn differs(held: &Image, replayed: &Image) -> Verdict {
+/// Compares the image in a node's memory with a replay.
+pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
     let topics = |image: &Image| -> Vec<String> {
         let mut all: Vec<String> = image.topics().map(|topic| format!("{topic:?}")).collect();
         all.sort();

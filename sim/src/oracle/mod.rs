@@ -9,6 +9,7 @@ mod acks_zero;
 mod bounds;
 mod commits;
 mod compaction;
+mod controller;
 mod cursors;
 mod deletions;
 mod epochs;
@@ -24,36 +25,50 @@ mod idempotence;
 mod invariants;
 mod known_errors;
 mod log_truth;
+mod markers;
 mod membership;
 mod metadata_replay;
+mod monitoring;
 mod offsets;
 mod ownership;
 mod periodic_work;
 mod polls;
+mod preservation;
+mod progress;
+mod quorum;
 mod rebalances;
 mod receipts;
 mod recovery;
 mod refusal;
+mod replication;
 mod replies;
 mod retention;
 mod topics;
 mod transactions;
+mod transactions_replay;
 mod visibility;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_broker::Broker;
-use ottla_machine::Spent;
+use ottla_coordinator::partition_of;
+use ottla_machine::NodeId;
 use ottla_media::Media;
 
 use crate::atlas::Atlas;
 use crate::clock::Clock;
+use crate::group_log;
+use crate::groups::GroupAsk;
 use crate::history::{Ask, Asked, BatchShown, Fetched, Named, Partition, Seen, TopicId};
 use crate::ledger::{Ledger, same};
+use crate::observer::{ClusterEvent, Guarantee, NodeView, Observer, ReplicaState};
 use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Nanos, Script};
+use crate::topology::index;
+pub use bounds::step_budget;
 pub use periodic_work::Rest;
+pub(crate) use transactions::read as read_committed;
 
 /// Something that cannot be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,11 +113,65 @@ pub struct Scene<'a> {
     pub media: &'a Media,
     /// Which life this is, from 1.
     pub life: u32,
+    /// The node that the event concerns. The process, the disk and the life above are its own.
+    pub node: NodeId,
+    /// All nodes.
+    pub nodes: &'a [NodeView<'a>],
+    /// The ground truth.
+    pub observer: &'a Observer,
     /// What is known to be true, without what is being judged now.
     pub ledger: &'a Ledger,
 }
 
 impl Scene<'_> {
+    /// Another node.
+    pub fn view(&self, node: NodeId) -> &NodeView<'_> {
+        &self.nodes[index(node)]
+    }
+
+    /// Whether the partition's current leader has served the request. A follower, or a leader that
+    /// does not know that it was replaced, serves committed data but may lag.
+    pub fn is_from_leader(&self, asked: &Asked, named: &Named) -> bool {
+        let has_led = |partition| {
+            let current = self
+                .observer
+                .partitions
+                .get(&partition)
+                .and_then(|it| it.current_since);
+            let may_lag = matches!(asked.ask, Ask::Fetch { .. })
+                && current.is_none_or(|since| since > asked.at);
+            self.observer.has_led_since(asked.node, partition, asked.at) && !may_lag
+        };
+        !self.script.is_cluster() || self.ledger.sure(named).is_some_and(has_led)
+    }
+
+    /// As [`Scene::is_from_leader`], for the coordinator of a group.
+    fn is_from_coordinator(&self, asked: &Asked, group: &str) -> bool {
+        let Some(topic) = self.observer.image().topic_named(group_log::TOPIC) else {
+            return false;
+        };
+        let index = partition_of(group, topic.partitions.len() as i32);
+        let partition = Partition {
+            topic: topic.id.0,
+            index,
+        };
+        self.observer.has_led_since(asked.node, partition, asked.at)
+    }
+
+    /// Whether this is a response from the memory of a node that may not be the group's coordinator
+    /// any more. It proves nothing, unlike the acknowledgement of a write.
+    fn is_stale(&self, asked: &Asked) -> bool {
+        match &asked.ask {
+            Ask::Group(
+                GroupAsk::Commit { .. } | GroupAsk::DeleteOffsets { .. } | GroupAsk::Delete { .. },
+            ) => false,
+            Ask::Group(ask) if self.script.is_cluster() => ask
+                .group()
+                .is_some_and(|group| !self.is_from_coordinator(asked, group)),
+            _ => false,
+        }
+    }
+
     /// The first offset whose loss is excused by damage, of the partition that is named, however it is named.
     pub fn damaged(&self, named: &Named) -> Option<i64> {
         let meant = |id: &TopicId| {
@@ -199,8 +268,8 @@ pub trait Oracle {
         Ok(())
     }
 
-    /// The broker settled: everything that it touched is in order again.
-    fn settled(&mut self, _scene: &Scene<'_>) -> Verdict {
+    /// The node has taken a turn in which these replicas changed.
+    fn settled(&mut self, _scene: &Scene<'_>, _replicas: &[ReplicaState]) -> Verdict {
         Ok(())
     }
 
@@ -220,143 +289,158 @@ pub trait Oracle {
     }
 }
 
-/// All who judge, and the books they share.
-#[derive(Clone, Debug, Default)]
+/// All oracles of a run, and the ledger that they share.
 pub struct Oracles {
-    /// What is known to be true.
+    /// What clients were told.
     pub ledger: Ledger,
-    acked_durability: acked_durability::AckedDurability,
-    log_truth: log_truth::LogTruth,
-    cursors: cursors::Cursors,
-    visibility: visibility::Visibility,
-    idempotence: idempotence::Idempotence,
-    replies: replies::Replies,
-    offsets: offsets::Offsets,
-    epochs: epochs::Epochs,
-    topics: topics::Topics,
-    transactions: transactions::Transactions,
-    metadata_replay: metadata_replay::MetadataReplay,
-    recovery: recovery::Recovery,
-    refusal: refusal::Refusal,
-    retention: retention::Retention,
-    resource_bounds: bounds::ResourceBounds,
-    invariants: invariants::Invariants,
-    acks_zero: acks_zero::AcksZero,
-    compaction: compaction::Compaction,
-    deletions: deletions::Deletions,
-    fencing: fencing::Fencing,
-    fetch_sessions: fetch_sessions::FetchSessions,
-    hang_ups: hang_ups::HangUps,
-    high_watermarks: high_watermarks::HighWatermarks,
-    periodic_work: periodic_work::PeriodicWork,
-    polls: polls::Polls,
-    receipts: receipts::Receipts,
-    ownership: ownership::Ownership,
-    generations: generations::Generations,
-    membership: membership::Membership,
-    commits: commits::Commits,
-    rebalances: rebalances::Rebalances,
-    groups_replay: groups_replay::GroupsReplay,
+    /// Rules that hold after any fault.
+    unconditional: Vec<Box<dyn Oracle>>,
+    /// Rules about the nodes' decisions and state. They hold while the observer's guarantee does.
+    of_nodes: Vec<Box<dyn Oracle>>,
+    /// Rules about what clients see. Those of a single node also excuse the data that it loses.
+    of_clients: Vec<Box<dyn Oracle>>,
     known_errors: known_errors::KnownErrors,
+    cursors: cursors::Cursors,
+    groups_replay: groups_replay::GroupsReplay,
 }
 
 impl Oracles {
-    /// Nothing has happened yet.
+    /// The oracles of a run that has not started.
     pub fn new(script: &Script) -> Oracles {
         Oracles {
             ledger: Ledger::new(script),
-            ..Oracles::default()
+            unconditional: vec![
+                Box::<replies::Replies>::default(),
+                Box::<bounds::ResourceBounds>::default(),
+                Box::<invariants::Invariants>::default(),
+                Box::<preservation::Preservation>::default(),
+            ],
+            of_nodes: vec![
+                Box::<quorum::Quorum>::default(),
+                Box::<controller::Controller>::default(),
+                Box::<replication::Replication>::default(),
+                Box::<markers::Markers>::default(),
+                Box::<transactions_replay::TransactionsReplay>::default(),
+                Box::<progress::Progress>::default(),
+                Box::<monitoring::Monitoring>::default(),
+            ],
+            of_clients: vec![
+                Box::<log_truth::LogTruth>::default(),
+                Box::<visibility::Visibility>::default(),
+                Box::<acked_durability::AckedDurability>::default(),
+                Box::<idempotence::Idempotence>::default(),
+                Box::<offsets::Offsets>::default(),
+                Box::<epochs::Epochs>::default(),
+                Box::<topics::Topics>::default(),
+                Box::<transactions::Transactions>::default(),
+                Box::<metadata_replay::MetadataReplay>::default(),
+                Box::<recovery::Recovery>::default(),
+                Box::<refusal::Refusal>::default(),
+                Box::<retention::Retention>::default(),
+                Box::<acks_zero::AcksZero>::default(),
+                Box::<compaction::Compaction>::default(),
+                Box::<deletions::Deletions>::default(),
+                Box::<fencing::Fencing>::default(),
+                Box::<fetch_sessions::FetchSessions>::default(),
+                Box::<hang_ups::HangUps>::default(),
+                Box::<high_watermarks::HighWatermarks>::default(),
+                Box::<periodic_work::PeriodicWork>::default(),
+                Box::<polls::Polls>::default(),
+                Box::<receipts::Receipts>::default(),
+                Box::<ownership::Ownership>::default(),
+                Box::<generations::Generations>::default(),
+                Box::<membership::Membership>::default(),
+                Box::<commits::Commits>::default(),
+                Box::<rebalances::Rebalances>::default(),
+            ],
+            known_errors: known_errors::KnownErrors::default(),
+            cursors: cursors::Cursors::default(),
+            groups_replay: groups_replay::GroupsReplay::default(),
         }
     }
 
-    fn each(&mut self) -> (&Ledger, [&mut dyn Oracle; 33]) {
-        (
-            &self.ledger,
-            [
-                &mut self.replies,
-                &mut self.visibility,
-                &mut self.log_truth,
-                &mut self.acked_durability,
-                &mut self.idempotence,
-                &mut self.offsets,
-                &mut self.epochs,
-                &mut self.topics,
-                &mut self.transactions,
-                &mut self.cursors,
-                &mut self.metadata_replay,
-                &mut self.recovery,
-                &mut self.refusal,
-                &mut self.retention,
-                &mut self.resource_bounds,
-                &mut self.invariants,
-                &mut self.acks_zero,
-                &mut self.compaction,
-                &mut self.deletions,
-                &mut self.fencing,
-                &mut self.fetch_sessions,
-                &mut self.hang_ups,
-                &mut self.high_watermarks,
-                &mut self.periodic_work,
-                &mut self.polls,
-                &mut self.receipts,
-                &mut self.ownership,
-                &mut self.generations,
-                &mut self.membership,
-                &mut self.commits,
-                &mut self.rebalances,
-                &mut self.groups_replay,
-                &mut self.known_errors,
-            ],
-        )
-    }
-
-    /// Something happened: it is judged, then written down.
-    pub fn see(&mut self, scene: &Stage<'_>, seen: &Seen<'_>) -> Verdict {
-        self.ask(scene, |oracle, scene| oracle.see(scene, seen))?;
-        self.ledger.take(scene.at, seen, scene.atlas, scene.media);
+    /// Checks an event, then records it in the ledger.
+    pub fn see(&mut self, stage: &Stage<'_>, seen: &Seen<'_>) -> Verdict {
+        let scene = stage.with(&self.ledger);
+        let (of_nodes, of_clients) = rules_in_force(stage);
+        let mut oracles = self
+            .unconditional
+            .iter_mut()
+            .chain(self.of_nodes.iter_mut().filter(|_| of_nodes));
+        oracles.try_for_each(|oracle| oracle.see(&scene, seen))?;
+        let is_internal = matches!(
+            seen,
+            Seen::Rpc(_) | Seen::Tick | Seen::Cluster(ClusterEvent::Committed(..))
+        );
+        if !of_clients || is_internal {
+            return Ok(());
+        }
+        self.known_errors.see(&scene, seen)?;
+        let seen = match seen {
+            Seen::Answered(asked, _) if scene.is_stale(asked) => &Seen::Lost(asked),
+            seen => seen,
+        };
+        self.of_clients
+            .iter_mut()
+            .try_for_each(|oracle| oracle.see(&scene, seen))?;
+        self.ledger.take(stage.at, seen, stage.atlas, stage.media);
         Ok(())
     }
 
-    /// The broker took a step or settled, and spent so much.
-    pub fn stepped(&mut self, spent: Spent) -> Verdict {
-        bounds::step_budget(spent)
+    /// Checks a node after a turn. This runs millions of times, so most oracles are left out.
+    pub fn settled(&mut self, stage: &Stage<'_>, replicas: &[ReplicaState]) -> Verdict {
+        self.each(stage, false, |oracle, scene| {
+            oracle.settled(scene, replicas)
+        })
     }
 
-    /// The broker settled.
-    pub fn settled(&mut self, scene: &Stage<'_>) -> Verdict {
-        // Only these two look at single settles: the call is made millions of times.
-        let scene = scene.with(&self.ledger);
-        self.cursors.settled(&scene)?;
-        self.invariants.settled(&scene)
+    /// Checks all state of a node.
+    pub fn sweep(&mut self, stage: &Stage<'_>) -> Verdict {
+        self.each(stage, true, |oracle, scene| oracle.sweep(scene))
     }
 
-    /// Everything is looked at.
-    pub fn sweep(&mut self, scene: &Stage<'_>) -> Verdict {
-        self.ask(scene, |oracle, scene| oracle.sweep(scene))
+    /// Checks a node that has been idle.
+    pub fn rested(&mut self, stage: &Stage<'_>, rest: Rest) -> Verdict {
+        self.each(stage, true, |oracle, scene| oracle.rested(scene, rest))
     }
 
-    /// Nobody has asked for anything for a while.
-    pub fn rested(&mut self, scene: &Stage<'_>, rest: Rest) -> Verdict {
-        self.ask(scene, |oracle, scene| oracle.rested(scene, rest))
+    /// Checks a node that was started on a copy of its disk.
+    pub fn rehearsed(&mut self, stage: &Stage<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
+        self.each(stage, true, |oracle, scene| {
+            oracle.rehearsed(scene, rehearsal)
+        })
     }
 
-    /// A copy was started.
-    pub fn rehearsed(&mut self, scene: &Stage<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
-        self.ask(scene, |oracle, scene| oracle.rehearsed(scene, rehearsal))
-    }
-
-    fn ask(
+    fn each(
         &mut self,
         stage: &Stage<'_>,
-        mut judge: impl FnMut(&mut dyn Oracle, &Scene<'_>) -> Verdict,
+        all: bool,
+        mut check: impl FnMut(&mut dyn Oracle, &Scene<'_>) -> Verdict,
     ) -> Verdict {
-        let (ledger, oracles) = self.each();
-        let scene = stage.with(ledger);
-        for oracle in oracles {
-            judge(oracle, &scene)?;
+        let scene = stage.with(&self.ledger);
+        let (of_nodes, of_clients) = rules_in_force(stage);
+        let groups = [
+            (&mut self.unconditional, true),
+            (&mut self.of_nodes, of_nodes),
+            (&mut self.of_clients, of_clients && all),
+        ];
+        for (oracles, _) in groups.into_iter().filter(|(_, in_force)| *in_force) {
+            oracles
+                .iter_mut()
+                .try_for_each(|oracle| check(&mut **oracle, &scene))?;
+        }
+        if of_clients {
+            check(&mut self.cursors, &scene)?;
+            check(&mut self.groups_replay, &scene)?;
         }
         Ok(())
     }
+}
+
+/// Whether the rules about nodes still apply, and whether those about clients do.
+fn rules_in_force(stage: &Stage<'_>) -> (bool, bool) {
+    let full = stage.observer.guarantee == Guarantee::Full;
+    (full, full || !stage.script.is_cluster())
 }
 
 /// A [`Scene`] without the books, which are the oracles' own.
@@ -370,6 +454,9 @@ pub struct Stage<'a> {
     pub broker: Option<&'a Broker>,
     pub media: &'a Media,
     pub life: u32,
+    pub node: NodeId,
+    pub nodes: &'a [NodeView<'a>],
+    pub observer: &'a Observer,
 }
 
 impl<'a> Stage<'a> {
@@ -382,6 +469,9 @@ impl<'a> Stage<'a> {
             broker: self.broker,
             media: self.media,
             life: self.life,
+            node: self.node,
+            nodes: self.nodes,
+            observer: self.observer,
             ledger,
         }
     }

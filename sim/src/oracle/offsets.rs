@@ -83,7 +83,9 @@ impl Oracle for Offsets {
                         listed: *listed,
                         told: told.map_or(0, |(_, told)| *told),
                     };
-                    let judged = listed.error == 0 && !scene.is_held_up(asked, named);
+                    let judged = listed.error == 0
+                        && !scene.is_held_up(asked, named)
+                        && scene.is_from_leader(asked, named);
                     if judged && self.answers.len() < KEPT {
                         self.answers.push(answer);
                     }
@@ -136,15 +138,24 @@ fn judge(scene: &Scene<'_>, answer: &Answer, crashed: bool) -> Verdict {
     } else {
         0
     };
-    let from = book.log_start.max(given_up);
+    // An earlier leader may have deleted more than the last one.
+    let truth = scene
+        .observer
+        .partitions
+        .get(&answer.partition)
+        .filter(|_| scene.script.is_cluster());
+    let start = book.log_start.max(truth.map_or(0, |it| it.highest_start));
+    let from = start.max(given_up);
     match answer.timestamp {
         LATEST if offset < answer.told || offset > book.high_watermark => wrong(format!(
             "the high watermark was {} before, and is {} at the end",
             answer.told, book.high_watermark
         )),
-        EARLIEST if offset > book.log_start && !crashed => {
+        EARLIEST if offset > start && !crashed => {
             wrong(format!("the log starts at {} at the end", book.log_start))
         }
+        // The segments of each replica differ.
+        NEWEST if truth.is_some() && scene.ledger.given_up(answer.partition) > 0 => Ok(()),
         NEWEST => {
             let unknown = cut_segment(scene, answer.partition);
             newest(book, from, answer, unknown, wrong)

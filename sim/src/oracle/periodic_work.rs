@@ -11,8 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_broker::{Broker, Held};
-use ottla_machine::NodeId;
+use ottla_broker::{Broker, ReplicaView};
 use ottla_metadata::config::{Layers, StaticConfig};
 use ottla_record::Batch;
 
@@ -22,6 +21,7 @@ use crate::group_log;
 use crate::history::Partition;
 use crate::on_disk;
 use crate::script::{MS, Nanos};
+use crate::{node_config, observer};
 
 /// See above.
 #[derive(Clone, Debug, Default)]
@@ -62,7 +62,7 @@ impl Oracle for PeriodicWork {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
-        let statics = statics(scene);
+        let statics = node_config::settings(scene.script, scene.node);
         let durable = scene.media.durable_image();
         let durable = scene.logs(&durable);
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
@@ -75,18 +75,20 @@ impl Oracle for PeriodicWork {
                 continue;
             }
             let dir = format!("{}-{}", held.topic, held.id.index);
-            let layers = broker.image().layers(Some(held.topic), NodeId(1), &statics);
-            if rest.covers(statics.whole("log.retention.check.interval.ms")) {
+            let layers = broker
+                .image()
+                .layers(Some(held.topic), scene.node, &statics);
+            if rest.covers(statics.integer("log.retention.check.interval.ms")) {
                 retained(scene, &dir, &held, &layers, rest)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
-            if rest.covers(layers.whole("flush.ms")) && end < held.written.0 {
+            if rest.covers(layers.integer("flush.ms")) && end < held.written.0 {
                 let written = held.written;
                 let what = format!("{dir}: {written} was written, and a power cut leaves {end}");
                 return fired(NAME, what);
             }
             let (point, high) = (points.get(&dir).copied(), held.high_watermark.0);
-            let often = statics.whole("log.flush.offset.checkpoint.interval.ms");
+            let often = statics.integer("log.flush.offset.checkpoint.interval.ms");
             if rest.covers(often) && point.unwrap_or(0) != high && !wrote_lately(scene, &dir, rest)
             {
                 let what =
@@ -97,15 +99,6 @@ impl Oracle for PeriodicWork {
         metadata(scene, &statics, rest)?;
         groups(scene, broker, &statics, rest)
     }
-}
-
-fn statics(scene: &Scene<'_>) -> StaticConfig {
-    let mut statics = StaticConfig::new();
-    for (name, value) in &scene.script.settings {
-        // A node that started has taken them.
-        let _ = statics.set(name, value);
-    }
-    statics
 }
 
 /// Whether something was appended of which a checkpoint need not know yet: what expires is written down while the node is left alone.
@@ -119,7 +112,7 @@ fn wrote_lately(scene: &Scene<'_>, dir: &str, rest: Rest) -> bool {
 fn retained(
     scene: &Scene<'_>,
     dir: &str,
-    held: &Held<'_>,
+    held: &ReplicaView<'_>,
     layers: &Layers<'_>,
     rest: Rest,
 ) -> Verdict {
@@ -137,8 +130,8 @@ fn retained(
     let policy = layers.text("cleanup.policy").unwrap_or_default();
     let deletes = policy.contains("delete") && *next <= held.high_watermark.0;
     let (most_ms, most) = (
-        layers.whole("retention.ms"),
-        layers.whole("retention.bytes"),
+        layers.integer("retention.ms"),
+        layers.integer("retention.bytes"),
     );
     let surplus = u64::try_from(most).map_or(0, |most| all.saturating_sub(most));
     // What became too old while the node was left alone may be on its way.
@@ -175,12 +168,7 @@ fn size(scene: &Scene<'_>, dir: &str, name: &str) -> (u64, i64) {
 /// W2.
 fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
     const DIR: &str = "__cluster_metadata-0";
-    let names = on_disk::names(scene.media, DIR);
-    let ends = names.iter().filter_map(|name| {
-        let (end, _) = name.strip_suffix(".checkpoint")?.split_once('-')?;
-        end.parse::<i64>().ok()
-    });
-    let newest = ends.max().unwrap_or(0);
+    let newest = observer::snapshot_end(scene.media);
     let mut behind = 0;
     for name in on_disk::segments(scene.media, DIR).values() {
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
@@ -192,10 +180,10 @@ fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
             }
         }
     }
-    let interval = statics.whole("metadata.log.max.snapshot.interval.ms");
+    let interval = statics.integer("metadata.log.max.snapshot.interval.ms");
     let most = match interval > 0 && rest.covers(interval) {
         true => 1,
-        false => statics.whole("metadata.log.max.record.bytes.between.snapshots"),
+        false => statics.integer("metadata.log.max.record.bytes.between.snapshots"),
     };
     if behind < most || snapshot_backs_off(scene, rest) {
         return Ok(());
@@ -219,8 +207,8 @@ fn snapshot_backs_off(scene: &Scene<'_>, rest: Rest) -> bool {
 
 /// W5.
 fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest) -> Verdict {
-    let checked = rest.covers(statics.whole("offsets.retention.check.interval.ms"));
-    let kept_ms = statics.whole("offsets.retention.minutes") * 60_000;
+    let checked = rest.covers(statics.integer("offsets.retention.check.interval.ms"));
+    let kept_ms = statics.integer("offsets.retention.minutes") * 60_000;
     for (partition, groups, _) in broker.groups() {
         if excuses::hurt_log_since(scene, partition.index, 0) {
             continue;

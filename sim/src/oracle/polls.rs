@@ -269,7 +269,7 @@ fn readable(
     known: Nanos,
 ) -> Option<String> {
     let partition = scene.ledger.sure(named)?;
-    if scene.is_held_up(asked, named) {
+    if scene.is_held_up(asked, named) || !scene.is_from_leader(asked, named) {
         return None;
     }
     let book = scene.ledger.books.get(&partition)?;

@@ -18,14 +18,14 @@ impl Oracle for Replies {
         NAME
     }
 
-    fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Garbled { client, what } => fired(NAME, format!("client {client}: {what}")),
             Seen::Answered(asked, reply) => match (&asked.ask, reply) {
                 (Ask::Produce { acks: 0, .. }, _) => {
                     fired(NAME, format!("#{} asked for no answer", asked.number))
                 }
-                (_, reply) if times_out(reply) => {
+                (_, reply) if times_out(reply) && !scene.script.is_cluster() => {
                     let number = asked.number;
                     fired(
                         NAME,

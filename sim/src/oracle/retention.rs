@@ -15,16 +15,17 @@ use crate::atlas::Entry;
 use crate::history::{Ask, Death, Partition, Reply, Seen, TopicId};
 use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Chance, Fault, Nanos, Operation, Script};
+use ottla_machine::NodeId;
 
 /// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
     /// What topics were created with, as far as an answer has told their ids.
     settings: BTreeMap<TopicId, Vec<(String, String)>>,
-    /// When the process started.
-    since: Nanos,
+    /// When each node's process started.
+    since: BTreeMap<NodeId, Nanos>,
     /// Where each log began when the process started, what a life before had given up included.
-    began: BTreeMap<Partition, i64>,
+    began: BTreeMap<(NodeId, Partition), i64>,
 }
 
 const NAME: &str = "retention";
@@ -81,22 +82,28 @@ impl Retention {
         let given_up = on_disk::checkpoint(scene.media, "log-start-offset-checkpoint");
         let began = scene.logs(scene.media).into_iter().map(|(partition, log)| {
             let start = given_up.get(&log.dir).copied().unwrap_or(0);
-            (partition, log.first.max(start))
+            ((scene.node, partition), log.first.max(start))
         });
-        self.began = began.collect();
-        self.since = scene.at;
+        self.began.retain(|(node, _), _| *node != scene.node);
+        self.began.extend(began);
+        self.since.insert(scene.node, scene.at);
     }
 
     fn judge(&self, scene: &Scene<'_>, how: &Death) -> Verdict {
         let reverts = Chance::SyncFailsReverts.name();
         let reverted =
             |entry: &Entry| matches!(entry, Entry::Failed { what } if what.starts_with(reverts));
-        let mut since = scene.atlas.entries().filter(|(at, _)| *at >= self.since);
+        let started = self.since.get(&scene.node).copied().unwrap_or(0);
+        let mut since = scene.atlas.entries().filter(|(at, _)| *at >= started);
         if since.any(|(_, entry)| reverted(entry)) {
             return Ok(());
         }
         for (partition, log) in scene.logs(scene.media) {
-            let began = self.began.get(&partition).copied().unwrap_or(0);
+            let began = self
+                .began
+                .get(&(scene.node, partition))
+                .copied()
+                .unwrap_or(0);
             let hurt = scene.atlas.damaged_from(partition).is_some();
             let given_up = scene.ledger.given_up(partition);
             if log.first <= began.max(given_up)
@@ -110,6 +117,9 @@ impl Retention {
                 let mut allowed = allowed(scene.script, &settings);
                 // What a compaction has made smaller cannot be measured any more, nor what lacks what no sync covered.
                 allowed.measurable = has_written_all(how) && !scene.ledger.is_compacted(partition);
+                // A follower deletes what its leader has, although it may lack the newer batches.
+                allowed.measurable &= !scene.script.is_cluster()
+                    || scene.observer.has_led_since(scene.node, partition, 0);
                 allowed.age = allowed.age.filter(|_| has_written_all(how));
                 left_enough(scene, partition, &log, began.max(given_up), allowed)?;
             }

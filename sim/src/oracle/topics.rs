@@ -19,6 +19,8 @@ pub struct Topics {
     doomed: BTreeMap<Arc<str>, Nanos>,
     /// Producer ids that were handed out.
     producers: BTreeSet<i64>,
+    /// Metadata requests to a broker that had not applied all committed metadata yet.
+    lagging: BTreeSet<u64>,
 }
 
 const NAME: &str = "topics";
@@ -33,6 +35,13 @@ impl Oracle for Topics {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Asked(asked) => {
+                let applied = scene.broker.map(|broker| broker.image().offset);
+                if scene.script.is_cluster()
+                    && matches!(asked.ask, Ask::Metadata { .. })
+                    && applied != Some(scene.observer.image().offset)
+                {
+                    self.lagging.insert(asked.number);
+                }
                 if let Ask::DeleteTopic { name, .. } = &asked.ask {
                     self.doomed.insert(Arc::clone(name), scene.at);
                     self.created.remove(name);
@@ -74,7 +83,9 @@ impl Oracle for Topics {
                     }
                     Ok(())
                 }
-                (Ask::Metadata { topics, .. }, Reply::Metadata { topics: shown }) => {
+                (Ask::Metadata { topics, .. }, Reply::Metadata { topics: shown })
+                    if !self.lagging.remove(&asked.number) =>
+                {
                     self.shown(scene, asked.at, topics.as_deref(), shown)
                 }
                 _ => Ok(()),

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 use decided::Decided;
 
-use ottla_broker::Held;
+use ottla_broker::ReplicaView;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Asked, BatchShown, Fetched, Named, Partition, Reply, Seen};
@@ -99,8 +99,9 @@ fn first_open(known: &Known, start: i64) -> Option<i64> {
 
 /// Where a log starts, told or not.
 fn log_start(scene: &Scene<'_>, partition: Partition) -> i64 {
-    let is_it =
-        |held: &Held<'_>| (held.id.topic_id.0, held.id.index) == (partition.topic, partition.index);
+    let is_it = |held: &ReplicaView<'_>| {
+        (held.id.topic_id.0, held.id.index) == (partition.topic, partition.index)
+    };
     let held = scene.broker.and_then(|broker| broker.logs().find(is_it));
     let told = scene.ledger.books.get(&partition);
     let told = told.map_or(0, |book| book.log_start);
@@ -185,7 +186,7 @@ fn odd(scene: &Scene<'_>, partition: Partition, batch: &BatchShown, what: &str) 
 }
 
 /// The batches of transactions that are among these, as a client reads committed records: each with whether it leaves it out.
-fn read<'f>(
+pub(crate) fn read<'f>(
     fetched: &Fetched,
     batches: &'f [BatchShown],
 ) -> impl Iterator<Item = (&'f BatchShown, bool)> + use<'f> {

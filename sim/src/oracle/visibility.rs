@@ -38,7 +38,9 @@ impl Oracle for Visibility {
             for batch in batches {
                 as_sent(scene, named, batch)?;
             }
-            if let Some(partition) = partition.filter(|_| fetched.error == 0 && !damaged) {
+            if let Some(partition) = partition
+                .filter(|_| fetched.error == 0 && !damaged && scene.is_from_leader(asked, named))
+            {
                 forward(scene, asked.at, partition, fetched)?;
             }
         }

@@ -20,8 +20,8 @@ pub fn chances(stream: &mut Stream, profile: Profile) -> Chances {
                 Chance::ShortRead | Chance::ShortWrite | Chance::Interrupted
             ),
             Profile::Network => !of_the_disk(chance),
-            Profile::Crashes | Profile::Mixed => true,
             Profile::Idle => !of_the_disk(chance) || stream.one_in(4),
+            _ => true,
         };
         if wanted && fits {
             rates.insert(chance, many);
@@ -39,7 +39,7 @@ fn least(chance: Chance) -> u64 {
     }
 }
 
-fn of_the_disk(chance: Chance) -> bool {
+pub(super) fn of_the_disk(chance: Chance) -> bool {
     !matches!(
         chance,
         Chance::ShortWrite
@@ -105,7 +105,7 @@ pub fn faults(stream: &mut Stream, profile: Profile, script: &Script) -> Vec<Tim
         for _ in 0..many {
             let at = stream.below(script.horizon);
             let what = fault(class, stream, script);
-            faults.push(TimedFault { at, what });
+            faults.push(TimedFault::new(at, what));
         }
     }
     faults.sort_by_key(|fault| fault.at);
@@ -119,7 +119,7 @@ fn fits(class: Class, profile: Profile, stream: &mut Stream) -> bool {
         Profile::Calm => false,
         Profile::Network => network || class == Class::Pause,
         Profile::Crashes => !network && (!rare || stream.one_in(4)),
-        Profile::Mixed | Profile::Idle => !rare || stream.one_in(4),
+        _ => !rare || stream.one_in(4),
     }
 }
 
@@ -184,7 +184,7 @@ fn somebody(stream: &mut Stream, script: &Script) -> Option<u32> {
     (!ids.is_empty() && !stream.one_in(3)).then(|| *stream.pick(&ids))
 }
 
-fn break_how(stream: &mut Stream) -> BreakHow {
+pub(super) fn break_how(stream: &mut Stream) -> BreakHow {
     let lasts: Nanos = stream.size(MS, 30 * SECOND);
     match stream.below(4) {
         0 => BreakHow::Reset,

@@ -81,7 +81,7 @@ struct Group {
 
 /// Adds members to a script, or nothing.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
-    if !stream.one_in(3) {
+    if !stream.one_in(if script.is_cluster() { 2 } else { 3 }) {
         return;
     }
     let features = Features::draw(stream);
@@ -198,6 +198,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
             stream.within(8, 30) * SECOND
         },
         listener: stream.below(2) as u16,
+        padding: 0,
         ops: Vec::new(),
     }
 }

@@ -1,15 +1,20 @@
 //! From a seed to a script. Every class of fault and every feature of a workload is off with probability one half, then its ranges are
 //! drawn: what a run leaves out shows as much as what it does.
 
+mod cluster;
+mod cluster_faults;
 mod faults;
 mod members;
 pub(crate) mod operations;
+mod operator;
 mod scenarios;
 mod settings;
+mod sizes;
 mod transactions;
 
 use crate::draw::{Domain, Draw, Stream};
 use crate::script::{Arm, ClientScript, MS, Nanos, Operation, SECOND, Script, Span, US, Weather};
+use crate::script::{Fault, TimedFault};
 
 /// How hard a campaign is on the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,16 +29,25 @@ pub enum Profile {
     Network,
     /// Long, with little to do: time passes.
     Idle,
+    /// As `Mixed`, always on one node.
+    Single,
+    /// As `Mixed`, always on two to five nodes.
+    Cluster,
+    /// Voters and one broker, with metadata changes as the only workload. These runs are short.
+    Quorum,
 }
 
 impl Profile {
     /// All, by name.
-    pub const ALL: [(&'static str, Profile); 5] = [
+    pub const ALL: [(&'static str, Profile); 8] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
         ("network", Profile::Network),
         ("idle", Profile::Idle),
+        ("single", Profile::Single),
+        ("cluster", Profile::Cluster),
+        ("quorum", Profile::Quorum),
     ];
 }
 
@@ -41,41 +55,97 @@ impl Profile {
 pub fn script(seed: u64, profile: Profile) -> Script {
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);
-    let profile = match profile {
-        Profile::Mixed => match stream(0).below(8) {
-            0 => Profile::Calm,
-            1..=4 => Profile::Crashes,
-            5 => Profile::Network,
-            6 => Profile::Idle,
-            _ => Profile::Mixed,
-        },
-        other => other,
+    let size = match (profile, stream(13).below(8)) {
+        (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
+        (Profile::Mixed, 0) => Profile::Quorum,
+        (_, 0..=4) => Profile::Cluster,
+        _ => Profile::Single,
     };
-    let horizon = match profile {
-        Profile::Idle => stream(1).within(60, 900) * SECOND,
-        _ => stream(1).within(2, 20) * SECOND,
+    let profile = match (profile, size, stream(0).below(8)) {
+        (Profile::Calm | Profile::Crashes | Profile::Network | Profile::Idle, ..) => profile,
+        (_, Profile::Single, 0) => Profile::Calm,
+        (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
+        (.., 5) => Profile::Network,
+        (_, Profile::Single, 6) => Profile::Idle,
+        _ => Profile::Mixed,
     };
-    let arm = if stream(2).coin() {
-        Arm::Contract
-    } else {
-        Arm::DriverCore
+    let seconds = match (profile, size) {
+        (Profile::Idle, Profile::Single) => stream(1).within(60, 900),
+        (Profile::Idle, _) => stream(1).within(60, 120),
+        (_, Profile::Single) => stream(1).within(2, 20),
+        _ => stream(1).within(6, 30),
     };
-    let clients = operations::clients(&mut stream(3), horizon);
     let mut script = Script {
         seed,
         planted: None,
         limits: stream(8).coin().then_some(seed),
-        arm,
-        horizon,
+        aged: stream(14).one_in(4),
+        topology: cluster::topology(&mut stream(15), size),
+        arm: if stream(2).coin() {
+            Arm::Contract
+        } else {
+            Arm::DriverCore
+        },
+        horizon: seconds * SECOND,
         settings: settings::settings(&mut stream(4)),
         weather: weather(&mut stream(5)),
         chances: faults::chances(&mut stream(6), profile),
         faults: Vec::new(),
-        clients,
+        clients: Vec::new(),
     };
-    members::add(&mut stream(10), &mut script);
-    transactions::add(&mut stream(11), &mut script);
-    script.faults = faults::faults(&mut stream(7), profile, &script);
+    let is_large = stream(16).one_in(3);
+    if script.is_cluster() || is_large {
+        cluster::speed_up(&mut script.weather);
+    }
+    if size != Profile::Quorum {
+        script.clients = operations::clients(&mut stream(3), script.horizon);
+        members::add(&mut stream(10), &mut script);
+        transactions::add(&mut stream(11), &mut script);
+    }
+    add_faults(draw, profile, &mut script);
+    if script.is_cluster() {
+        cluster::configure(&mut stream(17), &mut script);
+        cluster_faults::add(&mut stream(18), profile, &mut script);
+    }
+    operator::add(&mut stream(19), size, &mut script);
+    if is_large {
+        sizes::enlarge(&mut stream(20), &mut script);
+    }
+    if script.aged && size != Profile::Quorum && stream(21).coin() {
+        age_offsets(&mut script);
+    }
+    script.faults.sort_by_key(|fault| fault.at);
+    script
+}
+
+/// Delays everything but the creation of topics, so that they are empty when they are aged.
+fn age_offsets(script: &mut Script) {
+    let (at, delay) = if script.is_cluster() {
+        (3 * SECOND, 5 * SECOND)
+    } else {
+        (SECOND, 2 * SECOND)
+    };
+    let ops = script.clients.iter_mut().flat_map(|client| &mut client.ops);
+    ops.filter(|op| {
+        op.at > cluster::STARTUP / 2 || !matches!(op.what, Operation::CreateTopic { .. })
+    })
+    .for_each(|op| op.at += delay);
+    script
+        .clients
+        .iter_mut()
+        .for_each(|client| client.ops.sort_by_key(|op| op.at));
+    script.faults.iter_mut().for_each(|fault| fault.at += delay);
+    script.faults.push(TimedFault {
+        down: MS,
+        ..TimedFault::new(at, Fault::Age)
+    });
+    script.horizon += delay;
+}
+
+/// Adds the faults that any node can have.
+fn add_faults(draw: Draw, profile: Profile, script: &mut Script) {
+    let stream = |of: u64| draw.stream(Domain::Script, of);
+    script.faults = faults::faults(&mut stream(7), profile, script);
     let sets = |names: &[&str]| {
         script
             .clients
@@ -96,11 +166,9 @@ pub fn script(seed: u64, profile: Profile) -> Script {
             .map(|client| client.id)
             .collect(),
     };
-    let rows = scenarios::faults(&mut stream(9), profile, horizon, &has);
+    let rows = scenarios::faults(&mut stream(9), profile, script.horizon, &has);
     script.faults.extend(rows);
-    transactions::faults(&mut stream(12), profile, &mut script);
-    script.faults.sort_by_key(|fault| fault.at);
-    script
+    transactions::faults(&mut stream(12), profile, script);
 }
 
 fn span(stream: &mut Stream, least: Nanos, most: Nanos) -> Span {

@@ -79,7 +79,7 @@ pub fn faults(stream: &mut Stream, profile: Profile, horizon: Nanos, has: &Has) 
             let mut at = stream.below(horizon);
             for (later, what) in in_a_row(row, stream, has) {
                 at += later;
-                faults.push(TimedFault { at, what });
+                faults.push(TimedFault::new(at, what));
             }
         }
     }

@@ -53,7 +53,7 @@ impl Features {
 
 /// Adds transactional producers to a script, or nothing.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
-    if !stream.one_in(3) {
+    if !stream.one_in(if script.is_cluster() { 2 } else { 3 }) {
         return;
     }
     let features = Features::draw(stream);
@@ -126,7 +126,7 @@ pub(super) fn faults(stream: &mut Stream, profile: Profile, script: &mut Script)
         let at = stream.below(script.horizon);
         let (power, markers) = (stream.coin(), stream.within(0, 5) as u32);
         let what = Fault::DieEnding { power, markers };
-        script.faults.push(TimedFault { at, what });
+        script.faults.push(TimedFault::new(at, what));
     }
 }
 
@@ -161,6 +161,7 @@ fn create(stream: &mut Stream, features: &Features, (topic, partitions): (u32, i
     Operation::CreateTopic {
         topic,
         partitions,
+        replicas: 0,
         settings,
     }
 }
@@ -185,6 +186,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
             false => stream.within(8, 30) * SECOND,
         },
         listener: stream.below(2) as u16,
+        padding: 0,
         ops: Vec::new(),
     }
 }

@@ -1,224 +1,307 @@
-//! How lives of the process begin and end, and what their end leaves on the disk.
+//! How the processes of a node start and end, and what their end leaves on the disk.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use ottla_broker::{Broker, BrokerCommand};
+use ottla_machine::{NodeId, Time};
+use ottla_media::Media;
 
-use ottla_broker::config::ListenerAddress;
-use ottla_broker::{BrokerCommand, StartBroker};
-use ottla_metadata::config::StaticConfig;
-
-use super::process::{Crash, Process, ROOT};
-use super::{Node, Phase, World, add};
-use crate::agenda::Happening;
-use crate::atlas::{Atlas, Entry};
-use crate::draw::{Domain, Draw};
+use super::process::{Crash, Process, StopOpening};
+use super::{Phase, World, add};
+use crate::agenda::{Happening, Occasion};
+use crate::atlas::Entry;
+use crate::draw::Domain;
 use crate::history::{Death, Seen};
-use crate::liveness;
-use crate::net::NODE;
-use crate::script::{Arm, MS, Nanos, SECOND, Script};
+use crate::host::Surroundings;
+use crate::observer::NodeView;
+use crate::script::{MS, Nanos, SECOND, Trigger};
+use crate::topology::{self, index};
 use crate::trace::Lane;
 use crate::visit::visit;
-
-/// The listeners for clients.
-const LISTENERS: [&str; 2] = ["PLAINTEXT", "OTHER"];
+use crate::{liveness, node_config};
 
 const CLEAN: Death = Death::Stopped { clean: true };
 
+/// A node, with or without a process.
+pub(super) struct Node {
+    pub id: NodeId,
+    pub process: Option<Process>,
+    /// Identifies the current or last process.
+    pub life: u32,
+    /// Whether the process has finished starting.
+    pub ready: bool,
+    /// The process takes no turn until then.
+    pub paused: Nanos,
+    /// The number of consecutive turns that did nothing.
+    pub restless: u32,
+    /// How long the node stays down after its next death; zero for a short random time.
+    pub down: Nanos,
+    /// The node does not start before then.
+    pub start_at: Nanos,
+    /// How many of the next processes crash while they start, and how.
+    pub loops: (u32, Crash),
+    /// [`Process::stop_opening`] for the next process.
+    pub stop_opening: Option<StopOpening>,
+    /// [`Process::crash_swapping`] for the next process.
+    pub crash_swapping: Option<(u32, Crash)>,
+    /// Whether Apache Kafka uses the directory after the next clean shutdown.
+    pub visitor: bool,
+    /// The last backup of the disk.
+    pub backup: Option<Media>,
+    /// The volume, while it is unmounted.
+    pub unmounted: Option<Media>,
+}
+
 impl Node {
-    pub(super) fn new(atlas: Atlas) -> Node {
+    pub(super) fn new(id: NodeId) -> Node {
         Node {
+            id,
             process: None,
-            atlas,
-            life: 0,
+            life: topology::life(id, 0),
+            ready: false,
             paused: 0,
             restless: 0,
-            ready: false,
+            down: 0,
+            start_at: 0,
             loops: (0, Crash::Kill),
             stop_opening: None,
             crash_swapping: None,
             visitor: false,
+            backup: None,
+            unmounted: None,
         }
     }
-}
 
-/// What a life of the broker begins with: another seed in each.
-pub(super) fn start_of(settings: &BTreeMap<String, String>, draw: Draw, life: u32) -> StartBroker {
-    let mut statics = StaticConfig::new();
-    statics
-        .set("node.id", "1")
-        .expect("a number is a node's id");
-    for (name, value) in settings {
-        statics
-            .set(name, value)
-            .unwrap_or_else(|why| panic!("{name}={value} in the script: {why:?}"));
+    pub(super) fn broker(&self) -> Option<&Broker> {
+        self.process.as_ref().map(|process| &process.broker)
     }
-    let at = |name: &str, port| ListenerAddress {
-        name: name.to_owned(),
-        host: "localhost".to_owned(),
-        port,
-    };
-    let mut seed = [0; 32];
-    for (n, bytes) in seed.chunks_exact_mut(8).enumerate() {
-        let drawn = draw.at(Domain::NodeSeed, life.into(), n as u64);
-        bytes.copy_from_slice(&drawn.to_le_bytes());
-    }
-    StartBroker {
-        settings: Arc::new(statics),
-        listeners: LISTENERS
-            .iter()
-            .zip(9092..)
-            .map(|(name, port)| at(name, port))
-            .collect(),
-        controller: at("CONTROLLER", 9090),
-        dirs: vec![ROOT],
-        dir_names: vec!["data".to_owned()],
-        quorum: ottla_broker::QuorumSettings::default(),
-        seed,
-    }
-}
 
-/// A process that was told to start.
-pub(super) fn process(script: &Script, arm: Arm, draw: Draw, life: u32) -> Process {
-    let origin = SECOND + draw.below(Domain::NodeSeed, life.into(), 9, 1_000_000 * SECOND);
-    let mut process = Process::new(arm, origin, script);
-    let start = start_of(&script.settings, draw, life);
-    process.ask(BrokerCommand::Start(Box::new(start)));
-    process
+    pub(super) fn view<'a>(&'a self, around: &'a Surroundings, now: Nanos) -> NodeView<'a> {
+        NodeView {
+            id: self.id,
+            broker: self.broker(),
+            media: &around.nodes[index(self.id)].media,
+            life: self.life,
+            ready: self.ready,
+            is_running: self.process.is_some() && self.paused <= now,
+        }
+    }
+
+    /// Cancels every fault that waits for a chance to end the process.
+    pub(super) fn disarm(&mut self) {
+        (self.paused, self.down, self.loops.0) = (0, 0, 0);
+        (self.stop_opening, self.crash_swapping, self.visitor) = (None, None, false);
+        if let Some(process) = &mut self.process {
+            process.disarm();
+        }
+    }
 }
 
 impl World {
-    /// The process starts.
-    pub(super) fn start(&mut self) {
-        if self.node.process.is_some() || self.phase == Phase::Over {
+    /// Starts a process, unless one is running or the node is still to stay down.
+    pub(super) fn start(&mut self, id: NodeId) {
+        let (draw, now) = (self.around.draw, self.now);
+        let node = &mut self.nodes[index(id)];
+        if node.process.is_some() || now < node.start_at || self.phase >= Phase::Stopping {
             return;
         }
-        self.node.life += 1;
-        self.counts.lives += 1;
-        let life = self.node.life;
-        let mut process = process(&self.script, self.script.arm, self.around.draw, life);
-        let (loops, crash) = self.node.loops;
-        if loops > 0 {
-            self.node.loops.0 -= 1;
-            let after = self.around.draw.below(Domain::Restart, life.into(), 1, 200);
-            process.crash_after = Some((after as u32, crash));
+        node.life += 1;
+        let life = node.life;
+        let origin = SECOND + draw.below(Domain::NodeSeed, life.into(), 9, 1_000_000 * SECOND);
+        let mut process = Process::new(self.script.arm, origin, &self.script);
+        let seed = std::array::from_fn(|at| {
+            draw.at(Domain::NodeSeed, life.into(), at as u64 / 8)
+                .to_le_bytes()[at % 8]
+        });
+        process.ask(BrokerCommand::Start(Box::new(node_config::start(
+            &self.script,
+            id,
+            seed,
+        ))));
+        if node.loops.0 > 0 {
+            node.loops.0 -= 1;
+            let after = draw.below(Domain::Restart, life.into(), 1, 200);
+            process.crash_after = Some((after as u32, node.loops.1));
         }
-        process.crash_swapping = self.node.crash_swapping.take();
-        process.stop_opening = self.node.stop_opening.take();
-        self.node.process = Some(process);
-        self.around.net.listening(NODE, true);
-        self.tell(Lane::Node, &Seen::Started { life });
+        process.crash_swapping = node.crash_swapping.take();
+        process.stop_opening = node.stop_opening.take();
+        self.node(id).process = Some(process);
+        self.counts.lives += 1;
+        self.around.net.listening(id, true);
+        self.tell(Lane::Node(id), id, &Seen::Started { life });
+        self.trigger(
+            Trigger::Start,
+            Occasion {
+                source: id,
+                target: id,
+                link: None,
+            },
+        );
     }
 
-    /// The process has ended, in whatever way.
-    pub(super) fn die(&mut self, how: Death) {
-        let Some(mut process) = self.node.process.take() else {
+    /// Asks a node to shut down.
+    pub(super) fn ask_to_stop(&mut self, id: NodeId, patience: Nanos) {
+        let until = self.until(patience);
+        self.atlas.note_for(id, self.now, Entry::Stops { until });
+        if let Some(process) = &mut self.node(id).process {
+            process.ask(BrokerCommand::Stop {
+                by: Time(process.origin + until),
+            });
+        }
+    }
+
+    /// Ends the process now, or after it has performed so many more effects.
+    pub(super) fn crash(&mut self, id: NodeId, crash: Crash, effects: Option<u32>) {
+        match (effects, &mut self.node(id).process) {
+            (_, None) if crash == Crash::PowerCut => self.lose_power(id),
+            (_, None) => {}
+            (Some(effects), Some(process)) => process.crash_after = Some((effects, crash)),
+            (None, Some(_)) => self.die(id, crash.into()),
+        }
+    }
+
+    /// Handles the end of a process, whatever its cause.
+    pub(super) fn die(&mut self, id: NodeId, how: Death) {
+        let node = &mut self.nodes[index(id)];
+        let Some(mut process) = node.process.take() else {
             return;
         };
         add(&mut self.sites, process.take_sites());
-        self.node.crash_swapping = process.crash_swapping;
-        let unplugged = process.unplugged;
-        let stopped = matches!(how, Death::Stopped { .. });
-        let refuses = stopped && process.broker.logs().any(|held| held.damaged);
+        node.crash_swapping = process.crash_swapping;
+        (node.ready, node.restless) = (false, 0);
+        let (life, unplugged, visitor) = (
+            node.life,
+            process.unplugged,
+            std::mem::take(&mut node.visitor),
+        );
+        let has_corrupt_log = process.broker.logs().any(|replica| replica.damaged);
         drop(process);
-        let life = self.node.life;
         match how {
-            Death::PowerCut => self.cut_power(),
-            _ => self.around.media.kill(),
+            Death::PowerCut => self.cut_power(id),
+            _ => self.around.node(id).media.kill(),
         }
-        self.node.ready = false;
-        self.node.restless = 0;
-        self.node.paused = 0;
+        if self.phase < Phase::Stopping {
+            self.plan_restart(id, how == Death::PowerCut);
+        }
         let (net, mut air) = self.air();
-        net.process_died(NODE, &mut air);
-        self.note_death(&how);
-        if std::mem::take(&mut self.node.visitor) && how == CLEAN {
-            self.visit();
+        net.process_died(id, &mut air);
+        self.observer.on_death(id);
+        self.note_death(id, &how);
+        if visitor && how == CLEAN {
+            self.visit(id);
         }
         if self.phase == Phase::Stopping {
-            return self.stopped(&how, refuses);
+            return self.stopped(id, &how, has_corrupt_log);
         }
-        if let Err(violation) = liveness::may_end(&how, &self.node.atlas) {
+        if let Err(violation) = liveness::may_end(&how, &self.atlas.of(id))
+            && (self.is_tolerated() || !self.script.is_cluster())
+        {
             self.fail(violation);
         }
         if unplugged {
-            self.lose_power();
+            self.lose_power(id);
         }
-        if self.around.draw.one_in(Domain::Fork, life.into(), 0, 3) {
+        // A node of a cluster cannot start without the others.
+        if !self.script.is_cluster() && self.around.draw.one_in(Domain::Fork, life.into(), 0, 3) {
             self.rehearse();
         }
-        let pause = self
-            .around
-            .draw
-            .below(Domain::Restart, life.into(), 0, 2_000)
-            * MS;
-        self.around
-            .agenda
-            .at(self.now + MS + pause, Happening::Start);
     }
 
-    fn visit(&mut self) {
-        let (draw, life) = (self.around.draw, self.node.life);
-        let wall = self.clock.wall(self.now);
-        let atlas = &self.node.atlas;
-        let is_hurt = |partition| atlas.damaged_from(partition).is_some();
-        let left = visit(&mut self.around.media, draw, life, wall, is_hurt);
-        self.tell(Lane::Fault, &Seen::Visited { left: &left });
-    }
-
-    fn note_death(&mut self, how: &Death) {
-        let life = self.node.life;
-        let entry = Entry::Died {
-            life,
-            how: how.clone(),
+    fn plan_restart(&mut self, id: NodeId, is_silent: bool) {
+        let node = &mut self.nodes[index(id)];
+        let soon = self.now
+            + MS
+            + self
+                .around
+                .draw
+                .below(Domain::Restart, node.life.into(), 0, 2_000)
+                * MS;
+        let until = match std::mem::take(&mut node.down) {
+            0 => soon,
+            down => (self.now + down).min(self.script.horizon.max(soon)),
         };
-        self.node.atlas.note(self.now, entry);
-        self.tell(Lane::Node, &Seen::Died { life, how });
-    }
-
-    /// The power goes while no process lives. After a clean stop that takes nothing, and is no death.
-    fn lose_power(&mut self) {
-        self.cut_power();
-        if self.node.atlas.last_death() != Some(&CLEAN) {
-            self.note_death(&Death::PowerCut);
+        self.around.agenda.at(until, Happening::Start(id));
+        if self.script.is_cluster() {
+            node.start_at = until;
+            self.atlas.note_for(id, self.now, Entry::Away { until });
+            // A machine without power neither resets nor refuses connections.
+            if is_silent {
+                self.isolate_completely(id, until);
+            }
         }
     }
 
-    /// The power goes: what was not synced survives in any subset.
-    fn cut_power(&mut self) {
-        let (draw, cut) = (self.around.draw, u64::from(self.node.life));
-        // How likely it is that something survives is drawn once per cut: all, none, and anything between.
+    fn visit(&mut self, id: NodeId) {
+        let (draw, life, wall) = (
+            self.around.draw,
+            self.nodes[index(id)].life,
+            self.clock.wall(self.now),
+        );
+        let is_hurt = |partition| self.atlas.damaged_from(partition).is_some();
+        let left = visit(
+            &mut self.around.nodes[index(id)].media,
+            draw,
+            life,
+            wall,
+            is_hurt,
+        );
+        self.stop_observing();
+        self.tell(Lane::Fault, id, &Seen::Visited { left: &left });
+    }
+
+    fn note_death(&mut self, id: NodeId, how: &Death) {
+        let life = self.nodes[index(id)].life;
+        self.atlas.note_for(
+            id,
+            self.now,
+            Entry::Died {
+                life,
+                how: how.clone(),
+            },
+        );
+        if self.script.is_lossy() && *how != CLEAN {
+            self.on_unsynced_death(id, how);
+        }
+        self.tell(Lane::Node(id), id, &Seen::Died { life, how });
+    }
+
+    /// Cuts the power of a node that is down. After a clean shutdown that must lose nothing.
+    fn lose_power(&mut self, id: NodeId) {
+        self.cut_power(id);
+        if self.atlas.of(id).last_death() != Some(&CLEAN) {
+            self.note_death(id, &Death::PowerCut);
+        }
+    }
+
+    /// Any subset of the unsynced changes survives.
+    fn cut_power(&mut self, id: NodeId) {
+        let (draw, cut) = (self.around.draw, u64::from(self.nodes[index(id)].life));
+        // One power loss keeps everything, another nothing, and others some part.
         let keep = draw.below(Domain::CutSector, cut, 0, 5);
         let mut n = 0;
-        self.around.media.power_cut(|unsynced| {
+        self.around.node(id).media.power_cut(|unsynced| {
             n += 1;
             crate::cut::fate(draw, cut, n, keep, unsynced)
         });
     }
 
-    /// The last stop has come.
-    fn stopped(&mut self, how: &Death, refuses: bool) {
-        if let Err(violation) = liveness::may_stop(how, refuses, &self.node.atlas) {
+    /// A node has ended in the final shutdown.
+    fn stopped(&mut self, id: NodeId, how: &Death, has_corrupt_log: bool) {
+        if let Err(violation) = liveness::may_stop(how, has_corrupt_log, &self.atlas.of(id)) {
             return self.fail(violation);
         }
         if *how == CLEAN {
-            self.lose_power();
+            self.lose_power(id);
         }
-        self.rehearse();
+        if self.brokers().next().is_some() {
+            return;
+        }
+        if !self.script.is_cluster() || self.around.draw.one_in(Domain::Fork, 0, 0, 4) {
+            self.rehearse();
+        }
         self.sweep();
         self.phase = Phase::Over;
     }
 
-    /// The process dies now, or after so many effects of the next turn that has any.
-    pub(super) fn crash(&mut self, crash: Crash, effects: Option<u32>) {
-        match (effects, &mut self.node.process) {
-            (_, None) if crash == Crash::PowerCut => self.lose_power(),
-            (_, None) => {}
-            (Some(effects), Some(process)) => process.crash_after = Some((effects, crash)),
-            (None, Some(_)) => self.die(crash.into()),
-        }
-    }
-
-    /// How long until `at`, at least a moment.
+    /// The end of something that starts now and lasts this long, at least a nanosecond.
     pub(super) fn until(&self, lasts: Nanos) -> Nanos {
         self.now + lasts.max(1)
     }

@@ -1,20 +1,15 @@
-//! A whole run: the node, its disk, its network, its clients, what goes wrong, and who judges. One thing happens at a time, in virtual
-//! time; the same script gives the same run.
+//! One run: the nodes, their disks and network, the clients, the faults and the oracles.
 //!
-//! | phase | until | then |
-//! |---|---|---|
-//! | Faulty | the script's horizon | faults stop, clients begin nothing new |
-//! | Healing | the node serves and no call is open | a last client writes everywhere and reads everything |
-//! | Checking | it has finished | nobody asks for anything |
-//! | Resting | what comes from time to time had time to come, and the node has opened every log | the node is asked to stop |
-//! | Stopping | it has stopped, cleanly | Over |
-//!
-//! R1: an oracle's verdict ends the run; so does what liveness asks for when it does not come in time ([`crate::liveness`]).
-//! R2: nothing that judges or traces changes what happens.
-//! R3: a panic is a finding, whoever panics: the broker, a job of it, or a host whose contract it breaks (F3, I1, C2).
+//! Events happen one at a time in virtual time, so a script always gives the same run. Checking and
+//! tracing never change a run. A violation ends it, and so does any panic, whether in a broker, in
+//! one of its jobs, or in a host whose contract it breaks.
 
+mod aim;
+mod clients;
+mod disks;
 mod faults;
 mod lives;
+mod phases;
 mod process;
 mod rehearsal;
 mod turns;
@@ -24,148 +19,137 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use ottla_broker::Broker;
-use ottla_media::Media;
+use ottla_machine::NodeId;
 
 use crate::agenda::Happening;
-use crate::atlas::Atlas;
-use crate::client::{Act, Client};
+use crate::atlas::{Atlas, Entry};
+use crate::client::Client;
 use crate::clock::Clock;
-use crate::draw::{Domain, Draw};
+use crate::draw::Draw;
+use crate::export::Export;
 use crate::history::Seen;
 use crate::host::{Outside, Surroundings};
-use crate::liveness;
 pub use crate::liveness::Phase;
-use crate::net::{Air, ClientTell, NODE, Net, NetTell};
-use crate::oracle::{Oracles, Rest, Stage, Verdict, Violation};
-use crate::script::{Fired, Nanos, Script, Span};
+use crate::net::{Air, Net, NetTell};
+pub use crate::node_config::ROOT;
+use crate::observer::{Guarantee, NodeView, Observer};
+use crate::oracle::{Oracles, Stage, Verdict, Violation};
+use crate::script::{Fired, Nanos, Script};
 use crate::tally::Tally;
+use crate::topology::{MAX_NODES, index, node_of};
 use crate::trace::{Hash, Lane, Lines};
+use crate::{liveness, node_config};
+use lives::Node;
 use process::Process;
-
-pub use process::ROOT;
-
-/// The node, alive or not.
-#[derive(Clone)]
-pub(crate) struct Node {
-    pub process: Option<Process>,
-    pub atlas: Atlas,
-    pub life: u32,
-    /// It does nothing until then.
-    pub paused: Nanos,
-    /// Turns in a row that did nothing.
-    pub restless: u32,
-    /// It serves.
-    pub ready: bool,
-    /// So many of the next lives end so again.
-    pub loops: (u32, process::Crash),
-    /// As [`process::Process::stop_opening`], for the next life.
-    pub stop_opening: Option<process::StopOpening>,
-    /// As [`process::Process::crash_swapping`], for the next life.
-    pub crash_swapping: Option<(u32, process::Crash)>,
-    /// Apache Kafka waits for it to stop.
-    pub visitor: bool,
-}
-
-impl Node {
-    pub(crate) fn broker(&self) -> Option<&Broker> {
-        self.process.as_ref().map(|process| &process.broker)
-    }
-}
 
 /// How much was done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Calls of `step`.
     pub steps: u64,
-    /// Calls of `settle` included: everything that was judged.
-    pub judged: u64,
-    /// Lives of the process.
+    /// Processes that were started.
     pub lives: u64,
-    /// Requests that clients made.
+    /// Requests that clients sent.
     pub asked: u64,
-    /// Requests that were answered.
+    /// Responses that they received.
     pub answered: u64,
 }
 
-/// What a run came to.
+/// The outcome of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What could not be, if anything.
+    /// The first violation, if there was one.
     pub failure: Option<Failure>,
-    /// The hash of all that happened.
+    /// The hash of everything that happened.
     pub hash: String,
     /// How much was done.
     pub counts: Counts,
-    /// What requests came to.
+    /// How many requests of each kind succeeded.
     pub tally: Tally,
-    /// Virtual time at the end.
+    /// The virtual time at the end.
     pub ended: Nanos,
-    /// Rare situations of the core that were met.
+    /// How often each rare situation occurred.
     pub sites: BTreeMap<&'static str, u64>,
-    /// Which calls went wrong.
+    /// The calls that were made to fail.
     pub fired: Vec<Fired>,
-    /// Lines for people, when they were wanted.
+    /// The trace, if one was requested.
     pub lines: Vec<String>,
+    /// The history for `jepsen/check`, if one was requested.
+    pub history: Vec<String>,
 }
 
-/// What could not be.
+/// A violation, and when it occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// When it was seen.
+    /// The virtual time.
     pub at: Nanos,
-    /// After how many steps.
+    /// The number of steps before it.
     pub step: u64,
-    /// By whom, and what.
+    /// The oracle and its message.
     pub violation: Violation,
 }
 
 /// A run.
-#[derive(Clone)]
 pub struct World {
     script: Arc<Script>,
     now: Nanos,
     clock: Clock,
     around: Surroundings,
-    node: Node,
+    nodes: Vec<Node>,
+    /// The nodes that may want a turn, as one bit each.
+    stirred: u8,
+    atlas: Atlas,
     clients: Vec<Client>,
     /// When each client is on the agenda.
     awake: Vec<Option<Nanos>>,
+    /// The faults that wait for their triggers, by their position in the script.
+    armed: Vec<usize>,
     phase: Phase,
     /// When the phase must be over.
     patience: Nanos,
-    /// Since when and until when nobody asks for anything.
-    resting_since: Nanos,
-    rest: Nanos,
-    oracles: Oracles,
+    /// The start and the end of the idle period.
+    rest: (Nanos, Nanos),
+    observer: Observer,
+    /// A rehearsal has none.
+    oracles: Option<Oracles>,
+    export: Option<Export>,
     counts: Counts,
     tally: Tally,
     hash: Hash,
     lines: Lines,
     sites: BTreeMap<&'static str, u64>,
     failure: Option<Failure>,
+    /// Network events that have not been delivered yet.
     said: Vec<NetTell>,
 }
 
 impl World {
-    /// A world in which nothing has happened. With `lines`, it keeps a text of what happens.
+    /// A run that has not started. With `lines`, it keeps a trace.
     pub fn new(script: Arc<Script>, lines: bool) -> World {
         let draw = Draw::new(script.seed);
-        let flush = script.settings.get("log.flush.on.ack");
-        let atlas = Atlas::new(flush.is_none_or(|value| value != "false"));
-        let weather = &script.weather;
-        let media = Media::new(weather.capacity);
+        let mut atlas = Atlas::new(!script.is_lossy() || script.is_cluster());
+        atlas.recovery = node_config::recovery_time(&script);
         let mut world = World {
             now: 0,
             clock: Clock::new(&script.weather),
-            around: Surroundings::new(draw, weather.clone(), script.chances.clone(), media),
-            node: Node::new(atlas),
+            around: Surroundings::new(
+                draw,
+                &script.topology,
+                script.weather.clone(),
+                &script.chances,
+            ),
+            nodes: script.topology.ids().map(Node::new).collect(),
+            stirred: 0,
+            atlas,
             clients: Vec::new(),
             awake: Vec::new(),
+            armed: Vec::new(),
             phase: Phase::Faulty,
             patience: Nanos::MAX,
-            resting_since: 0,
-            rest: 0,
-            oracles: Oracles::new(&script),
+            rest: (0, 0),
+            observer: Observer::new(&script),
+            oracles: Some(Oracles::new(&script)),
+            export: None,
             counts: Counts::default(),
             tally: Tally::default(),
             hash: Hash::default(),
@@ -179,34 +163,42 @@ impl World {
         world
     }
 
+    /// Records a history for `jepsen/check` instead of running the oracles.
+    pub fn exporting(mut self) -> World {
+        (self.oracles, self.export) = (None, Some(Export::new(&self.script)));
+        self
+    }
+
     fn begin(&mut self) {
         let script = Arc::clone(&self.script);
         for place in 0..script.clients.len() {
             self.join(&script, place);
         }
+        let agenda = &mut self.around.agenda;
         for (place, fault) in script.faults.iter().enumerate() {
-            self.around.agenda.at(fault.at, Happening::Fault(place));
+            agenda.at(fault.at, Happening::Fault(place));
         }
-        self.around.agenda.at(script.horizon, Happening::Horizon);
-        self.around.agenda.at(0, Happening::Start);
-    }
-
-    /// A client comes in.
-    fn join(&mut self, script: &Arc<Script>, place: usize) {
-        let client = Client::new(Arc::clone(script), place, self.around.draw);
-        self.clients.push(client);
-        self.awake.push(None);
-        self.wake(self.clients.len() - 1);
+        agenda.at(script.horizon, Happening::Horizon);
+        for id in script.topology.ids() {
+            self.clock.skew(id, script.topology.node(id).skew_ms);
+            agenda.at(0, Happening::Start(id));
+        }
+        if script.is_cluster() {
+            agenda.at(liveness::TICK, Happening::Tick);
+        }
     }
 
     /// Runs to the end.
     pub fn run(mut self) -> Report {
-        while self.phase != Phase::Over && self.failure.is_none() {
-            self.guarded(World::happen_next);
-        }
-        if let Some(process) = &mut self.node.process {
+        self.run_until(|_| false);
+        for process in self
+            .nodes
+            .iter_mut()
+            .filter_map(|node| node.process.as_mut())
+        {
             add(&mut self.sites, process.take_sites());
         }
+        let fired = self.around.nodes.iter().flat_map(|node| node.dice.fired());
         Report {
             failure: self.failure,
             hash: self.hash.print(),
@@ -214,12 +206,43 @@ impl World {
             tally: self.tally,
             ended: self.now,
             sites: self.sites,
-            fired: self.around.dice.fired().iter().copied().collect(),
+            fired: fired.copied().collect(),
             lines: self.lines.lines().to_vec(),
+            history: self.export.map(Export::lines).unwrap_or_default(),
         }
     }
 
-    /// R3.
+    /// Runs until the condition holds after an event. Returns false if the run has ended first.
+    pub fn run_until(&mut self, mut condition: impl FnMut(&World) -> bool) -> bool {
+        while self.phase != Phase::Over && self.failure.is_none() {
+            self.guarded(World::happen_next);
+            if condition(self) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The virtual time.
+    pub fn now(&self) -> Nanos {
+        self.now
+    }
+
+    /// The ground truth.
+    pub fn observer(&self) -> &Observer {
+        &self.observer
+    }
+
+    /// The first violation, if there was one.
+    pub fn failure(&self) -> Option<&Failure> {
+        self.failure.as_ref()
+    }
+
+    /// One node.
+    pub fn view(&self, id: NodeId) -> NodeView<'_> {
+        self.nodes[index(id)].view(&self.around, self.now)
+    }
+
     fn guarded(&mut self, act: impl FnOnce(&mut World)) {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| act(self))) {
             self.fail(Violation {
@@ -229,63 +252,67 @@ impl World {
         }
     }
 
-    /// The next thing happens.
     fn happen_next(&mut self) {
         let Some((at, what)) = self.around.agenda.take() else {
             return self.fail(liveness::stuck(self.phase));
         };
         self.now = self.now.max(at);
         if self.now > self.patience && !self.let_go() {
-            let pending = self.pending();
-            return self.fail(liveness::late(self.phase, &pending));
+            return self.fail(liveness::late(self.phase, &self.pending()));
         }
+        // The end of a cluster's phase is expensive to detect.
+        let checks_phase = matches!(what, Happening::Tick) || !self.script.is_cluster();
         self.happen(what);
-        self.listen();
-        self.plan_turn();
-        self.go_on();
+        self.deliver();
+        if checks_phase {
+            self.go_on();
+        }
+        while self.stirred != 0 {
+            let next = self.stirred.trailing_zeros();
+            self.stirred &= self.stirred - 1;
+            self.plan_turn(NodeId(next as i32 + 1));
+        }
     }
 
     fn happen(&mut self, what: Happening) {
         match what {
             Happening::Net(event) => {
-                let (net, mut air) = self.air();
-                let mut said = Vec::new();
-                net.happen(event, &mut air, &mut said);
-                self.said.append(&mut said);
+                let (net, mut air) = self.around.air(self.now);
+                net.happen(event, &mut air, &mut self.said);
             }
             Happening::Host(life, event) => {
-                if life == self.node.life
-                    && let Some((process, mut outside)) = self.outside()
-                {
+                if let Some((process, mut outside)) = self.outside_life(life) {
                     process.happen(event, &mut outside);
                 }
             }
             Happening::Turn(life) => self.on_turn(life),
             Happening::Job(life, number) => {
-                if life == self.node.life
-                    && let Some(process) = &mut self.node.process
-                {
+                if let Some((process, _)) = self.outside_life(life) {
                     process.job_done(number);
                 }
             }
             Happening::Client(id) => self.on_client_time(id),
-            Happening::Fault(place) => self.on_fault(place),
+            Happening::Fault(place) => self.on_fault_due(place),
+            Happening::Triggered(place, occasion) => self.inject(place, Some(occasion)),
             Happening::Over(over) => self.on_over(over),
-            Happening::Start => self.start(),
+            Happening::Start(id) => self.start(id),
+            Happening::Tick => self.on_tick(),
             Happening::Horizon => self.heal(),
         }
     }
 
-    /// What the network has said is told to whom it concerns, until nobody has anything more to say.
-    fn listen(&mut self) {
+    /// Delivers the network's events until none is left.
+    fn deliver(&mut self) {
         let mut rounds = 0;
         while !self.said.is_empty() {
             rounds += 1;
-            assert!(rounds < 10_000, "the network never comes to rest");
+            assert!(rounds < 10_000, "the network never becomes idle");
             for tell in std::mem::take(&mut self.said) {
                 match tell {
-                    NetTell::Node(_, tell) => {
-                        if let Some((process, mut outside)) = self.outside() {
+                    NetTell::Node(id, tell) => {
+                        if let Some((process, mut outside)) =
+                            self.outside_life(self.nodes[index(id)].life)
+                        {
                             process.net(tell, &mut outside);
                         }
                     }
@@ -294,145 +321,68 @@ impl World {
             }
         }
         self.note_failures();
+        self.observe_rpcs();
     }
 
-    /// What was made to fail is put on the map before anybody judges what came of it.
+    /// Moves injected disk failures to the atlas, before an oracle sees their effects.
     fn note_failures(&mut self) {
-        if self.around.failed.is_empty() {
-            return;
-        }
-        for what in std::mem::take(&mut self.around.failed) {
-            let now = self.now;
-            self.lines.say(now, Lane::Fault, || what.clone());
-            self.node
-                .atlas
-                .note(now, crate::atlas::Entry::Failed { what });
-        }
-    }
-
-    fn place_of(&self, id: u32) -> Option<usize> {
-        self.clients.iter().position(|client| client.id() == id)
-    }
-
-    fn on_client_time(&mut self, id: u32) {
-        let Some(place) = self.place_of(id) else {
-            return;
-        };
-        if self.awake[place].is_none_or(|at| at > self.now) {
-            return;
-        }
-        self.awake[place] = None;
-        let wall = self.clock.wall(self.now);
-        let mut acts = Vec::new();
-        self.clients[place].on_time(self.now, wall, &mut acts);
-        self.perform(place, acts);
-    }
-
-    fn on_client_net(&mut self, id: u32, tell: ClientTell) {
-        let Some(place) = self.place_of(id) else {
-            return;
-        };
-        if let ClientTell::Received(_, bytes) = &tell {
-            self.hash.bytes(bytes);
-        }
-        let wall = self.clock.wall(self.now);
-        let mut acts = Vec::new();
-        self.clients[place].on_net(self.now, wall, tell, &mut acts);
-        self.perform(place, acts);
-    }
-
-    fn perform(&mut self, place: usize, acts: Vec<Act>) {
-        let id = self.clients[place].id();
-        for act in acts {
-            match act {
-                Act::Connect { listener } => {
-                    let (net, mut air) = self.air();
-                    let link = net.connect(id, NODE, listener, &mut air);
-                    self.clients[place].connecting(link);
-                }
-                Act::Send(link, bytes) => {
-                    self.hash.bytes(&bytes);
-                    let (net, mut air) = self.air();
-                    net.client_send(link, bytes, &mut air);
-                }
-                Act::Close(link) => {
-                    let (net, mut air) = self.air();
-                    net.client_close(link, &mut air);
-                }
-                Act::Asked(asked) => {
-                    self.counts.asked += 1;
-                    self.tell(Lane::Client(id), &Seen::Asked(&asked));
-                }
-                Act::Answered(asked, reply) => {
-                    self.counts.answered += 1;
-                    self.tally.count(&reply);
-                    self.tell(Lane::Client(id), &Seen::Answered(&asked, &reply));
-                }
-                Act::Lost(asked) => self.tell(Lane::Client(id), &Seen::Lost(&asked)),
-                Act::HungUp(open) => {
-                    let seen = Seen::HungUp {
-                        client: id,
-                        open: &open,
-                    };
-                    self.tell(Lane::Client(id), &seen);
-                }
-                Act::Garbled(what) => {
-                    let seen = Seen::Garbled {
-                        client: id,
-                        what: &what,
-                    };
-                    self.tell(Lane::Client(id), &seen);
-                }
+        for (node, hardware) in self.nodes.iter().zip(&mut self.around.nodes) {
+            for what in hardware.failed.drain(..) {
+                self.lines.say(self.now, Lane::Fault, || {
+                    format!("node {}: {what}", node.id)
+                });
+                self.atlas
+                    .note_for(node.id, self.now, Entry::Failed { what });
             }
         }
-        self.wake(place);
     }
 
-    /// Puts a client on the agenda when it wants to look at the clock.
-    fn wake(&mut self, place: usize) {
-        let Some(at) = self.clients[place].wake_at() else {
-            return;
-        };
-        let at = at.max(self.now);
-        if self.awake[place].is_none_or(|known| at < known) {
-            self.awake[place] = Some(at);
-            let id = self.clients[place].id();
-            self.around.agenda.at(at, Happening::Client(id));
+    /// Shows the oracles an event that concerns this node.
+    fn tell(&mut self, lane: Lane, node: NodeId, seen: &Seen<'_>) {
+        match seen {
+            Seen::Tick => {}
+            Seen::Cluster(event) => self.lines.say(self.now, lane, || {
+                format!("node {node} {}", self.observer.describe(event))
+            }),
+            seen => self
+                .lines
+                .say(self.now, lane, || crate::messages::say(seen)),
+        }
+        if let Some(export) = &mut self.export {
+            export.see(self.now, node, seen);
+        }
+        self.judge(node, |oracles, stage| oracles.see(stage, seen));
+    }
+
+    /// Checks all state of all nodes.
+    fn sweep(&mut self) {
+        for id in self.script.topology.ids() {
+            self.judge(id, |oracles, stage| oracles.sweep(stage));
         }
     }
 
-    /// Tells the oracles.
-    fn tell(&mut self, lane: Lane, seen: &Seen<'_>) {
-        self.lines
-            .say(self.now, lane, || crate::messages::say(seen));
-        self.judge(|oracles, stage| oracles.see(stage, seen));
-    }
-
-    /// Everything is looked at.
-    fn sweep(&mut self) {
-        self.judge(|oracles, stage| oracles.sweep(stage));
-    }
-
-    /// Nobody has asked for anything for a while.
-    fn judge_rest(&mut self) {
-        let rest = Rest {
-            lasted: self.now - self.resting_since,
-            wall: self.clock.wall(self.now),
+    fn judge(&mut self, node: NodeId, judge: impl FnOnce(&mut Oracles, &Stage<'_>) -> Verdict) {
+        let Some(oracles) = &mut self.oracles else {
+            return;
         };
-        self.judge(|oracles, stage| oracles.rested(stage, rest));
-    }
-
-    fn judge(&mut self, judge: impl FnOnce(&mut Oracles, &Stage<'_>) -> Verdict) {
+        let views = views(&self.nodes, &self.around, self.now);
+        let view = views[index(node)];
         let stage = Stage {
             at: self.now,
             script: &self.script,
             clock: &self.clock,
-            atlas: &self.node.atlas,
-            broker: self.node.broker(),
-            media: &self.around.media,
-            life: self.node.life,
+            atlas: &self.atlas,
+            broker: view.broker,
+            media: view.media,
+            life: view.life,
+            node,
+            nodes: &views[..self.nodes.len()],
+            observer: &self.observer,
         };
-        if let Err(violation) = judge(&mut self.oracles, &stage) {
+        if let Err(mut violation) = judge(oracles, &stage) {
+            if self.script.is_cluster() {
+                violation.what += &format!(" [on node {node}]");
+            }
             self.fail(violation);
         }
     }
@@ -449,22 +399,42 @@ impl World {
         self.failure.get_or_insert(failure);
     }
 
-    /// The network, and what every call to it needs.
+    /// Counts a rare situation.
+    fn reached(&mut self, site: &'static str) {
+        *self.sites.entry(site).or_insert(0) += 1;
+    }
+
+    /// Whether the faults so far are within what the nodes tolerate.
+    fn is_tolerated(&self) -> bool {
+        self.observer.guarantee == Guarantee::Full
+    }
+
+    fn node(&mut self, id: NodeId) -> &mut Node {
+        self.stirred |= 1 << index(id);
+        &mut self.nodes[index(id)]
+    }
+
+    fn brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.nodes.iter().filter_map(Node::broker)
+    }
+
     fn air(&mut self) -> (&mut Net, Air<'_>) {
         self.around.air(self.now)
     }
 
-    /// The process, if one lives, and the world around it.
-    fn outside(&mut self) -> Option<(&mut Process, Outside<'_>)> {
-        let process = self.node.process.as_mut()?;
-        let outside = self.around.outside(self.now, self.node.life);
-        Some((process, outside))
+    /// The process `life` and its surroundings, if it is still running.
+    fn outside_life(&mut self, life: u32) -> Option<(&mut Process, Outside<'_>)> {
+        let at = index(node_of(life));
+        let node = &mut self.nodes[at];
+        let process = node.process.as_mut().filter(|_| node.life == life)?;
+        self.stirred |= 1 << at;
+        Some((process, self.around.outside(self.now, life)))
     }
+}
 
-    /// A time of this span.
-    fn span(&self, span: Span, domain: Domain, entity: u64, n: u64) -> Nanos {
-        span.draw(self.around.draw, domain, entity, n)
-    }
+/// The views of all nodes, padded with the last one.
+fn views<'a>(nodes: &'a [Node], around: &'a Surroundings, now: Nanos) -> [NodeView<'a>; MAX_NODES] {
+    std::array::from_fn(|at| nodes[at.min(nodes.len() - 1)].view(around, now))
 }
 
 fn add(to: &mut BTreeMap<&'static str, u64>, from: BTreeMap<&'static str, u64>) {

@@ -21,11 +21,9 @@ use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, HostEvent, Outside};
 use crate::net::NodeTell;
+use crate::node_config::ROOT;
 use crate::planted::plant;
 use crate::script::{Arm, Nanos, Script};
-
-/// The one log directory.
-pub const ROOT: Dir = Dir(0);
 
 /// What the broker stands on.
 #[derive(Clone)]
@@ -106,9 +104,9 @@ pub(crate) trait Watch {
     /// An event is about to be stepped.
     fn event(&mut self, event: &Event<Broker>);
     /// A step is done. Answers whether the run may go on.
-    fn stepped(&mut self, broker: &Broker, spent: Spent, media: &ottla_media::Media) -> bool;
+    fn stepped(&mut self, spent: Spent) -> bool;
     /// A settle is done: what was touched since the last one is in order again. Answers whether the run may go on.
-    fn settled(&mut self, broker: &Broker, spent: Spent, media: &ottla_media::Media) -> bool;
+    fn settled(&mut self, broker: &Broker, spent: Spent) -> bool;
     /// An effect is about to be performed.
     fn effect(&mut self, effect: &Effect<Broker>);
 }
@@ -144,7 +142,8 @@ pub(crate) struct Process {
     jobs: BTreeMap<u64, (Op, <Broker as Machine>::Job)>,
     products: VecDeque<(Op, <<Broker as Machine>::Job as Job>::Product)>,
     next_job: u64,
-    turns: u64,
+    /// The number of turns so far.
+    pub turns: u64,
     performed: u64,
     /// When the broker wants a turn without an event. Only turns change it.
     deadline: Option<Time>,
@@ -152,8 +151,6 @@ pub(crate) struct Process {
     pub origin: Nanos,
     /// When the next turn is due on the agenda.
     pub turn_at: Option<Nanos>,
-    /// By how much the next turn is late, and which draw said so.
-    pub late: Option<(u64, Nanos)>,
     /// The life ends after so many further effects.
     pub crash_after: Option<(u32, Crash)>,
     /// The power goes when this life has ended, however it does.
@@ -179,7 +176,7 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn new(arm: Arm, origin: Nanos, script: &Script) -> Process {
         let mut fx = Effects::new();
-        plant(&mut fx, script.planted.as_deref(), script.limits);
+        plant(&mut fx, script);
         let switch = fx.switch();
         Process {
             broker: Broker::new(),
@@ -194,7 +191,7 @@ impl Process {
             deadline: None,
             origin,
             turn_at: None,
-            late: None,
+
             crash_after: None,
             unplugged: false,
             stop_opening: None,
@@ -206,6 +203,13 @@ impl Process {
             looked_at: 0,
             removed: BTreeMap::new(),
         }
+    }
+
+    /// Cancels every fault that waits for a chance to end the process, and ends a pause.
+    pub(crate) fn disarm(&mut self) {
+        (self.crash_after, self.crash_syncing, self.crash_removing) = (None, None, None);
+        (self.crash_ending, self.crash_swapping, self.stop_opening) = (None, None, None);
+        (self.unplugged, self.turn_at) = (false, None);
     }
 
     pub(crate) fn ask(&mut self, ask: BrokerCommand) {
@@ -272,7 +276,7 @@ impl Process {
                     return turned;
                 }
                 let spent = self.spent();
-                if !watch.stepped(&self.broker, spent, outside.media) {
+                if !watch.stepped(spent) {
                     return turned;
                 }
             }
@@ -287,9 +291,7 @@ impl Process {
                 return turned;
             }
             let spent = self.spent();
-            if !watch.settled(&self.broker, spent, outside.media)
-                || !self.perform(&mut turned, outside, watch)
-            {
+            if !watch.settled(&self.broker, spent) || !self.perform(&mut turned, outside, watch) {
                 return turned;
             }
         }

@@ -1,80 +1,38 @@
-//! The node's turns: when they come, and what comes of them.
+//! Schedules the turns of each node, and passes their results to the observer and the oracles.
 
-use std::sync::Arc;
-
-use ottla_broker::{Broker, BrokerReply, Cause};
-use ottla_machine::{DiskOp, Effect, Event, Output, Spent};
-use ottla_media::Media;
+use ottla_broker::{Broker, BrokerReply, StopReason};
+use ottla_machine::{DiskOp, Effect, Event, NodeId, Output, Spent};
 
 use super::process::{Turned, Watch};
-use super::{Counts, Failure, World};
+use super::{Counts, World};
 use crate::agenda::Happening;
-use crate::atlas::Atlas;
-use crate::clock::Clock;
+use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
-use crate::oracle::{Oracles, Stage, Verdict, Violation};
-use crate::script::{Nanos, Script};
+use crate::node_config;
+use crate::observer::{ClusterEvent, Guarantee, ReplicaState};
+use crate::oracle::{Verdict, Violation, step_budget};
+use crate::script::Nanos;
+use crate::topology::{index, node_of};
 use crate::trace::{Hash, Lane, Lines};
 
-/// Everything is looked at after so many steps.
-const SWEEP: u64 = 5_000;
-/// A node of so few partitions has never more operations under way.
+/// All state of a node is checked after so many of its turns.
+const SWEEP: u64 = 1_500;
+/// A node with so few partitions never has more operations in flight.
 const OPERATIONS: usize = 10_000;
-/// So many turns in which nothing happens and nothing is looked at may follow each other: a walk over many partitions goes in slices.
+/// The most consecutive turns that may do nothing visible. Long work is done in slices.
 pub(super) const RESTLESS: u32 = 300;
 
-/// Who watches a process while it takes a turn.
+/// Watches a process during one turn.
 struct Watcher<'a> {
     at: Nanos,
-    life: u32,
-    script: &'a Arc<Script>,
-    clock: &'a Clock,
-    atlas: &'a Atlas,
-    oracles: &'a mut Oracles,
+    node: NodeId,
     counts: &'a mut Counts,
     hash: &'a mut Hash,
     lines: &'a mut Lines,
-    failure: &'a mut Option<Failure>,
-}
-
-impl Watcher<'_> {
-    /// Asks the oracles, and writes down what they say. Whether the run may go on.
-    fn judge(
-        &mut self,
-        broker: &Broker,
-        media: &Media,
-        judge: impl FnOnce(&mut Oracles, &Stage<'_>) -> Verdict,
-    ) -> bool {
-        self.counts.judged += 1;
-        let stage = Stage {
-            at: self.at,
-            script: self.script,
-            clock: self.clock,
-            atlas: self.atlas,
-            broker: Some(broker),
-            media,
-            life: self.life,
-        };
-        let mut verdict = judge(self.oracles, &stage);
-        if verdict.is_ok() && self.counts.judged.is_multiple_of(SWEEP) {
-            verdict = self.oracles.sweep(&stage);
-        }
-        let Err(violation) = verdict else {
-            return true;
-        };
-        let at = self.at;
-        self.lines.say(at, Lane::Oracle, || {
-            format!("{}: {}", violation.oracle, violation.what)
-        });
-        let failure = Failure {
-            at,
-            step: self.counts.steps,
-            violation,
-        };
-        self.failure.get_or_insert(failure);
-        false
-    }
+    /// The last state of each replica that the turn has touched.
+    replicas: Vec<ReplicaState>,
+    verdict: Verdict,
 }
 
 impl Watch for Watcher<'_> {
@@ -100,23 +58,27 @@ impl Watch for Watcher<'_> {
             }
         }
         let lane = match event {
-            Event::Done(_, Ok(Output::Product(_))) => Lane::Node,
-            Event::Done(..) => Lane::Disk,
-            _ => Lane::Node,
+            Event::Done(_, Ok(Output::Product(_))) => Lane::Node(self.node),
+            Event::Done(..) => Lane::Disk(self.node),
+            _ => Lane::Node(self.node),
         };
         self.lines.say(self.at, lane, || format!("< {event:?}"));
     }
 
-    fn stepped(&mut self, broker: &Broker, spent: Spent, media: &Media) -> bool {
-        self.judge(broker, media, |oracles, _| oracles.stepped(spent))
+    fn stepped(&mut self, spent: Spent) -> bool {
+        self.verdict = step_budget(spent);
+        self.verdict.is_ok()
     }
 
-    fn settled(&mut self, broker: &Broker, spent: Spent, media: &Media) -> bool {
-        self.lines.cursors(self.at, broker.touched());
-        self.judge(broker, media, |oracles, stage| {
-            oracles.stepped(spent)?;
-            oracles.settled(stage)
-        })
+    fn settled(&mut self, broker: &Broker, spent: Spent) -> bool {
+        self.lines.cursors(self.at, self.node, broker.touched());
+        for replica in broker.touched() {
+            let id = (replica.id.topic_id.0, replica.id.index);
+            self.replicas
+                .retain(|it| (it.partition.topic, it.partition.index) != id);
+            self.replicas.extend(ReplicaState::of(&replica));
+        }
+        self.stepped(spent)
     }
 
     fn effect(&mut self, effect: &Effect<Broker>) {
@@ -136,152 +98,217 @@ impl Watch for Watcher<'_> {
             Effect::Reply(_) | Effect::Connect(..) | Effect::Work(..) | Effect::Note(_) => {}
         }
         let lane = match effect {
-            Effect::Disk(..) => Lane::Disk,
-            _ => Lane::Node,
+            Effect::Disk(..) => Lane::Disk(self.node),
+            _ => Lane::Node(self.node),
         };
         self.lines.say(self.at, lane, || format!("> {effect:?}"));
     }
 }
 
 impl World {
-    /// Puts the next turn on the agenda, if an earlier one is not there already.
-    pub(super) fn plan_turn(&mut self) {
-        let life = self.node.life;
-        let Some(process) = &self.node.process else {
+    /// Schedules a node's next turn, unless an earlier one is scheduled.
+    pub(super) fn plan_turn(&mut self, id: NodeId) {
+        let node = &mut self.nodes[index(id)];
+        let Some(process) = &mut node.process else {
             return;
         };
-        let Some(wanted) = process.wants_turn(self.now) else {
+        let Some(wanted) = process
+            .wants_turn(self.now)
+            .filter(|it| process.turn_at.is_none_or(|known| *it < known))
+        else {
             return;
         };
-        if process.turn_at.is_some_and(|known| known <= wanted) {
-            return;
-        }
-        let n = self.counts.judged + (u64::from(life) << 40);
-        // Between two turns this is asked for again at every happening, and it is the same draw.
-        let late = match process.late {
-            Some((drawn, late)) if drawn == n => late,
-            _ => self.span(self.script.weather.wake, Domain::TurnDelay, 0, n),
-        };
-        let at = (wanted + late).max(self.node.paused);
-        let Some(process) = &mut self.node.process else {
-            return;
-        };
-        process.late = Some((n, late));
+        let n = process.turns + (u64::from(node.life) << 40);
+        let late = self
+            .script
+            .weather
+            .wake
+            .draw(self.around.draw, Domain::TurnDelay, 0, n);
+        let at = (wanted + late).max(node.paused);
         if process.turn_at.is_none_or(|known| at < known) {
             process.turn_at = Some(at);
-            self.around.agenda.at(at, Happening::Turn(life));
+            self.around.agenda.at(at, Happening::Turn(node.life));
         }
     }
 
     pub(super) fn on_turn(&mut self, life: u32) {
-        if life != self.node.life {
-            return;
-        }
-        let paused = self.node.paused;
-        let Some(process) = &mut self.node.process else {
+        let (id, now) = (node_of(life), self.now);
+        self.stirred |= 1 << index(id);
+        let node = &mut self.nodes[index(id)];
+        let is_due =
+            |process: &&mut super::Process| node.life == life && process.turn_at == Some(now);
+        let Some(process) = node.process.as_mut().filter(is_due) else {
             return;
         };
-        if process.turn_at != Some(self.now) {
-            return;
-        }
-        if paused > self.now {
-            process.turn_at = Some(paused);
-            return self.around.agenda.at(paused, Happening::Turn(life));
-        }
         process.turn_at = None;
-        let turned = self.turn();
-        self.note_failures();
-        if let Some(what) = &turned.panicked {
-            let death = Death::Panicked(what.clone());
-            self.fail(Violation {
-                oracle: "panic",
-                what: format!("the broker panicked: {what}"),
-            });
-            return self.die(death);
+        if node.paused > now {
+            return;
         }
-        self.after_turn(turned);
-    }
-
-    fn turn(&mut self) -> Turned {
-        let Some(process) = &mut self.node.process else {
-            return Turned::default();
-        };
-        let now = self.clock.now(self.now, process.origin);
-        let mut outside = self.around.outside(self.now, self.node.life);
         let mut watcher = Watcher {
-            at: self.now,
-            life: self.node.life,
-            script: &self.script,
-            clock: &self.clock,
-            atlas: &self.node.atlas,
-            oracles: &mut self.oracles,
+            at: now,
+            node: id,
             counts: &mut self.counts,
             hash: &mut self.hash,
             lines: &mut self.lines,
-            failure: &mut self.failure,
+            replicas: Vec::new(),
+            verdict: Ok(()),
         };
-        process.turn(now, &mut outside, &mut watcher)
+        let clocks = self.clock.now(id, now, process.origin);
+        let turned = process.turn(clocks, &mut self.around.outside(now, life), &mut watcher);
+        let sweeps = process.turns.is_multiple_of(SWEEP);
+        let (replicas, verdict) = (watcher.replicas, watcher.verdict);
+        self.note_failures();
+        if let Some(what) = &turned.panicked {
+            return self.fail(Violation {
+                oracle: "panic",
+                what: format!("node {id} panicked: {what}"),
+            });
+        }
+        if let Err(violation) = verdict {
+            return self.fail(violation);
+        }
+        for note in &turned.notes {
+            self.lines.say(now, Lane::Node(id), || {
+                format!("logs {:?}: {}", note.level, note.text)
+            });
+        }
+        self.observe(id, &replicas);
+        self.judge(id, |oracles, stage| oracles.settled(stage, &replicas));
+        if sweeps {
+            self.judge(id, |oracles, stage| oracles.sweep(stage));
+        }
+        self.after_turn(id, turned);
     }
 
-    pub(super) fn after_turn(&mut self, turned: Turned) {
-        self.node.restless = if turned.idle {
-            self.node.restless + 1
-        } else {
-            0
-        };
-        let open = self.node.process.as_ref().map(|process| process.open());
-        if let Some((operations, connections)) = open
-            && operations > OPERATIONS
+    fn observe(&mut self, id: NodeId, replicas: &[ReplicaState]) {
+        if self.observer.guarantee != Guarantee::Full {
+            return;
+        }
+        let (view, mut events) = (
+            self.nodes[index(id)].view(&self.around, self.now),
+            Vec::new(),
+        );
+        if let Err(what) = self
+            .observer
+            .observe(self.now, &view, replicas, &mut events)
         {
+            return self.fail(Violation {
+                oracle: "controller",
+                what: format!("the committed metadata cannot be replayed: {what}"),
+            });
+        }
+        for event in &events {
+            self.excuse_unclean_election(id, event);
+        }
+        if events
+            .iter()
+            .any(|it| matches!(it, ClusterEvent::LeaderEstablished(_)))
+        {
+            self.check_silent_leaders();
+        }
+        for event in &events {
+            self.tell(Lane::Cluster, id, &Seen::Cluster(event));
+            self.trigger_by(id, event);
+        }
+    }
+
+    /// Records an election from outside the ISR and the ELR, if the topic allows that.
+    fn excuse_unclean_election(&mut self, controller: NodeId, event: &ClusterEvent) {
+        let ClusterEvent::PartitionChanged {
+            partition,
+            before: Some(before),
+            after,
+        } = event
+        else {
+            return;
+        };
+        let is_clean = !after.has_leader()
+            || before.isr.contains(&after.leader)
+            || before.elr.contains(&after.leader);
+        let Some(topic) = self
+            .observer
+            .partitions
+            .get(partition)
+            .filter(|_| !is_clean)
+            .map(|it| it.topic.clone())
+        else {
+            return;
+        };
+        let settings = node_config::settings(&self.script, controller);
+        if self
+            .observer
+            .image()
+            .layers(Some(&topic), controller, &settings)
+            .text("unclean.leader.election.enable")
+            .as_deref()
+            == Some("true")
+        {
+            self.observer
+                .partitions
+                .entry(*partition)
+                .and_modify(|truth| truth.unclean = true);
+            self.atlas
+                .note(self.now, Entry::ElectedUncleanly(*partition));
+            self.reached("an unclean election");
+        }
+    }
+
+    pub(super) fn after_turn(&mut self, id: NodeId, turned: Turned) {
+        let node = &mut self.nodes[index(id)];
+        node.restless = if turned.idle { node.restless + 1 } else { 0 };
+        let (life, restless) = (node.life, node.restless);
+        let (operations, connections) = node
+            .process
+            .as_ref()
+            .map_or((0, 0), |process| process.open());
+        if operations > OPERATIONS {
+            let what =
+                format!("{operations} operations are in flight, on {connections} connections");
             self.fail(Violation {
                 oracle: "resource-bounds",
-                what: format!(
-                    "{operations} operations are under way, over {connections} connections"
-                ),
+                what,
             });
         }
-        if self.node.restless > RESTLESS {
+        if restless > RESTLESS {
+            let what = format!("node {id} spins: {RESTLESS} consecutive turns did nothing");
             self.fail(Violation {
                 oracle: "rest",
-                what: format!(
-                    "{RESTLESS} turns in a row did nothing, and the broker wants another at once"
-                ),
+                what,
             });
         }
-        for note in turned.notes {
-            let now = self.now;
-            self.lines.say(now, Lane::Node, || {
-                format!("says {:?}: {}", note.level, note.text)
-            });
-        }
-        let life = self.node.life;
         for number in turned.jobs {
             let n = number + (u64::from(life) << 32);
-            let lasts = self.span(self.script.weather.job, Domain::Job, 0, n);
+            let lasts = self
+                .script
+                .weather
+                .job
+                .draw(self.around.draw, Domain::Job, 0, n);
             self.around
                 .agenda
                 .at(self.now + lasts, Happening::Job(life, number));
         }
-        for tell in turned.tells {
-            match tell {
+        for reply in turned.tells {
+            match reply {
                 BrokerReply::Ready => {
-                    self.node.ready = true;
-                    self.tell(Lane::Node, &Seen::Ready { life });
+                    self.node(id).ready = true;
+                    self.tell(Lane::Node(id), id, &Seen::Ready { life });
                 }
-                BrokerReply::Stopped(cause) => {
-                    return self.die(match cause {
-                        Cause::Asked { clean } => Death::Stopped { clean },
-                        Cause::Refused(why) => Death::Refused(why),
-                        Cause::Offline(why) => Death::Offline(why),
-                    });
+                BrokerReply::Stopped(StopReason::Requested { clean }) => {
+                    return self.die(id, Death::Stopped { clean });
+                }
+                BrokerReply::Stopped(StopReason::Refused(why)) => {
+                    return self.die(id, Death::Refused(why));
+                }
+                BrokerReply::Stopped(StopReason::Offline(why)) => {
+                    return self.die(id, Death::Offline(why));
                 }
             }
         }
         if let Some(patience) = turned.stops {
-            self.ask_to_stop(patience);
+            self.ask_to_stop(id, patience);
         }
         if let Some(crash) = turned.crashed {
-            self.die(crash.into());
+            self.die(id, crash.into());
         }
     }
 }

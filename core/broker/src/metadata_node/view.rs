@@ -32,9 +32,8 @@ impl MetadataNode {
 
     /// The state of the metadata log.
     pub(crate) fn log_view(&self) -> MetadataLogView {
-        let view = self.quorum.view();
         MetadataLogView {
-            epoch: view.epoch,
+            epoch: self.quorum.epoch(),
             leads: self.runtime.leads(),
             high_watermark: self.quorum.high_watermark(),
             assigned: self.quorum.end_offset(),

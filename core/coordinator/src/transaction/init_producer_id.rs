@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, ProducerId, Release, plant, sometimes};
+use ottla_machine::{Emit, ProducerId, Release, age, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::end::fence;
@@ -25,7 +25,9 @@ pub(super) fn init_producer_id<E: Emit>(
     }
     let now = turn.wall();
     let Some(transaction) = turn.hard.get(id) else {
-        return Ok(grant(turn, id, Transaction::new(fresh, timeout_ms, now)));
+        let first = Transaction::new(fresh, timeout_ms, now);
+        age!(turn.fx => let first = Transaction { epoch: super::LAST_EPOCH - (now % 12) as i16, ..first });
+        return Ok(grant(turn, id, first));
     };
     let current = (transaction.producer_id, transaction.epoch);
     let missed_bump = known.is_some() && known == soft.last_producers.get(id).copied();

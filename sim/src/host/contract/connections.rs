@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes, BytesMut};
-use ottla_machine::{Conn, Fault, File, How, Part, Parts, Peer, Want, Why};
+use ottla_machine::{CloseMode, CloseReason, Conn, Fault, File, Part, Parts, Peer, Want};
 
 use super::disk::Disk;
 use super::ready::{Coming, Line, Ready};
@@ -25,6 +25,7 @@ use crate::draw::{Domain, entity};
 use crate::host::{HostEvent, Outside};
 use crate::net::{Got, Link, NodeTell, Took};
 use crate::script::Span;
+use ottla_machine::Endpoint;
 
 /// So many pieces are offered to the socket at once.
 const PIECES: usize = 16;
@@ -87,6 +88,8 @@ struct State {
     queue: VecDeque<Out>,
     /// The socket takes no more for now.
     full: bool,
+    /// It is outbound, and not established yet.
+    connecting: bool,
     /// It will be looked at later, and not before.
     later: bool,
     /// Bytes that were queued, that the socket took, and that the machine was told of.
@@ -160,10 +163,11 @@ impl Reading {
 }
 
 impl State {
-    fn new(link: Link, address: &str) -> State {
+    fn new(link: Link, entity: u64) -> State {
         State {
             link,
-            entity: entity(address),
+            entity,
+            connecting: link.dialed().is_some(),
             phase: Phase::Open,
             reading: None,
             queue: VecDeque::new(),
@@ -230,7 +234,7 @@ impl State {
         pieces: &mut Vec<Bytes>,
         disk: &mut Disk,
         outside: &mut Outside<'_>,
-    ) -> Result<(), Why> {
+    ) -> Result<(), CloseReason> {
         while !self.full && !self.queue.is_empty() {
             pieces.clear();
             self.gather(pieces, disk, outside)?;
@@ -238,12 +242,12 @@ impl State {
             match net.send(self.link, pieces, &mut air) {
                 Took::Some(count) if count > 0 => self.took(count),
                 Took::Some(_) | Took::Full => self.full = true,
-                Took::Broken => return Err(Why::Reset),
+                Took::Broken => return Err(CloseReason::Reset),
             }
         }
         pieces.clear();
         if self.phase == Phase::Draining && self.queue.is_empty() {
-            return Err(Why::Asked);
+            return Err(CloseReason::Requested);
         }
         Ok(())
     }
@@ -254,7 +258,7 @@ impl State {
         pieces: &mut Vec<Bytes>,
         disk: &mut Disk,
         outside: &mut Outside<'_>,
-    ) -> Result<(), Why> {
+    ) -> Result<(), CloseReason> {
         if let Some(Out::Range(range)) = self.queue.front_mut() {
             let Range {
                 file,
@@ -266,7 +270,7 @@ impl State {
             let read = disk
                 .files()
                 .read_range(place, at, portion as usize, outside);
-            let bytes = read.map_err(|fault| Why::Disk(file, fault))?;
+            let bytes = read.map_err(|fault| CloseReason::Disk(file, fault))?;
             range.at += portion;
             if range.at == end {
                 self.queue.pop_front();
@@ -304,7 +308,7 @@ impl State {
         conn: Conn,
         outside: &mut Outside<'_>,
         ready: &mut Ready,
-    ) -> Result<(), Why> {
+    ) -> Result<(), CloseReason> {
         let Some(mut reading) = self.reading.take() else {
             return Ok(());
         };
@@ -322,8 +326,8 @@ impl State {
                     self.reading = Some(reading);
                     return Ok(());
                 }
-                Got::Finished => return Err(Why::Eof),
-                Got::Broken => return Err(Why::Reset),
+                Got::Finished => return Err(CloseReason::Eof),
+                Got::Broken => return Err(CloseReason::Reset),
             }
         }
         let bits = self.bits(outside);
@@ -375,7 +379,7 @@ impl Connections {
             } => {
                 self.accepted += 2;
                 let conn = Conn(self.accepted);
-                let mut state = State::new(link, &address);
+                let mut state = State::new(link, entity(&address));
                 let bits = state.bits(outside);
                 let opened = Coming::Opened(conn, Peer { listener, address });
                 ready.push_in(&mut state.line, bits, opened);
@@ -383,13 +387,31 @@ impl Connections {
                 self.states.insert(conn, state);
                 return;
             }
-            NodeTell::Readable(link) | NodeTell::Writable(link) | NodeTell::Gone(link, _) => link,
+            NodeTell::Connected(link, _)
+            | NodeTell::Readable(link)
+            | NodeTell::Writable(link)
+            | NodeTell::Gone(link, _) => link,
         };
         let Some(conn) = self.links.get(&link).copied() else {
             return;
         };
         match tell {
             NodeTell::Gone(_, why) => self.end(conn, why, outside, ready),
+            NodeTell::Connected(_, address) => {
+                if let Some(state) = self.states.get_mut(&conn) {
+                    state.connecting = false;
+                    let bits = state.bits(outside);
+                    let opened = Coming::Opened(
+                        conn,
+                        Peer {
+                            listener: 0,
+                            address,
+                        },
+                    );
+                    ready.push_in(&mut state.line, bits, opened);
+                }
+                self.look(conn, disk, outside, ready);
+            }
             NodeTell::Writable(_) => {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.full = false;
@@ -398,6 +420,13 @@ impl Connections {
             }
             _ => self.look(conn, disk, outside, ready),
         }
+    }
+
+    /// Opens an outbound connection.
+    pub(super) fn connect(&mut self, conn: Conn, to: &Endpoint, outside: &mut Outside<'_>) {
+        let link = outside.dial(to);
+        self.links.insert(link, conn);
+        self.states.insert(conn, State::new(link, link.0));
     }
 
     /// Input is asked for.
@@ -452,7 +481,7 @@ impl Connections {
                 } => {
                     let range = (file, position, position + u64::from(length));
                     if let Err(fault) = state.queue_range(range, at_once, disk, outside) {
-                        return self.end(conn, Why::Disk(file, fault), outside, ready);
+                        return self.end(conn, CloseReason::Disk(file, fault), outside, ready);
                     }
                 }
             }
@@ -464,7 +493,7 @@ impl Connections {
     pub(super) fn close(
         &mut self,
         conn: Conn,
-        how: How,
+        how: CloseMode,
         disk: &mut Disk,
         outside: &mut Outside<'_>,
         ready: &mut Ready,
@@ -473,17 +502,19 @@ impl Connections {
             return;
         };
         match (how, state.phase) {
-            (How::Drained, Phase::Open) if !state.queue.is_empty() => {
+            (CloseMode::Drained, Phase::Open) if !state.queue.is_empty() => {
                 state.phase = Phase::Draining;
                 state.reading = None;
             }
-            (How::Drained, Phase::Draining | Phase::Closing) => {}
-            (How::Drained, Phase::Open) => self.end(conn, Why::Asked, outside, ready),
-            (How::Now, _) => {
+            (CloseMode::Drained, Phase::Draining | Phase::Closing) => {}
+            (CloseMode::Drained, Phase::Open) => {
+                self.end(conn, CloseReason::Requested, outside, ready)
+            }
+            (CloseMode::Now, _) => {
                 // C4: the machine may overwrite what was queued from here on.
                 state.let_go(u64::MAX, disk, outside);
                 state.queue.clear();
-                self.end(conn, Why::Asked, outside, ready);
+                self.end(conn, CloseReason::Requested, outside, ready);
             }
         }
     }
@@ -579,7 +610,7 @@ impl Connections {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
-        if state.later || state.phase == Phase::Closing {
+        if state.later || state.connecting || state.phase == Phase::Closing {
             return;
         }
         let before = state.sent;
@@ -607,7 +638,7 @@ impl Connections {
     }
 
     /// C1: drops what is queued and closes; the first reason stands.
-    fn end(&mut self, conn: Conn, why: Why, outside: &mut Outside<'_>, ready: &mut Ready) {
+    fn end(&mut self, conn: Conn, why: CloseReason, outside: &mut Outside<'_>, ready: &mut Ready) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };

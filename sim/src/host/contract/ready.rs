@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use bytes::Bytes;
-use ottla_machine::{Conn, DiskOutput, Fault, Op, Peer, Why};
+use ottla_machine::{CloseReason, Conn, DiskOutput, Fault, Op, Peer};
 
 /// An event may overtake this many others.
 const OVERTAKES: u64 = 64;
@@ -17,7 +17,7 @@ pub(super) enum Coming {
     Received(Conn, Bytes),
     /// How much was sent is looked up when it is told.
     Sent(Conn),
-    Closed(Conn, Why),
+    Closed(Conn, CloseReason),
     Done(Op, Result<DiskOutput, Fault>),
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_driver::{CallDone, Errno, Fd, FileCall, Looked, Opened, Path};
+use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path, Stat};
 use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
 use ottla_media::{Covered, CoveredNames, Failed, MediaError, Node, Opening, Status};
 
@@ -144,7 +144,7 @@ impl Files {
                 let path = self.path(&path);
                 let looked = named(place, path, Errno::NoMemory, outside);
                 let status = looked.and_then(|()| outside.media.status(path).map_err(errno));
-                CallDone::Looked(status.map(looked_at))
+                CallDone::Stat(status.map(looked_at))
             }
             FileCall::StatFs { path } => {
                 let space = named(place, self.path(&path), Errno::NoMemory, outside);
@@ -502,8 +502,8 @@ fn kind(status: Status) -> Kind {
     if status.is_dir { Kind::Dir } else { Kind::File }
 }
 
-fn looked_at(status: Status) -> Looked {
-    Looked {
+fn looked_at(status: Status) -> Stat {
+    Stat {
         kind: kind(status),
         len: status.len,
         node: status.node.0,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use ottla_driver::{CallDone, CallId, Errno, Fd, NetCall, SendfileErrno, SentFile};
-use ottla_machine::{Conn, Why};
+use ottla_machine::{CloseReason, Conn};
 
 use super::Finished;
 use super::files::{Files, interrupted, short};
@@ -47,10 +47,14 @@ struct Socket {
     /// Who draws: the peer's address, which says which client's which connection it is.
     entity: u64,
     calls: u64,
+    /// The pending `Connect` call of an outbound socket.
+    connecting: Option<CallId>,
+    /// The peer's address, once an outbound socket is connected.
+    connected: Option<Box<str>>,
     receiving: Option<Receiving>,
     sending: Option<Sending>,
     /// Why it is no more.
-    gone: Option<Why>,
+    gone: Option<CloseReason>,
     /// It is on the list of those to be looked at.
     is_ready: bool,
 }
@@ -91,9 +95,19 @@ impl Socket {
 
     fn errno(&self) -> Errno {
         match self.gone {
-            Some(Why::TimedOut) => Errno::TimedOut,
+            Some(CloseReason::TimedOut) => Errno::TimedOut,
+            Some(CloseReason::Refused) => Errno::Refused,
             _ => Errno::Reset,
         }
+    }
+
+    /// Completes the `Connect` call, if the connection is established or has failed.
+    fn connect(&mut self) -> Option<(CallId, CallDone, u64)> {
+        let id = self
+            .connecting
+            .take_if(|_| self.connected.is_some() || self.gone.is_some())?;
+        let result = self.connected.take().ok_or_else(|| self.errno());
+        Some((id, CallDone::Connected(result), u64::MAX))
     }
 
     /// Receives, unless there is nothing.
@@ -248,7 +262,12 @@ impl Sockets {
 
     /// The network says something.
     pub(super) fn on_tell(&mut self, tell: NodeTell, outside: &Outside<'_>) {
+        let mut connected = None;
         let (link, why) = match tell {
+            NodeTell::Connected(link, address) => {
+                connected = Some(address);
+                (link, None)
+            }
             NodeTell::Incoming {
                 link,
                 listener,
@@ -277,7 +296,9 @@ impl Sockets {
             return;
         };
         socket.gone = socket.gone.or(why);
-        let waits = socket.receiving.is_some() || socket.sending.is_some();
+        socket.connected = connected.or(socket.connected.take());
+        let waits =
+            socket.connecting.is_some() || socket.receiving.is_some() || socket.sending.is_some();
         if waits && !socket.is_ready {
             socket.is_ready = true;
             self.ready.push(*conn);
@@ -321,6 +342,8 @@ impl Sockets {
             link,
             entity,
             calls: 0,
+            connecting: None,
+            connected: None,
             receiving: None,
             sending: None,
             gone: None,
@@ -361,9 +384,11 @@ impl Sockets {
                 socket.sending = Some(Sending::Range { id, range, warm });
                 socket.send(files, &mut self.scratch, outside)
             }
-            // There is one node: nobody listens anywhere else.
-            NetCall::Connect { .. } => {
-                return Some((CallDone::Connected(Err(Errno::Refused)), u64::MAX));
+            NetCall::Connect { conn, to } => {
+                let link = outside.dial(&to);
+                self.adopt(link, link.0, conn);
+                self.sockets.get_mut(&conn)?.connecting = Some(id);
+                None
             }
             NetCall::CloseConn { conn } => {
                 let Some(mut socket) = self.sockets.remove(&conn) else {
@@ -393,7 +418,7 @@ impl Sockets {
             socket.is_ready = false;
             let received = socket.receive(outside);
             let sent = socket.send(files, &mut self.scratch, outside);
-            let made = received.into_iter().chain(sent);
+            let made = socket.connect().into_iter().chain(received).chain(sent);
             into.extend(made.map(|(id, done, _)| (id, done)));
         }
     }

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ottla_broker::Broker;
-use ottla_machine::{Conn, DiskOp, DiskOutput, Effect, Event, Fault, File, Mode, Want, Why};
+use ottla_machine::{
+    CloseReason, Conn, DiskOp, DiskOutput, Effect, Event, Fault, File, Mode, Want,
+};
 
 use crate::host::rig::{
     Answer, DONE, Disk, ROOT, Rig, bytes, list, make_dir, open, read, remove, rename, sync, write,
@@ -299,7 +301,7 @@ fn a_waiting_call_hears_that_nobody_answers_any_more() {
     rig.told(out);
     let told = rig.told_next();
     assert!(
-        matches!(told[..], [Event::Closed(_, Why::TimedOut)]),
+        matches!(told[..], [Event::Closed(_, CloseReason::TimedOut)]),
         "{told:?}"
     );
 }

@@ -166,6 +166,7 @@ fn create(topic: &Topic) -> Operation {
     Operation::CreateTopic {
         topic: topic.number,
         partitions: topic.partitions,
+        replicas: 0,
         settings: topic.settings.clone(),
     }
 }

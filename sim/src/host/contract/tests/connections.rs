@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ottla_broker::Broker;
-use ottla_machine::{Conn, DiskOp, Effect, Event, Fault, File, How, Mode, Part, Parts, Want, Why};
+use ottla_machine::{
+    CloseMode, CloseReason, Conn, DiskOp, Effect, Event, Fault, File, Mode, Part, Parts, Want,
+};
 
 use super::{DONE, Disk, ROOT, Rig, bytes, open, read, remove, sync, write};
 use crate::net::{ClientTell, Link, NODE};
@@ -130,7 +132,7 @@ fn nothing_keeps_a_file_when_all_of_it_is_sent() {
         let (_, conn) = rig.connect();
         rig.send(conn, vec![range(1, 0, 50_000)]);
         if seed % 2 == 0 {
-            rig.take(Effect::Close(conn, How::Now));
+            rig.take(Effect::Close(conn, CloseMode::Now));
         }
         for op in [remove(ROOT, "a"), DiskOp::Close(File(1))] {
             rig.issue(op);
@@ -152,7 +154,7 @@ fn something_may_be_on_its_way_when_a_connection_is_closed_now() {
         let (_, conn) = rig.connect();
         rig.send(conn, vec![range(1, 0, 50_000)]);
         rig.happen();
-        rig.take(Effect::Close(conn, How::Now));
+        rig.take(Effect::Close(conn, CloseMode::Now));
         // C4, C5: from here on it may be overwritten.
         rig.issue(write(1, 0, &[8; 50_000]));
         rig.turns();
@@ -213,7 +215,7 @@ fn a_disk_that_fails_closes_the_connection_to_which_it_is_sent() {
         let [Event::Closed(_, why)] = told[..] else {
             panic!("{told:?}");
         };
-        assert_eq!(*why, Why::Disk(File(1), Fault::Broken));
+        assert_eq!(*why, CloseReason::Disk(File(1), Fault::Broken));
         assert_eq!(rig.around.failed.len(), 1);
     }
 }

@@ -1,0 +1,148 @@
+//! An operator's requests: reassignments, leader elections and config changes.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
+    ElectLeadersResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
+use ottla_protocol::{ApiKey, Reader};
+
+use super::hear::Wrong;
+use super::speak::Frame;
+use super::task::Task;
+use super::{Act, Client, Sent};
+use crate::history::{Ask, Reply};
+use crate::net::NodeId;
+use crate::script::{ConfigResource, Operation};
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+impl Client {
+    pub(super) fn send_admin(
+        &mut self,
+        mut task: Task,
+        operation: &Operation,
+        acts: &mut Vec<Act>,
+    ) -> Sent {
+        let (key, is_ready) = match operation {
+            Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, self.select_any()),
+            Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
+            Operation::AlterConfig {
+                resource: ConfigResource::Broker(id),
+                ..
+            } => (ApiKey::IncrementalAlterConfigs, self.select(NodeId(*id))),
+            _ => (ApiKey::IncrementalAlterConfigs, self.select_any()),
+        };
+        if !is_ready {
+            return Sent::Waits(task);
+        }
+        let version = self.version(key, &mut task.stream, 0, i16::MAX);
+        let timeout_ms = self.timeout_ms(&mut task.stream);
+        let frame = self.frame(key, version);
+        self.leave(
+            task,
+            frame,
+            Ask::Admin(operation.clone()),
+            encode(frame, operation, timeout_ms),
+            0,
+            acts,
+        );
+        Sent::Gone
+    }
+}
+
+fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
+    let version = frame.version;
+    match operation {
+        Operation::Reassign { place, replicas } => {
+            let partition = ReassignablePartition {
+                partition_index: place.partition,
+                replicas: (!replicas.is_empty()).then(|| replicas.clone()),
+            };
+            let topic = ReassignableTopic {
+                name: format!("t{}", place.topic).into(),
+                partitions: vec![partition],
+            };
+            let request = AlterPartitionReassignmentsRequest {
+                timeout_ms,
+                topics: vec![topic],
+                ..Default::default()
+            };
+            frame.of(|writer| request.encode(writer, version))
+        }
+        Operation::AlterConfig {
+            resource,
+            name,
+            value,
+        } => {
+            let (resource_type, resource_name) = match resource {
+                ConfigResource::Topic(number) => (TOPIC, format!("t{number}")),
+                ConfigResource::Broker(id) => (BROKER, id.to_string()),
+                ConfigResource::Cluster => (BROKER, String::new()),
+            };
+            let config = AlterableConfig {
+                name: Cow::Borrowed(name),
+                config_operation: if value.is_some() { SET } else { DELETE },
+                value: value.as_deref().map(Cow::Borrowed),
+            };
+            let resource = AlterConfigsResource {
+                resource_type,
+                resource_name: resource_name.into(),
+                configs: vec![config],
+            };
+            let request = IncrementalAlterConfigsRequest {
+                resources: vec![resource],
+                validate_only: false,
+            };
+            frame.of(|writer| request.encode(writer, version))
+        }
+        _ => {
+            let request = ElectLeadersRequest {
+                timeout_ms,
+                topic_partitions: None,
+                ..Default::default()
+            };
+            frame.of(|writer| request.encode(writer, version))
+        }
+    }
+}
+
+/// Decodes a response to its first error.
+pub(super) fn decode(
+    reader: &mut Reader<'_>,
+    version: i16,
+    operation: &Operation,
+) -> Result<Reply, Wrong> {
+    let errors: Vec<i16> = match operation {
+        Operation::Reassign { .. } => {
+            let response = AlterPartitionReassignmentsResponse::decode(reader, version)?;
+            let partitions = response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partitions);
+            [response.error_code]
+                .into_iter()
+                .chain(partitions.map(|it| it.error_code))
+                .collect()
+        }
+        Operation::AlterConfig { .. } => {
+            let response = IncrementalAlterConfigsResponse::decode(reader, version)?;
+            response.responses.iter().map(|it| it.error_code).collect()
+        }
+        _ => vec![ElectLeadersResponse::decode(reader, version)?.error_code],
+    };
+    Ok(Reply::Admin {
+        error: errors.into_iter().find(|error| *error != 0).unwrap_or(0),
+    })
+}

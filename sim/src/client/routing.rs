@@ -1,0 +1,120 @@
+//! Chooses the broker for each request: a partition's leader, a coordinator, or any broker.
+//!
+//! Like a real client, this one routes by what it has last been told, and asks again after an error
+//! or a lost connection. With a single broker there is nothing to choose.
+
+use super::line::State;
+use super::task::Task;
+use super::{Client, Sent};
+use crate::groups::{GroupAsk, GroupReply};
+use crate::history::{Ask, Reply};
+use crate::net::NodeId;
+use crate::script::Place;
+
+impl Client {
+    /// Makes this connection the current one.
+    pub(super) fn choose(&mut self, at: usize) {
+        self.at = at;
+        self.reader.choose(at);
+    }
+
+    /// Chooses a connection and returns whether it can take a request now. Connects if necessary.
+    fn select_at(&mut self, at: usize) -> bool {
+        self.choose(at);
+        let room = self.in_flight();
+        let line = &mut self.lines[at];
+        line.wanted |= matches!(line.state, State::Down { .. });
+        matches!(line.state, State::Up { .. })
+            && line.greeted
+            && !line.draining
+            && line.seats.len() < room
+    }
+
+    /// As [`Client::select_at`], for a broker.
+    pub(super) fn select(&mut self, node: NodeId) -> bool {
+        let at = self.lines.iter().position(|line| line.node == node);
+        self.select_at(at.expect("a broker names only brokers"))
+    }
+
+    /// Chooses any broker, another one each time: one of them may be cut off from the cluster.
+    pub(super) fn select_any(&mut self) -> bool {
+        let (home, count) = (self.home, self.lines.len());
+        let is_idle = |at: &usize| self.lines[*at].greeted && self.lines[*at].seats.is_empty();
+        let idle = (home..home + count).map(|at| at % count).find(is_idle);
+        let is_ready = self.select_at(home % count) || idle.is_some_and(|at| self.select_at(at));
+        self.home += usize::from(is_ready && self.at == home % count);
+        is_ready
+    }
+
+    /// Chooses the coordinator of a group or transactional id, or any broker if it is unknown.
+    pub(super) fn select_coordinator(&mut self, key: &str) -> bool {
+        match self.coordinators.get(key) {
+            Some(node) => self.select(*node),
+            None => self.select_any(),
+        }
+    }
+
+    /// The leader of a partition, as far as this client knows.
+    pub(super) fn leader(&self, place: Place) -> Option<NodeId> {
+        match &self.lines[..] {
+            [only] => Some(only.node),
+            _ => self.topics.leader(place),
+        }
+    }
+
+    /// Removes and returns the items whose partitions have another leader than the first one's.
+    pub(super) fn split_by_leader<T>(
+        &self,
+        items: &mut Vec<T>,
+        place: impl Fn(&T) -> Place,
+    ) -> Vec<T> {
+        let leader = items.first().and_then(|first| self.leader(place(first)));
+        items
+            .extract_if(.., |item| self.leader(place(item)) != leader)
+            .collect()
+    }
+
+    /// Chooses the leader for a task. An error says what became of a task that cannot be sent now.
+    pub(super) fn reach_leader(
+        &mut self,
+        task: Task,
+        place: Option<Place>,
+    ) -> Result<Task, Box<Sent>> {
+        let is_ready = match place.map(|place| (place, self.leader(place))) {
+            Some((_, Some(leader))) => self.select(leader),
+            Some((place, None)) => {
+                self.topics.refresh(place.topic);
+                if !task.raw {
+                    self.again(task);
+                    return Err(Box::new(Sent::Gone));
+                }
+                self.select_any()
+            }
+            None => self.select_any(),
+        };
+        if is_ready {
+            Ok(task)
+        } else {
+            Err(Box::new(Sent::Waits(task)))
+        }
+    }
+
+    pub(super) fn learn_coordinator(&mut self, ask: &Ask, reply: &Reply) {
+        if let Ask::Group(GroupAsk::FindCoordinator { group }) = ask
+            && let Reply::Group(GroupReply::FindCoordinator { error: 0, node }) = reply
+        {
+            self.coordinators.insert(group.clone(), NodeId(*node));
+        }
+    }
+
+    /// The current connection is lost, so its broker may have been replaced in all its roles.
+    pub(super) fn forget_routes(&mut self) {
+        if self.lines.len() > 1 {
+            let node = self.lines[self.at].node;
+            self.coordinators
+                .retain(|_, coordinator| *coordinator != node);
+            self.topics.forget_leader(node);
+            self.home += usize::from(self.home % self.lines.len() == self.at);
+        }
+    }
+}

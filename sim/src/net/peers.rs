@@ -1,0 +1,232 @@
+//! Connections between nodes, and the faults that only they have.
+//!
+//! A node that opens a connection is the client of an ordinary link. This module gives that end
+//! the socket interface that hosts use, and passes its bytes through a [`Tap`].
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use ottla_machine::{CloseReason, Endpoint};
+
+use super::link::State;
+use super::tap::{Rpc, Tap};
+use super::{Air, ClientTell, Got, Link, Net, NetTell, NodeId, NodeTell, Took};
+use crate::script::{Nanos, Role, Topology};
+use crate::topology::{self, MAX_NODES, index};
+
+/// The names and ports of a broker's listeners.
+pub const LISTENERS: [(&str, u16); 2] = [("PLAINTEXT", 9092), ("OTHER", 9093)];
+/// The port of a controller's listener.
+pub const CONTROLLER_PORT: u16 = 9090;
+
+/// Added to a node's id to get its id as a client.
+const DIALERS: u32 = 1 << 23;
+/// The listener index of a port on which nothing listens.
+const NO_LISTENER: u16 = u16::MAX;
+
+/// The node behind a client id, if it is one.
+pub(super) fn dialer(client: u32) -> Option<NodeId> {
+    client.checked_sub(DIALERS).map(|id| NodeId(id as i32))
+}
+
+/// The end of a connection at the node that opened it.
+#[derive(Clone, Debug)]
+struct Dialed {
+    node: NodeId,
+    unread: VecDeque<Bytes>,
+    /// The peer has closed the connection after the unread bytes.
+    finished: bool,
+    tap: Tap,
+}
+
+/// The state of the network between nodes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Peers {
+    topology: Topology,
+    dialed: BTreeMap<Link, Dialed>,
+    /// Until when packets are dropped, by sender and receiver.
+    cuts: [[Nanos; MAX_NODES]; MAX_NODES],
+    refusing_until: [Nanos; MAX_NODES],
+    /// Whether the older nodes imitate Kafka yet. Kafka's voters are formatted, so they are never
+    /// asked whether they are empty, as those of a new static quorum are.
+    imitates: bool,
+    is_healed: bool,
+    observed: Vec<Rpc>,
+}
+
+impl Peers {
+    pub(super) fn new(topology: &Topology) -> Peers {
+        Peers {
+            topology: topology.clone(),
+            imitates: topology.dynamic_quorum,
+            ..Peers::default()
+        }
+    }
+
+    pub(super) fn cut_until(&self, from: NodeId, to: NodeId) -> Nanos {
+        self.cuts[index(from)][index(to)]
+    }
+
+    /// Whether the connection attempt is refused although the process may be running.
+    pub(super) fn refuses(&self, dialer: NodeId, link: &State, now: Nanos) -> bool {
+        let target = self.topology.node(link.node);
+        let firewalled = target.firewalled
+            && self.topology.node(dialer).role == Role::Controller
+            && target.role.is_broker()
+            && usize::from(link.listener) < LISTENERS.len();
+        firewalled || link.listener == NO_LISTENER || self.refusing_until[index(link.node)] > now
+    }
+
+    pub(super) fn recv(&mut self, link: Link, most: usize) -> Got {
+        let Some(end) = self.dialed.get_mut(&link) else {
+            return Got::Broken;
+        };
+        match end.unread.front_mut() {
+            Some(front) if front.len() > most => Got::Bytes(front.split_to(most)),
+            Some(_) => end.unread.pop_front().map_or(Got::Nothing, Got::Bytes),
+            None if end.finished => Got::Finished,
+            None => Got::Nothing,
+        }
+    }
+
+    pub(super) fn forget(&mut self, link: Link) {
+        self.dialed.remove(&link);
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.is_healed = true;
+        self.cuts = Default::default();
+        self.refusing_until = Default::default();
+    }
+
+    /// The node and the index of its listener at this address.
+    fn resolve(&self, to: &Endpoint) -> (NodeId, u16) {
+        let node = self
+            .topology
+            .ids()
+            .find(|id| topology::host(*id) == *to.host);
+        let node = node.unwrap_or_else(|| panic!("a node connects to the unknown host {to:?}"));
+        let role = self.topology.node(node).role;
+        let clients = LISTENERS.iter().filter(|_| role.is_broker());
+        let controller = role.is_controller().then_some(CONTROLLER_PORT);
+        let mut ports = clients.map(|(_, port)| *port).chain(controller);
+        let listener = ports.position(|port| port == to.port);
+        (node, listener.map_or(NO_LISTENER, |at| at as u16))
+    }
+}
+
+impl Net {
+    /// Opens a connection from one node to another. The node gets `Connected` or `Gone`.
+    pub fn dial(&mut self, node: NodeId, to: &Endpoint, air: &mut Air<'_>) -> Link {
+        let (target, listener) = self.between_nodes.resolve(to);
+        let link = self.connect(DIALERS + node.0 as u32, target, listener, air);
+        let older = self.between_nodes.imitates && self.between_nodes.topology.node(target).older;
+        let end = Dialed {
+            node,
+            unread: VecDeque::new(),
+            finished: false,
+            tap: Tap::new(node, target, link, older),
+        };
+        self.between_nodes.dialed.insert(link, end);
+        link.outbound()
+    }
+
+    /// The cluster is founded. From now on, older nodes imitate Kafka on new connections.
+    pub fn on_founded(&mut self) {
+        self.between_nodes.imitates = true;
+    }
+
+    /// Drops the packets from one node to another until then.
+    pub fn cut_between(&mut self, from: NodeId, to: NodeId, until: Nanos) {
+        let cut = &mut self.between_nodes.cuts[index(from)][index(to)];
+        *cut = until.max(*cut);
+    }
+
+    /// Refuses the connections of other nodes to this one until then.
+    pub fn refuse(&mut self, node: NodeId, until: Nanos) {
+        self.between_nodes.refusing_until[index(node)] = until;
+    }
+
+    /// The connections between nodes, each with the node that opened it and its peer.
+    pub fn peer_links(&self) -> impl Iterator<Item = (Link, NodeId, NodeId)> {
+        let links = self.links.iter();
+        links.filter_map(|(link, state)| Some((*link, dialer(state.client)?, state.node)))
+    }
+
+    /// Takes the requests and responses between nodes since the last call.
+    pub fn take_rpcs(&mut self) -> Vec<Rpc> {
+        std::mem::take(&mut self.between_nodes.observed)
+    }
+
+    /// The sender's kernel buffers everything, so it may deliver long after the sender has given up.
+    pub(super) fn send_dialed(&mut self, link: Link, parts: &[Bytes], air: &mut Air<'_>) -> Took {
+        let nodes = &mut self.between_nodes;
+        let Some(end) = nodes.dialed.get_mut(&link) else {
+            return Took::Broken;
+        };
+        let bytes = match parts {
+            [part] => part.clone(),
+            parts => parts.concat().into(),
+        };
+        let length = bytes.len();
+        end.tap.sent(bytes.clone(), air.now, &mut nodes.observed);
+        self.client_send(link, bytes, air);
+        Took::Some(length)
+    }
+
+    /// Closes the connections that a dead process had opened.
+    pub(super) fn close_dialed(&mut self, node: NodeId, air: &mut Air<'_>) {
+        let dialed = &mut self.between_nodes.dialed;
+        let own: Vec<_> = dialed.extract_if(.., |_, end| end.node == node).collect();
+        for (link, _) in own {
+            self.client_close(link, air);
+        }
+    }
+
+    /// Converts the events of `out[from..]` that address a node as a client into socket events.
+    pub(super) fn hand_to_dialers(&mut self, out: &mut Vec<NetTell>, from: usize) {
+        let mut position = 0;
+        out.retain_mut(|tell| {
+            position += 1;
+            let NetTell::Client(client, event) = tell else {
+                return true;
+            };
+            let Some(node) = dialer(*client).filter(|_| position > from) else {
+                return true;
+            };
+            let event = self.socket_event(event);
+            event
+                .map(|event| *tell = NetTell::Node(node, event))
+                .is_some()
+        });
+    }
+
+    fn socket_event(&mut self, event: &ClientTell) -> Option<NodeTell> {
+        let nodes = &mut self.between_nodes;
+        match event {
+            ClientTell::Connected(link) => {
+                let address = topology::host(self.links.get(link)?.node);
+                Some(NodeTell::Connected(link.outbound(), address.into()))
+            }
+            ClientTell::Received(link, bytes) => {
+                let end = nodes.dialed.get_mut(link)?;
+                let was_empty = end.unread.is_empty();
+                end.tap.injects_faults = !nodes.is_healed;
+                end.tap
+                    .received(bytes.clone(), &mut end.unread, &mut nodes.observed);
+                (was_empty && !end.unread.is_empty()).then_some(NodeTell::Readable(link.outbound()))
+            }
+            ClientTell::HungUp(_) => None,
+            ClientTell::Gone(link) => match self.links.get(link)?.lost_by {
+                CloseReason::Eof => {
+                    nodes.dialed.get_mut(link)?.finished = true;
+                    Some(NodeTell::Readable(link.outbound()))
+                }
+                why => {
+                    nodes.dialed.remove(link)?;
+                    Some(NodeTell::Gone(link.outbound(), why))
+                }
+            },
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! Observes the requests and responses on one connection between two nodes.
+//!
+//! Oracles use it to check decisions that leave no record, such as votes, and faults use it as a
+//! trigger. It also makes a node imitate Kafka 3.9, by rewriting two kinds of response: ApiVersions
+//! offers only older versions, and a Fetch sometimes carries a batch of a later leader epoch. Kafka
+//! sends that when it truncates and rewrites a file while it sends from it (KAFKA-18991).
+
+use std::collections::VecDeque;
+
+use bytes::{Buf, Bytes, BytesMut};
+use ottla_protocol::messages::{
+    ApiVersionsResponse, BrokerHeartbeatResponse, EnvelopeRequest, FetchResponse,
+    IncrementalAlterConfigsRequest, VoteRequest, VoteResponse,
+};
+use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader, Uuid};
+
+use super::{Link, NodeId};
+use crate::script::Nanos;
+
+/// The newest versions that Kafka 3.9 has, of the APIs that nodes send to each other and that
+/// have gained versions since.
+const KAFKA_3_9: [(ApiKey, i16); 11] = [
+    (ApiKey::Fetch, 17),
+    (ApiKey::ListOffsets, 9),
+    (ApiKey::WriteTxnMarkers, 1),
+    (ApiKey::AddPartitionsToTxn, 5),
+    (ApiKey::AlterPartitionReassignments, 0),
+    (ApiKey::Vote, 1),
+    (ApiKey::AlterPartition, 3),
+    (ApiKey::UpdateFeatures, 1),
+    (ApiKey::BrokerRegistration, 4),
+    (ApiKey::BrokerHeartbeat, 1),
+    (ApiKey::AddRaftVoter, 0),
+];
+
+/// Something that one node sent to another, or received from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rpc {
+    /// The node that sent the request.
+    pub from: NodeId,
+    /// The node that the request was for.
+    pub to: NodeId,
+    /// The connection.
+    pub link: Link,
+    /// What was observed.
+    pub event: RpcEvent,
+}
+
+/// See [`Rpc`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RpcEvent {
+    /// A request was sent.
+    Request(ApiKey),
+    /// A request was sent, directly or in an Envelope, in a version that its receiver lacks.
+    UnofferedVersion(ApiKey, i16),
+    /// A broker forwarded a broker config that it should have rejected.
+    InvalidConfigForwarded,
+    /// The candidate received a vote for this epoch. Pre-votes do not count.
+    VoteGranted(i32),
+    /// The controller accepted a heartbeat, which was sent at this time, of an unfenced broker.
+    HeartbeatAccepted(Nanos),
+}
+
+#[derive(Clone, Debug)]
+struct Pending {
+    key: ApiKey,
+    version: i16,
+    sent: Nanos,
+    /// The epoch in which a Vote request asks for a binding vote.
+    vote: Option<i32>,
+    /// Whether the response is decoded.
+    is_decoded: bool,
+}
+
+/// The observer of one connection.
+#[derive(Clone, Debug)]
+pub(super) struct Tap {
+    from: NodeId,
+    to: NodeId,
+    link: Link,
+    older: bool,
+    pub(super) injects_faults: bool,
+    fetches: u32,
+    request: BytesMut,
+    pending: VecDeque<Pending>,
+    /// The start of a response: its length, and all of it if it must be decoded.
+    response: BytesMut,
+    /// How many bytes of the current response pass through without being decoded.
+    passing: usize,
+}
+
+impl Tap {
+    pub(super) fn new(from: NodeId, to: NodeId, link: Link, older: bool) -> Tap {
+        Tap {
+            from,
+            to,
+            link,
+            older,
+            injects_faults: true,
+            fetches: 0,
+            request: BytesMut::new(),
+            pending: VecDeque::new(),
+            response: BytesMut::new(),
+            passing: 0,
+        }
+    }
+
+    /// Observes bytes of requests.
+    pub(super) fn sent(&mut self, mut bytes: Bytes, now: Nanos, out: &mut Vec<Rpc>) {
+        if !self.request.is_empty() {
+            self.request.extend_from_slice(&bytes);
+            bytes = self.request.split().freeze();
+        }
+        while let Some(size) = frame_size(&bytes).filter(|size| *size <= bytes.len()) {
+            let frame = bytes.split_to(size);
+            self.on_request(&frame[4..], now, out)
+                .expect("a node sends well-formed requests");
+        }
+        self.request.extend_from_slice(&bytes);
+    }
+
+    /// Observes bytes of responses, and moves them to `unread`.
+    pub(super) fn received(
+        &mut self,
+        mut bytes: Bytes,
+        unread: &mut VecDeque<Bytes>,
+        out: &mut Vec<Rpc>,
+    ) {
+        while !bytes.is_empty() {
+            if self.passing > 0 {
+                let part = bytes.split_to(self.passing.min(bytes.len()));
+                self.passing -= part.len();
+                unread.push_back(part);
+                continue;
+            }
+            if self.response.is_empty()
+                && let Some(size) = frame_size(&bytes)
+                && self.pending.pop_front_if(|it| !it.is_decoded).is_some()
+            {
+                self.passing = size;
+                continue;
+            }
+            let missing = frame_size(&self.response).unwrap_or(4) - self.response.len();
+            let taken = missing.min(bytes.len());
+            self.response.extend_from_slice(&bytes[..taken]);
+            bytes.advance(taken);
+            if frame_size(&self.response) == Some(self.response.len()) {
+                let frame = self.response.split().freeze();
+                unread.push_back(
+                    self.on_response(frame, out)
+                        .expect("a node sends well-formed responses"),
+                );
+            }
+        }
+    }
+
+    fn report(&self, event: RpcEvent, out: &mut Vec<Rpc>) {
+        out.push(Rpc {
+            from: self.from,
+            to: self.to,
+            link: self.link,
+            event,
+        });
+    }
+
+    fn on_request(
+        &mut self,
+        frame: &[u8],
+        now: Nanos,
+        out: &mut Vec<Rpc>,
+    ) -> Result<(), DecodeError> {
+        let (key, version, mut body) = open_request(frame)?;
+        self.report(RpcEvent::Request(key), out);
+        let mut vote = None;
+        let mut served = (key, version);
+        if key == ApiKey::Vote {
+            let request = VoteRequest::decode(&mut body, version)?;
+            let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+            vote = partitions
+                .find(|it| !it.pre_vote)
+                .map(|it| it.replica_epoch);
+        } else if key == ApiKey::Envelope {
+            let request = EnvelopeRequest::decode(&mut body, version)?;
+            let (key, version, mut body) = open_request(&request.request_data)?;
+            if key == ApiKey::IncrementalAlterConfigs
+                && has_invalid_broker_config(&mut body, version)?
+            {
+                self.report(RpcEvent::InvalidConfigForwarded, out);
+            }
+            served = (key, version);
+        }
+        if self.older && served.1 > newest_in_kafka_3_9(served.0.code()) {
+            self.report(RpcEvent::UnofferedVersion(served.0, served.1), out);
+        }
+        self.fetches += u32::from(key == ApiKey::Fetch);
+        let is_decoded = match key {
+            ApiKey::Vote | ApiKey::BrokerHeartbeat => true,
+            ApiKey::ApiVersions => self.older,
+            ApiKey::Fetch => self.older && self.injects_faults && self.fetches.is_multiple_of(50),
+            _ => false,
+        };
+        self.pending.push_back(Pending {
+            key,
+            version,
+            sent: now,
+            vote,
+            is_decoded,
+        });
+        Ok(())
+    }
+
+    /// Returns the frame that the requesting node receives.
+    fn on_response(&mut self, frame: Bytes, out: &mut Vec<Rpc>) -> Result<Bytes, DecodeError> {
+        let request = self
+            .pending
+            .pop_front()
+            .expect("a response follows its request");
+        let version = request.version;
+        let mut body = Reader::new(&frame[4..]);
+        let header =
+            ResponseHeader::decode(&mut body, request.key.response_header_version(version))?;
+        if let Some(epoch) = request.vote {
+            let response = VoteResponse::decode(&mut body, version)?;
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            if partitions.any(|it| it.vote_granted) {
+                self.report(RpcEvent::VoteGranted(epoch), out);
+            }
+        } else if request.key == ApiKey::BrokerHeartbeat {
+            let response = BrokerHeartbeatResponse::decode(&mut body, version)?;
+            if response.error_code == 0 && !response.is_fenced {
+                self.report(RpcEvent::HeartbeatAccepted(request.sent), out);
+            }
+        } else if request.key == ApiKey::Fetch && request.is_decoded {
+            let response = FetchResponse::decode(&mut body, version)?;
+            return Ok(with_later_epoch(&frame, &response).unwrap_or_else(|| frame.clone()));
+        } else if request.key == ApiKey::ApiVersions && self.older {
+            let mut response = ApiVersionsResponse::decode(&mut body, version)?;
+            for api in &mut response.api_keys {
+                api.max_version = api.max_version.min(newest_in_kafka_3_9(api.api_key));
+            }
+            let rewritten =
+                ottla_protocol::response(request.key, version, header.correlation_id, |writer| {
+                    response.encode(writer, version)
+                });
+            return Ok(rewritten.expect("a decoded response can be encoded").bytes);
+        }
+        Ok(frame)
+    }
+}
+
+/// The frame with a later leader epoch in its first batch of a partition, if it has one.
+fn with_later_epoch(frame: &Bytes, response: &FetchResponse<'_>) -> Option<Bytes> {
+    const EPOCH: usize = 12;
+    let topics = response
+        .responses
+        .iter()
+        .filter(|it| it.topic_id != Uuid(1u128.to_be_bytes()));
+    let records = topics
+        .flat_map(|topic| &topic.partitions)
+        .find_map(|it| match it.records {
+            Some(Records::Bytes(bytes)) if bytes.len() > EPOCH + 4 => Some(bytes),
+            _ => None,
+        })?;
+    let at = records.as_ptr().addr() - frame.as_ptr().addr() + EPOCH;
+    let epoch = i32::from_be_bytes(*frame[at..].first_chunk()?) + 10_000;
+    let mut frame = frame.to_vec();
+    frame[at..at + 4].copy_from_slice(&epoch.to_be_bytes());
+    Some(frame.into())
+}
+
+/// Whether a forwarded request sets a broker config to something other than a number. Clients only
+/// set numeric ones, and Kafka's controller relies on the broker to validate them.
+fn has_invalid_broker_config(body: &mut Reader<'_>, version: i16) -> Result<bool, DecodeError> {
+    const BROKER: i8 = 4;
+    let request = IncrementalAlterConfigsRequest::decode(body, version)?;
+    let of_brokers = request
+        .resources
+        .iter()
+        .filter(|it| it.resource_type == BROKER);
+    let mut values = of_brokers
+        .flat_map(|it| &it.configs)
+        .filter_map(|it| it.value.as_ref());
+    Ok(values.any(|value| value.trim().parse::<i64>().is_err()))
+}
+
+/// The size of the frame that starts here, including its length field.
+fn frame_size(bytes: &[u8]) -> Option<usize> {
+    Some(4 + u32::from_be_bytes(*bytes.first_chunk()?) as usize)
+}
+
+/// The API key, the version and the body of a request.
+fn open_request(frame: &[u8]) -> Result<(ApiKey, i16, Reader<'_>), DecodeError> {
+    let mut reader = Reader::new(frame);
+    let mut peek = reader.clone();
+    let key = ApiKey::from_i16(peek.i16()?).expect("a node sends known APIs");
+    let version = peek.i16()?;
+    RequestHeader::decode(&mut reader, key.request_header_version(version))?;
+    Ok((key, version, reader))
+}
+
+fn newest_in_kafka_3_9(code: i16) -> i16 {
+    let known = KAFKA_3_9.iter().find(|(key, _)| key.code() == code);
+    known.map_or(i16::MAX, |(_, version)| *version)
+}

@@ -1,0 +1,122 @@
+//! The configuration of each node of a script, as the server would derive it from its file.
+
+use std::sync::Arc;
+
+use ottla_broker::config::ListenerAddress;
+use ottla_broker::{QuorumSettings, StartBroker};
+use ottla_machine::{Dir, Endpoint, NodeId};
+use ottla_metadata::Image;
+use ottla_metadata::config::StaticConfig;
+
+use crate::net::{CONTROLLER_PORT, LISTENERS};
+use crate::script::{MS, Nanos, Role, SECOND, Script};
+use crate::topology::host;
+
+/// The one log directory.
+pub const ROOT: Dir = Dir(0);
+
+/// The settings in a node's file.
+pub fn settings(script: &Script, node: NodeId) -> StaticConfig {
+    let own = script.topology.node(node);
+    let roles = match own.role {
+        Role::Combined => "broker,controller",
+        Role::Broker => "broker",
+        Role::Controller => "controller",
+    };
+    let id = node.0.to_string();
+    let given = script
+        .settings
+        .iter()
+        .chain(&own.settings)
+        .map(|(name, value)| (&**name, &**value));
+    let mut settings = StaticConfig::new();
+    for (name, value) in given.chain([("node.id", &*id), ("process.roles", roles)]) {
+        let set = settings.set(name, value);
+        set.unwrap_or_else(|why| panic!("{name}={value} in the script: {why:?}"));
+    }
+    settings
+}
+
+/// The command that starts a node.
+pub fn start(script: &Script, node: NodeId, seed: [u8; 32]) -> StartBroker {
+    let address = |(name, port): (&str, u16)| ListenerAddress {
+        name: name.to_owned(),
+        host: host(node),
+        port,
+    };
+    let is_broker = script.topology.node(node).role.is_broker();
+    StartBroker {
+        settings: Arc::new(settings(script, node)),
+        listeners: LISTENERS
+            .into_iter()
+            .filter(|_| is_broker)
+            .map(address)
+            .collect(),
+        controller: address(("CONTROLLER", CONTROLLER_PORT)),
+        dirs: vec![ROOT],
+        dir_names: vec!["data".to_owned()],
+        quorum: quorum(script, node),
+        seed,
+    }
+}
+
+fn quorum(script: &Script, node: NodeId) -> QuorumSettings {
+    let topology = &script.topology;
+    let mut quorum = timeouts(script);
+    quorum.controller = topology.node(node).role.is_controller();
+    quorum.open = quorum.controller && topology.is_cluster();
+    if topology.controllers().all(|id| id == node) {
+        return quorum;
+    }
+    let endpoint = |id| Endpoint {
+        host: host(id).into(),
+        port: CONTROLLER_PORT,
+    };
+    if topology.dynamic_quorum {
+        quorum.bootstrap_servers = topology.controllers().map(endpoint).collect();
+        quorum.auto_join = true;
+    } else {
+        quorum.voters = topology
+            .controllers()
+            .map(|id| (id, endpoint(id)))
+            .collect();
+    }
+    quorum
+}
+
+fn timeouts(script: &Script) -> QuorumSettings {
+    let usual = QuorumSettings::default();
+    let ms = |name, usual| script.setting(name).map_or(usual, |ms| ms as i64);
+    QuorumSettings {
+        election_timeout_ms: ms(
+            "controller.quorum.election.timeout.ms",
+            usual.election_timeout_ms,
+        ),
+        election_backoff_max_ms: ms(
+            "controller.quorum.election.backoff.max.ms",
+            usual.election_backoff_max_ms,
+        ),
+        fetch_timeout_ms: ms("controller.quorum.fetch.timeout.ms", usual.fetch_timeout_ms),
+        ..usual
+    }
+}
+
+/// How long the nodes of a script may take to recover from a fault: a few rounds of elections,
+/// then a broker session, and time to connect again.
+pub fn recovery_time(script: &Script) -> Nanos {
+    if !script.is_cluster() {
+        return 0;
+    }
+    let quorum = timeouts(script);
+    let election = 2 * quorum.fetch_timeout_ms + 6 * quorum.election_timeout_ms;
+    let session = script.setting("broker.session.timeout.ms").unwrap_or(9_000);
+    (election as u64 + session) * MS + 12 * SECOND
+}
+
+/// The `min.insync.replicas` that a node applies to a topic.
+pub fn min_isr(script: &Script, image: &Image, topic: &str, node: NodeId) -> usize {
+    let settings = settings(script, node);
+    image
+        .layers(Some(topic), node, &settings)
+        .integer("min.insync.replicas") as usize
+}

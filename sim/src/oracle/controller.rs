@@ -1,0 +1,247 @@
+//! The controller's decisions, checked as each batch of metadata is committed.
+//!
+//! - A partition's leader is in its ISR, and the ISR and the ELR are replicas. A new leader has a
+//!   new leader epoch, and epochs never decrease.
+//! - Only an active broker joins an ISR or is elected.
+//! - A new partition spans as many racks as it can.
+//! - A running broker is not fenced before its session expires, unless its ports were refused.
+//! - Producer id blocks never overlap, and config values are stored without surrounding spaces.
+//! - Every node's image equals the simulator's replay of the committed log, after it has loaded
+//!   its metadata and at every sweep.
+//! - When the cluster is idle, the internal topics have all the replicas that they should.
+
+use std::collections::BTreeSet;
+
+use ottla_machine::NodeId;
+use ottla_metadata::{Delta, Image};
+
+use super::metadata_replay::differs;
+use super::{Oracle, Rest, Scene, Verdict, fired};
+use crate::atlas::Entry;
+use crate::history::Seen;
+use crate::net::RpcEvent;
+use crate::observer::{Assignment, ClusterEvent, MetadataCommit, describe_assignment};
+use crate::script::{Chance, MS, Nanos};
+use crate::topology::{MAX_NODES, index};
+use crate::{group_log, transactions};
+
+const NAME: &str = "controller";
+
+/// See the module documentation.
+#[derive(Clone, Default)]
+pub struct Controller {
+    /// For each broker, the controller that accepted its last heartbeat, and when that was sent.
+    heartbeats: [Option<(NodeId, Nanos)>; MAX_NODES],
+    /// When each node last became ready.
+    ready_since: [Nanos; MAX_NODES],
+    /// The image after the batch that is being checked.
+    image: Image,
+}
+
+impl Oracle for Controller {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            Seen::Rpc(rpc) => {
+                if let RpcEvent::HeartbeatAccepted(sent) = rpc.event {
+                    self.heartbeats[index(rpc.from)] = Some((rpc.to, sent));
+                }
+                Ok(())
+            }
+            Seen::Ready { .. } => {
+                self.ready_since[index(scene.node)] = scene.at;
+                self.sweep(scene)
+            }
+            Seen::Cluster(ClusterEvent::Elected { .. }) => self.sweep(scene),
+            Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => self.on_commit(scene, commit),
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition,
+                before,
+                after,
+            }) => {
+                let Some(why) = self.broken_rule(before.as_ref(), after) else {
+                    return Ok(());
+                };
+                let before = before
+                    .as_ref()
+                    .map_or("nothing".to_owned(), describe_assignment);
+                let (name, after) = (scene.name(*partition), describe_assignment(after));
+                fired(NAME, format!("{name}: {why}; from {before} to {after}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        let Some(broker) = scene.broker else {
+            return Ok(());
+        };
+        let leads = broker
+            .metadata_log()
+            .filter(|log| log.leads && log.assigned == log.high_watermark);
+        let (applied, end) = (
+            broker.committed_image().map_or(-1, |it| it.offset.0),
+            scene.observer.metadata.log.end(),
+        );
+        if applied >= end {
+            return fired(
+                NAME,
+                format!(
+                    "node {} has applied offset {applied}, but only {end} records are committed",
+                    scene.node
+                ),
+            );
+        }
+        let images = [
+            broker.committed_image(),
+            leads.and(broker.controller_image()),
+        ];
+        for image in images.into_iter().flatten() {
+            if let Some(replayed) = scene.observer.metadata.image_at(image.offset) {
+                differs(image, replayed)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        let brokers = scene.script.topology.brokers().count() as u64;
+        for (name, setting) in [
+            (group_log::TOPIC, "offsets.topic.replication.factor"),
+            (
+                transactions::TOPIC,
+                "transaction.state.log.replication.factor",
+            ),
+        ] {
+            let wanted = scene.script.setting(setting).unwrap_or(brokers.min(3));
+            let mut partitions = scene
+                .observer
+                .image()
+                .topic_named(name)
+                .into_iter()
+                .flat_map(|it| &it.partitions);
+            if let Some(few) = partitions.find(|it| (it.replicas.len() as u64) < wanted) {
+                return fired(
+                    NAME,
+                    format!(
+                        "{name} should have {wanted} replicas: {}",
+                        describe_assignment(few)
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Controller {
+    fn on_commit(&mut self, scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
+        let (before, after) = (&commit.before, &commit.after);
+        self.image = after.clone();
+        if after.next_producer_id() < before.next_producer_id() {
+            return fired(
+                NAME,
+                format!("the next producer id fell to {}", after.next_producer_id()),
+            );
+        }
+        let delta = Delta::between(before, after);
+        let mut configs = delta
+            .configs
+            .iter()
+            .filter_map(|it| after.config(it))
+            .flatten();
+        if let Some((name, value)) = configs.find(|(_, value)| value.trim() != *value) {
+            return fired(
+                NAME,
+                format!("{name} is stored as {value:?}, which Kafka cannot load"),
+            );
+        }
+        for id in delta.brokers {
+            if let (Some(old), Some(new)) = (before.broker(id), after.broker(id))
+                && old.is_active()
+                && new.fenced
+                && old.epoch == new.epoch
+            {
+                self.on_fenced(scene, id, commit.epoch)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn on_fenced(&self, scene: &Scene<'_>, broker: NodeId, epoch: i32) -> Verdict {
+        let Some((controller, _, elected)) = scene.observer.controller.filter(|it| it.1 == epoch)
+        else {
+            return Ok(());
+        };
+        let heartbeat = self.heartbeats[index(broker)].filter(|(by, _)| *by == controller);
+        let session = scene
+            .script
+            .setting("broker.session.timeout.ms")
+            .unwrap_or(9_000)
+            * MS;
+        let renewed = heartbeat.map_or(elected, |(_, sent)| sent.max(elected));
+        if !scene.view(broker).ready || scene.at >= renewed + session {
+            return Ok(());
+        }
+        let atlas = scene.atlas.of(broker);
+        let is_fast = scene
+            .script
+            .settings
+            .get("broker.fast.failover.enable")
+            .is_none_or(|it| it == "true");
+        let was_refused = scene
+            .script
+            .chances
+            .rates
+            .contains_key(&Chance::AcceptRefused)
+            || atlas.entries().any(
+                |(_, it)| matches!(it, Entry::Refuses { until } if until + session > scene.at),
+            );
+        if is_fast && was_refused || atlas.stops_since(self.ready_since[index(broker)]) {
+            return Ok(());
+        }
+        let age = (scene.at - renewed) / MS;
+        fired(
+            NAME,
+            format!("running broker {broker} was fenced {age} ms after its session was renewed"),
+        )
+    }
+
+    fn broken_rule(&self, before: Option<&Assignment>, after: &Assignment) -> Option<&'static str> {
+        let is_active = |id: &NodeId| self.image.broker(*id).is_some_and(|it| it.is_active());
+        if after.has_leader() && !after.isr.contains(&after.leader) {
+            return Some("the leader is not in the ISR");
+        }
+        if !after
+            .isr
+            .iter()
+            .chain(&after.elr)
+            .all(|id| after.replicas.contains(id))
+        {
+            return Some("a candidate is not a replica");
+        }
+        let mut admitted = after
+            .isr
+            .iter()
+            .filter(|id| before.is_none_or(|it| !it.isr.contains(id)));
+        let is_elected = after.has_leader() && before.is_none_or(|it| it.leader != after.leader);
+        if !admitted.all(is_active) || is_elected && !is_active(&after.leader) {
+            return Some("an inactive broker was admitted or elected");
+        }
+        let Some(before) = before else {
+            let rack = |id: &NodeId| self.image.broker(*id)?.rack.as_ref();
+            let active = self.image.brokers().filter(|it| it.is_active());
+            let available: BTreeSet<_> = active.filter_map(|it| it.rack.as_ref()).collect();
+            let used: BTreeSet<_> = after.replicas.iter().filter_map(rack).collect();
+            return (used.len() < available.len().min(after.replicas.len()))
+                .then_some("a rack is unused");
+        };
+        let least = before.leader_epoch.0 + i32::from(before.leader != after.leader);
+        let is_stale =
+            after.leader_epoch.0 < least || after.partition_epoch <= before.partition_epoch;
+        is_stale.then_some("an epoch has not advanced")
+    }
+}

@@ -1,0 +1,208 @@
+//! Decides whether a transactional producer may legitimately be fenced, or have its transaction
+//! fail.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_protocol::ErrorCode;
+use ottla_record::sequence_after;
+
+use crate::history::{Ask, Asked, Batch, Named, Reply, Seen};
+use crate::ledger::same;
+use crate::oracle::{Scene, excuses};
+use crate::script::{Fault, MS, Nanos};
+use crate::transactions::{Epoch, TransactionAsk, TransactionReply};
+
+/// The errors with which a producer is fenced or its transaction fails.
+const FENCING: [ErrorCode; 5] = [
+    ErrorCode::InvalidProducerEpoch,
+    ErrorCode::ProducerFenced,
+    ErrorCode::InvalidTxnState,
+    ErrorCode::InvalidProducerIdMapping,
+    ErrorCode::TransactionAbortable,
+];
+
+/// One client's use of a transactional id, since its last successful InitProducerId.
+#[derive(Clone, Debug, Default)]
+struct Session {
+    id: Arc<str>,
+    /// The number of that request, and when it was sent.
+    init: (u64, Nanos),
+    timeout: Nanos,
+    /// Whether a request was lost. It may be executed at any later time.
+    has_lost: bool,
+    /// When the first request of the current transaction was sent.
+    begun: Option<Nanos>,
+    /// Whether the coordinator is known to have the current transaction.
+    is_registered: bool,
+}
+
+/// The transactional producers of a run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Producers {
+    sessions: BTreeMap<u32, Session>,
+    /// For each id, when each InitProducerId request was certainly over.
+    inits: BTreeMap<Arc<str>, BTreeMap<u64, Nanos>>,
+    /// The acknowledged batches of each producer and partition: first and next sequence.
+    acked: BTreeMap<(Epoch, Arc<str>, i32), BTreeMap<i32, i32>>,
+}
+
+impl Producers {
+    pub(super) fn see(&mut self, seen: &Seen<'_>) {
+        let (Seen::Asked(asked) | Seen::Lost(asked) | Seen::Answered(asked, _)) = seen else {
+            return;
+        };
+        if let Ask::Transaction(TransactionAsk::Init { id, timeout_ms, .. }) = &asked.ask {
+            return self.on_init(seen, asked, id, *timeout_ms);
+        }
+        let Some(session) = self
+            .sessions
+            .get_mut(&asked.client)
+            .filter(|_| is_transactional(&asked.ask))
+        else {
+            return;
+        };
+        match seen {
+            Seen::Asked(_) => _ = session.begun.get_or_insert(asked.at),
+            Seen::Answered(_, Reply::Transaction(TransactionReply::End { error: 0, .. })) => {
+                (session.begun, session.is_registered) = (None, false);
+            }
+            Seen::Answered(_, Reply::Transaction(TransactionReply::AddPartitions { parts })) => {
+                session.is_registered |= parts.iter().all(|(_, error)| *error == 0);
+            }
+            Seen::Answered(_, Reply::Produce { parts }) => {
+                for (named, _) in parts.iter().filter(|(_, it)| it.error == 0) {
+                    session.is_registered = true;
+                    if let Some((batch, of)) =
+                        batch_for(asked, named).and_then(|it| Some((it, it.producer?)))
+                    {
+                        let acked = self.acked.entry((
+                            (of.id, of.epoch),
+                            Arc::clone(&named.topic),
+                            named.index,
+                        ));
+                        acked.or_default().insert(
+                            of.sequence,
+                            sequence_after(of.sequence, batch.records.len() as i32),
+                        );
+                    }
+                }
+            }
+            Seen::Answered(..) => {}
+            _ => session.has_lost = true,
+        }
+    }
+
+    fn on_init(&mut self, seen: &Seen<'_>, asked: &Asked, id: &Arc<str>, timeout_ms: i32) {
+        let inits = self.inits.entry(Arc::clone(id)).or_default();
+        let Seen::Answered(_, Reply::Transaction(TransactionReply::Init { error, .. })) = seen
+        else {
+            inits.insert(asked.number, Nanos::MAX);
+            return;
+        };
+        // The client's own requests are sequential. Those of others may overlap with its next one.
+        inits.insert(asked.number, asked.at + 1);
+        if *error == 0 {
+            let (id, init, timeout) = (
+                Arc::clone(id),
+                (asked.number, asked.at),
+                u64::from(timeout_ms.unsigned_abs()) * MS,
+            );
+            self.sessions.insert(
+                asked.client,
+                Session {
+                    id,
+                    init,
+                    timeout,
+                    ..Session::default()
+                },
+            );
+        }
+    }
+
+    /// Whether something that happened to this client's producer explains the error.
+    pub(super) fn justifies(
+        &self,
+        scene: &Scene<'_>,
+        asked: &Asked,
+        named: Option<&Named>,
+        error: ErrorCode,
+    ) -> bool {
+        let Some(session) = self.sessions.get(&asked.client) else {
+            return false;
+        };
+        if error == ErrorCode::OutOfOrderSequenceNumber {
+            return named
+                .is_some_and(|named| self.may_be_out_of_order(scene, asked, named, session));
+        }
+        let is_init = matches!(asked.ask, Ask::Transaction(TransactionAsk::Init { .. }));
+        let mut inits = self.inits.get(&session.id).into_iter().flatten();
+        let is_replaced = inits.any(|(number, over)| {
+            let is_own = (number >> 32) as u32 == asked.client;
+            ![session.init.0, asked.number].contains(number) && (*over > session.init.1 || !is_own)
+        });
+        let jumps = scene
+            .script
+            .faults
+            .iter()
+            .any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }));
+        // The clocks drift by less than a thousandth, and count in milliseconds.
+        let age = session.begun.map_or(0, |begun| {
+            (scene.at - begun) * 501 / 500 + (2 + scene.clock.spread() as u64) * MS
+        });
+        let may_expire = scene
+            .script
+            .setting("transactional.id.expiration.ms")
+            .is_some();
+        let aborts_nothing = matches!(
+            asked.ask,
+            Ask::Transaction(TransactionAsk::End { commit: false, .. })
+        ) && !session.is_registered;
+        let is_explained = is_replaced
+            || session.has_lost
+            || age >= session.timeout
+            || jumps
+            || may_expire
+            || aborts_nothing;
+        FENCING.contains(&error) && (is_init || is_transactional(&asked.ask)) && is_explained
+    }
+
+    /// A batch is out of order if an earlier one is missing, or a new leader took a later one first.
+    fn may_be_out_of_order(
+        &self,
+        scene: &Scene<'_>,
+        asked: &Asked,
+        named: &Named,
+        session: &Session,
+    ) -> bool {
+        let Some(of) = batch_for(asked, named).and_then(|batch| batch.producer) else {
+            return false;
+        };
+        let acked = self
+            .acked
+            .get(&((of.id, of.epoch), Arc::clone(&named.topic), named.index));
+        let next = std::iter::successors(Some(0), |sequence| acked?.get(sequence).copied()).last();
+        next != Some(of.sequence)
+            || session.has_lost
+            || scene.ledger.died_since(session.begun.unwrap_or(0))
+            || !scene.is_from_leader(asked, named)
+            || excuses::forgets(scene, &named.topic, named.index, of.id, scene.at)
+    }
+}
+
+fn is_transactional(ask: &Ask) -> bool {
+    match ask {
+        Ask::Produce { parts, .. } => parts.iter().any(|(_, batch)| batch.transactional),
+        ask => matches!(ask, Ask::Transaction(_)),
+    }
+}
+
+fn batch_for<'a>(asked: &'a Asked, named: &Named) -> Option<&'a Batch> {
+    let Ask::Produce { parts, .. } = &asked.ask else {
+        return None;
+    };
+    parts
+        .iter()
+        .find(|(of, _)| same(of, named))
+        .map(|(_, batch)| &**batch)
+}

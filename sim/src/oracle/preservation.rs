@@ -1,0 +1,129 @@
+//! When more disks are lost than the cluster tolerates, it may stop, but it must not destroy data.
+//!
+//! At that moment the oracle notes the committed batches on each intact disk: those of the metadata
+//! log, and those of every replica that no client or setting may shorten. They must stay there.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::NodeId;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::{Partition, Seen};
+use crate::observer::{CommittedLog, Guarantee, LogCursor, NodeView, Requirement, snapshot_end};
+use crate::script::Operation;
+use crate::topology::index;
+
+const NAME: &str = "preservation";
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Preservation {
+    /// How far each intact replica had the committed log. The metadata log has no partition.
+    kept: Option<BTreeMap<(NodeId, Option<Partition>), i64>>,
+}
+
+impl Oracle for Preservation {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if scene.observer.guarantee != Guarantee::Preservation {
+            return Ok(());
+        }
+        match seen {
+            Seen::DiskLost => {
+                let kept = self.kept.get_or_insert_with(|| inventory(scene));
+                kept.retain(|(node, _), _| *node != scene.node);
+                Ok(())
+            }
+            Seen::Died { .. } => self.sweep(scene),
+            _ => Ok(()),
+        }
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        for ((node, partition), to) in self
+            .kept
+            .iter()
+            .flatten()
+            .filter(|((node, _), _)| *node == scene.node)
+        {
+            let log = match partition {
+                Some(partition) => &scene.observer.partitions[partition].log,
+                None => &scene.observer.metadata.log,
+            };
+            let mut cursor = LogCursor::default();
+            cursor.offset = partition.map_or_else(|| snapshot_end(scene.media), |_| 0);
+            let required = Requirement {
+                to: *to,
+                durable: false,
+                compacted: false,
+            };
+            if let Err(why) = log.compare(scene.media, &mut cursor, required) {
+                return fired(
+                    NAME,
+                    format!(
+                        "the disk of node {node} is intact, but now its {} {why}",
+                        log.dir
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+fn inventory(scene: &Scene<'_>) -> BTreeMap<(NodeId, Option<Partition>), i64> {
+    let observer = scene.observer;
+    let mut kept = BTreeMap::new();
+    for node in scene
+        .nodes
+        .iter()
+        .filter(|node| observer.losses[index(node.id)].is_none())
+    {
+        // A node cannot defend what it does not know to be committed.
+        let known = node.broker.and_then(|broker| broker.metadata_log());
+        let known = known.map_or(0, |view| view.high_watermark.0);
+        kept.insert(
+            (node.id, None),
+            known.min(durable_end(&observer.metadata.log, node)),
+        );
+        for (partition, topic, assignment) in observer.assignments() {
+            let truth = &observer.partitions[&partition];
+            if assignment.isr.contains(&node.id)
+                && !truth.unclean
+                && !may_shrink(scene, &topic.name)
+            {
+                kept.insert((node.id, Some(partition)), durable_end(&truth.log, node));
+            }
+        }
+    }
+    kept
+}
+
+/// The end of the log if a disk has all of it durably, and otherwise zero.
+fn durable_end(log: &CommittedLog, node: &NodeView<'_>) -> i64 {
+    let required = Requirement {
+        to: log.end(),
+        durable: true,
+        compacted: false,
+    };
+    log.compare(node.media, &mut LogCursor::default(), required)
+        .map_or(0, |()| log.end())
+}
+
+/// Whether a replica of this topic may legitimately lose batches in the middle, or be deleted.
+fn may_shrink(scene: &Scene<'_>, name: &str) -> bool {
+    let is_it = |topic: &u32| name == format!("t{topic}");
+    name.starts_with("__")
+        || scene.ledger.compacted.contains(name)
+        || scene.script.operations().any(|op| match op {
+            Operation::DeleteTopic { topic, .. } => is_it(topic),
+            Operation::Reassign { place, .. } => is_it(&place.topic),
+            Operation::CreateTopic {
+                topic, settings, ..
+            } => is_it(topic) && settings.iter().any(|(name, _)| name.starts_with("unclean")),
+            _ => false,
+        })
+}

@@ -1,0 +1,220 @@
+//! The rules of KRaft, checked at each vote, election and commit.
+//!
+//! - A voter grants one vote per epoch, and has synced it before the candidate receives it.
+//! - An epoch has one leader, which has the votes of a majority in that epoch and every record
+//!   committed in earlier epochs.
+//! - A committed batch is durable on a majority of the voters.
+//! - Below its high watermark, every node's log consists of the committed batches.
+//! - No node sends an API version that its peer has not offered, or forwards an invalid config.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::NodeId;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::Seen;
+use crate::net::{Rpc, RpcEvent};
+use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, Voters, snapshot_end};
+use crate::on_disk::{self, METADATA_DIR};
+use crate::topology::{MAX_NODES, index};
+
+const NAME: &str = "quorum";
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Quorum {
+    /// The candidate that each voter has voted for, by voter and epoch.
+    votes: BTreeMap<(NodeId, i32), NodeId>,
+    /// The voters whose votes each candidate has received, by candidate and epoch.
+    received: BTreeMap<(NodeId, i32), Vec<NodeId>>,
+    leaders: BTreeMap<i32, NodeId>,
+    /// How far each node's log is known to match the committed one, and to be durable.
+    matching: [LogCursor; MAX_NODES],
+    durable: [LogCursor; MAX_NODES],
+    /// Whether a node has ever lost its disk, with the votes and batches on it.
+    has_lost_disk: [bool; MAX_NODES],
+}
+
+impl Oracle for Quorum {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        let node = index(scene.node);
+        match seen {
+            Seen::Rpc(rpc) => return self.on_rpc(scene, rpc),
+            Seen::Cluster(ClusterEvent::Elected { epoch, .. }) => {
+                return self.on_elected(scene, *epoch);
+            }
+            Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
+                return self.on_commit(scene, commit.end);
+            }
+            Seen::Started { .. } => self.matching[node] = LogCursor::default(),
+            Seen::DiskLost => {
+                self.votes.retain(|(voter, _), _| *voter != scene.node);
+                self.durable[node] = LogCursor::default();
+                self.has_lost_disk[node] = true;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        let Some(view) = scene.broker.and_then(|broker| broker.metadata_log()) else {
+            return Ok(());
+        };
+        let cursor = &mut self.matching[index(scene.node)];
+        let to = view.high_watermark.0.min(scene.observer.metadata.log.end());
+        match has_committed(scene, scene.node, cursor, to, false) {
+            Err(why) => fired(
+                NAME,
+                format!(
+                    "below its high watermark, the metadata log of node {} {why}",
+                    scene.node
+                ),
+            ),
+            Ok(()) => Ok(()),
+        }
+    }
+}
+
+impl Quorum {
+    fn on_rpc(&mut self, scene: &Scene<'_>, rpc: &Rpc) -> Verdict {
+        let (from, to) = (rpc.from, rpc.to);
+        match rpc.event {
+            RpcEvent::UnofferedVersion(key, version) => fired(
+                NAME,
+                format!("node {from} sent {key} v{version} to node {to}, which does not offer it"),
+            ),
+            RpcEvent::InvalidConfigForwarded => fired(
+                NAME,
+                format!("node {from} forwarded an invalid broker config"),
+            ),
+            RpcEvent::VoteGranted(epoch) => {
+                self.received.entry((from, epoch)).or_default().push(to);
+                if self.has_lost_disk[index(to)] && scene.observer.losses[index(to)].is_some() {
+                    // The vote may be from before the loss.
+                    return Ok(());
+                }
+                self.vote(to, epoch, from)?;
+                match has_synced_vote(scene, to, epoch) {
+                    true => Ok(()),
+                    false => fired(
+                        NAME,
+                        format!(
+                            "node {to} voted for {from} in epoch {epoch} without syncing the vote"
+                        ),
+                    ),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn vote(&mut self, voter: NodeId, epoch: i32, candidate: NodeId) -> Verdict {
+        match self.votes.insert((voter, epoch), candidate) {
+            Some(other) if other != candidate => fired(
+                NAME,
+                format!("node {voter} voted for both {other} and {candidate} in epoch {epoch}"),
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn on_elected(&mut self, scene: &Scene<'_>, epoch: i32) -> Verdict {
+        let (node, metadata) = (scene.node, &scene.observer.metadata);
+        if let Some(other) = self.leaders.insert(epoch, node) {
+            return fired(
+                NAME,
+                format!("nodes {other} and {node} both lead epoch {epoch}"),
+            );
+        }
+        self.vote(node, epoch, node)?;
+        let received = self.received.remove(&(node, epoch)).unwrap_or_default();
+        let sets = metadata.voter_sets(scene.media);
+        let has_voted = |voter: NodeId| voter == node || received.contains(&voter);
+        if !sets.is_empty() && !sets.iter().any(|voters| is_majority(voters, has_voted)) {
+            return fired(
+                NAME,
+                format!(
+                    "node {node} leads epoch {epoch} with only its own vote and those of {received:?}"
+                ),
+            );
+        }
+        let to = metadata.log.end_before_epoch(epoch);
+        match has_committed(scene, node, &mut self.matching[index(node)], to, false) {
+            Err(why) => fired(
+                NAME,
+                format!("node {node} leads epoch {epoch}, but its metadata log {why}"),
+            ),
+            Ok(()) => Ok(()),
+        }
+    }
+
+    fn on_commit(&mut self, scene: &Scene<'_>, end: i64) -> Verdict {
+        let mut has_it = |voter: NodeId| {
+            let cursor = &mut self.durable[index(voter)];
+            let has_lost =
+                scene.observer.losses[index(voter)].is_some_and(|it| it.of_metadata.is_some());
+            has_lost || has_committed(scene, voter, cursor, end, true).is_ok()
+        };
+        let metadata = &scene.observer.metadata;
+        if is_majority(&metadata.voters, &mut has_it)
+            || metadata
+                .voter_sets(scene.media)
+                .iter()
+                .any(|voters| is_majority(voters, &mut has_it))
+        {
+            return Ok(());
+        }
+        let node = scene.node;
+        fired(
+            NAME,
+            format!(
+                "node {node} committed metadata up to offset {end}, which no majority of the voters has synced"
+            ),
+        )
+    }
+}
+
+fn is_majority(voters: &Voters, mut counts: impl FnMut(NodeId) -> bool) -> bool {
+    let needed = voters.len() / 2 + 1;
+    voters
+        .iter()
+        .filter(|(voter, _)| counts(*voter))
+        .take(needed)
+        .count()
+        == needed
+}
+
+/// Whether a node's snapshot and log contain the committed metadata up to an offset.
+fn has_committed(
+    scene: &Scene<'_>,
+    node: NodeId,
+    cursor: &mut LogCursor,
+    to: i64,
+    durable: bool,
+) -> Result<(), String> {
+    let (log, media) = (&scene.observer.metadata.log, scene.view(node).media);
+    let required = Requirement {
+        to,
+        durable,
+        compacted: false,
+    };
+    log.compare(media, cursor, required).or_else(|_| {
+        cursor.offset = cursor.offset.max(snapshot_end(media));
+        log.compare(media, cursor, required)
+    })
+}
+
+/// Whether `quorum-state` would keep the voter from voting again in this epoch after a power loss.
+fn has_synced_vote(scene: &Scene<'_>, voter: NodeId, epoch: i32) -> bool {
+    let disk = scene.view(voter).media.durable_image();
+    let text = on_disk::file(&disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
+    let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+    let field = |name: &str| state[name].as_i64().unwrap_or(-1);
+    let has_decided = field("votedId") >= 0 || field("leaderId") >= 0;
+    (field("leaderEpoch"), has_decided) >= (epoch.into(), true)
+}

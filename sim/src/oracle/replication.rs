@@ -1,0 +1,178 @@
+//! Every replica that could be elected has all committed records.
+//!
+//! This is checked against the files of each member of the ISR and the ELR whenever a leader
+//! advances its high watermark, the controller admits or elects a replica, a replica changes its
+//! log, or a node has restarted. With `log.flush.on.ack`, the batches must also be synced.
+//! Any other replica must match the committed batches up to its own high watermark.
+//!
+//! A node that has lost data is exempt until it has registered again.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::NodeId;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::{Partition, Seen};
+use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, describe_assignment};
+
+const NAME: &str = "replication";
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Replication {
+    /// How far each replica is known to match the committed log.
+    matching: BTreeMap<(NodeId, Partition), LogCursor>,
+}
+
+impl Oracle for Replication {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            Seen::Cluster(ClusterEvent::Committed(partition, _)) => {
+                self.check_members(scene, *partition, "the high watermark advanced")
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition, after, ..
+            }) => {
+                // A replica that was removed and added again starts from scratch.
+                let is_removed = |node: &NodeId| !after.replicas.contains(node);
+                for node in scene.script.topology.ids().filter(is_removed) {
+                    self.matching.remove(&(node, *partition));
+                }
+                self.check_members(scene, *partition, "the controller changed the partition")
+            }
+            Seen::Started { .. } | Seen::DiskLost => {
+                self.matching.retain(|(node, _), _| *node != scene.node);
+                Ok(())
+            }
+            Seen::Ready { .. } => {
+                let mut partitions = scene.observer.partitions.keys();
+                partitions.try_for_each(|it| {
+                    self.check_member(scene, scene.node, *it, "the node has restarted")
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        replicas
+            .iter()
+            .try_for_each(|replica| self.check_replica(scene, replica))
+    }
+}
+
+impl Replication {
+    fn check_members(&mut self, scene: &Scene<'_>, partition: Partition, when: &str) -> Verdict {
+        let mut nodes = scene.script.topology.ids();
+        nodes.try_for_each(|node| self.check_member(scene, node, partition, when))
+    }
+
+    fn check_member(
+        &mut self,
+        scene: &Scene<'_>,
+        node: NodeId,
+        partition: Partition,
+        when: &str,
+    ) -> Verdict {
+        let Some(end) = required_end(scene, node, partition) else {
+            return Ok(());
+        };
+        self.compare(scene, node, partition, end, !scene.script.is_lossy())
+            .or_else(|why| {
+                violation(
+                    scene,
+                    node,
+                    partition,
+                    &format!("{when}, and this replica {why}"),
+                )
+            })
+    }
+
+    fn check_replica(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
+        let (node, partition, written) = (scene.node, replica.partition, replica.written);
+        let Some(truth) = scene
+            .observer
+            .partitions
+            .get(&partition)
+            .filter(|it| !it.unclean)
+        else {
+            return Ok(());
+        };
+        if let Some(end) = required_end(scene, node, partition).filter(|end| written < *end) {
+            let why = format!(
+                "this replica ends at offset {written}, but records up to {end} are committed"
+            );
+            return violation(scene, node, partition, &why);
+        }
+        let cursor = self.matching.entry((node, partition)).or_default();
+        cursor.offset = cursor.offset.min(written).max(replica.log_start);
+        let to = replica.high_watermark.min(written);
+        if to > truth.log.end().max(replica.log_start) {
+            let why = format!(
+                "the high watermark is {to}, but no leader's has passed {}",
+                truth.log.end()
+            );
+            return violation(scene, node, partition, &why);
+        }
+        self.compare(scene, node, partition, to, false)
+            .or_else(|why| {
+                violation(
+                    scene,
+                    node,
+                    partition,
+                    &format!("below its high watermark, this replica {why}"),
+                )
+            })
+    }
+
+    fn compare(
+        &mut self,
+        scene: &Scene<'_>,
+        node: NodeId,
+        partition: Partition,
+        to: i64,
+        durable: bool,
+    ) -> Result<(), String> {
+        let truth = &scene.observer.partitions[&partition];
+        let compacted = scene.ledger.compacted.contains(&truth.topic);
+        let cursor = self.matching.entry((node, partition)).or_default();
+        truth.log.compare(
+            scene.view(node).media,
+            cursor,
+            Requirement {
+                to,
+                durable,
+                compacted,
+            },
+        )
+    }
+}
+
+/// The offset up to which a node must have a partition, if it could be elected.
+fn required_end(scene: &Scene<'_>, node: NodeId, partition: Partition) -> Option<i64> {
+    let truth = scene.observer.partitions.get(&partition)?;
+    let assignment = scene.observer.assignment(partition)?;
+    let is_candidate = assignment.isr.contains(&node) || assignment.elr.contains(&node);
+    let is_exempt =
+        truth.unclean || truth.log.is_empty() || scene.observer.hides_loss(scene.view(node));
+    (is_candidate && !is_exempt).then(|| truth.log.end())
+}
+
+fn violation(scene: &Scene<'_>, node: NodeId, partition: Partition, why: &str) -> Verdict {
+    let dir = &scene.observer.partitions[&partition].log.dir;
+    let state = scene
+        .observer
+        .assignment(partition)
+        .map(describe_assignment);
+    fired(
+        NAME,
+        format!(
+            "{dir} on node {node}: {why} ({})",
+            state.unwrap_or_default()
+        ),
+    )
+}

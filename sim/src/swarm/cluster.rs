@@ -1,0 +1,250 @@
+//! Generates the nodes of a cluster, and adapts a script's settings and workload to them.
+
+use super::Profile;
+use crate::draw::Stream;
+use crate::script::{
+    ClientScript, MS, Nanos, NodeScript, Operation, Place, Role, SECOND, Script, TimedOp, Topology,
+    US, Versions, Weather,
+};
+
+/// The time that a cluster has to start before its workload and most faults do.
+pub(super) const STARTUP: Nanos = 2 * SECOND;
+
+/// Settings that make rare things common. Each is left alone in half of the seeds.
+const UNUSUAL: [(&str, &[&str]); 6] = [
+    ("replica.fetch.max.bytes", &["2000", "20000"]),
+    ("replica.fetch.response.max.bytes", &["3000", "50000"]),
+    ("replica.fetch.wait.max.ms", &["200", "1000"]),
+    ("metadata.max.retention.bytes", &["1000", "5000"]),
+    ("broker.fast.failover.enable", &["true", "false"]),
+    (
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        &["500", "2000"],
+    ),
+];
+
+/// Settings whose values may differ between the nodes' files.
+const PER_NODE: [(&str, u64, u64); 5] = [
+    ("log.roll.ms", 500, 30_000),
+    ("log.index.interval.bytes", 1, 4_096),
+    ("replica.fetch.max.bytes", 1_000, 1 << 20),
+    ("replica.lag.time.max.ms", 2_000, 30_000),
+    (
+        "metadata.log.max.record.bytes.between.snapshots",
+        500,
+        1 << 20,
+    ),
+];
+
+/// The nodes of a seed.
+pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
+    let (count, voters): (u64, u64) = match size {
+        Profile::Cluster => *stream.pick(&[
+            (2, 1),
+            (2, 2),
+            (3, 1),
+            (3, 3),
+            (3, 3),
+            (3, 3),
+            (3, 3),
+            (4, 1),
+            (4, 3),
+            (4, 3),
+            (5, 3),
+            (5, 5),
+        ]),
+        Profile::Quorum => *stream.pick(&[(3, 3), (3, 3), (4, 3), (4, 4), (5, 5)]),
+        _ => return Topology::default(),
+    };
+    let dedicated = match size {
+        Profile::Quorum => count - 1,
+        _ if stream.one_in(8) => count - 2,
+        _ => stream.within(0, count.saturating_sub(3)),
+    };
+    let racks = *stream.pick(&[0, 0, 2, 3]);
+    let (has_older, has_skew, has_firewall) = (stream.one_in(4), stream.coin(), stream.one_in(4));
+    let node = |at| {
+        let mut node = NodeScript {
+            role: match at {
+                _ if at >= voters => Role::Broker,
+                _ if at < dedicated => Role::Controller,
+                _ => Role::Combined,
+            },
+            older: has_older && stream.coin(),
+            skew_ms: if has_skew {
+                stream.below(200) as i64 - 100
+            } else {
+                0
+            },
+            firewalled: has_firewall,
+            ..NodeScript::default()
+        };
+        if racks > 0 {
+            node.settings.insert(
+                "broker.rack".to_owned(),
+                format!("r{}", stream.below(racks)),
+            );
+        }
+        for (name, least, most) in PER_NODE {
+            if stream.one_in(8) {
+                node.settings
+                    .insert(name.to_owned(), stream.size(least, most).to_string());
+            }
+        }
+        node
+    };
+    Topology {
+        nodes: (0..count).map(node).collect(),
+        dynamic_quorum: stream.one_in(3),
+        exceeds_tolerance: stream.one_in(10),
+    }
+}
+
+/// Makes the network and the disks fast enough for heartbeats and for large batches.
+pub(super) fn speed_up(weather: &mut Weather) {
+    weather.segment = (weather.segment * 16).clamp(16 << 10, 256 << 10);
+    weather.socket = (weather.socket * 16).clamp(64 << 10, 4 << 20);
+    for (span, most) in [
+        (&mut weather.latency, 5 * MS),
+        (&mut weather.disk, MS),
+        (&mut weather.sync, 10 * MS),
+        (&mut weather.job, 5 * MS),
+        (&mut weather.wake, 200 * US),
+    ] {
+        let most = if span.rare > 0 { most / 5 } else { most };
+        (span.least, span.spread) = (span.least.min(most), span.spread.min(most));
+    }
+}
+
+/// Adds the settings of a cluster, and adapts the clients.
+pub(super) fn configure(stream: &mut Stream, script: &mut Script) {
+    let brokers = script.topology.brokers().count() as u64;
+    let replicas = if stream.one_in(6) {
+        brokers
+    } else {
+        brokers.min(3)
+    };
+    let min_isr = *stream.pick(&[1, 2, 2, 2, replicas / 2 + 1]).min(&replicas);
+    let session = *stream.pick(&[1_500, 3_000, 9_000]);
+    let election = *stream.pick(&[150, 400, 1_000]);
+    // Other nodes must always get a connection, and room for a request.
+    script
+        .settings
+        .retain(|name, _| !["max.connections", "queued.max.request.bytes"].contains(&&**name));
+    let mut settings = vec![
+        ("default.replication.factor", replicas),
+        ("min.insync.replicas", min_isr),
+        ("transaction.state.log.min.isr", min_isr),
+        ("broker.session.timeout.ms", session),
+        ("broker.heartbeat.interval.ms", session / 5),
+        (
+            "replica.lag.time.max.ms",
+            *stream.pick(&[2_000, 5_000, 30_000]),
+        ),
+        ("controller.quorum.election.timeout.ms", election),
+        ("controller.quorum.election.backoff.max.ms", election),
+        ("controller.quorum.fetch.timeout.ms", 2 * election.max(400)),
+    ];
+    if !stream.one_in(4) {
+        settings.push(("offsets.topic.replication.factor", replicas));
+        settings.push(("transaction.state.log.replication.factor", replicas));
+    }
+    script.settings.extend(
+        settings
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), value.to_string())),
+    );
+    for (name, values) in UNUSUAL {
+        if stream.coin() {
+            script
+                .settings
+                .insert(name.to_owned(), (*stream.pick(values)).to_owned());
+        }
+    }
+    if stream.one_in(3) {
+        script
+            .settings
+            .insert("cluster.id".to_owned(), "b3R0bGEtc2ltdWxhdGlvbg".to_owned());
+    }
+    vary_topics(stream, script, replicas);
+    for client in &mut script.clients {
+        client.patience = client.patience.min(stream.within(2, 12) * SECOND);
+        client
+            .ops
+            .iter_mut()
+            .for_each(|op| op.at += STARTUP / 2 + STARTUP / 2 * u64::from(op.at > 0));
+    }
+    script.horizon += STARTUP;
+}
+
+/// Gives some topics their own replication settings.
+fn vary_topics(stream: &mut Stream, script: &mut Script, usual: u64) {
+    let (varies, allows_unclean) = (stream.one_in(3), stream.one_in(10));
+    for op in script.clients.iter_mut().flat_map(|client| &mut client.ops) {
+        let Operation::CreateTopic {
+            topic,
+            partitions,
+            replicas,
+            settings,
+        } = &mut op.what
+        else {
+            continue;
+        };
+        // Each replica costs as much as a partition does on a single node.
+        *partitions = (*partitions).min(12);
+        if varies && stream.coin() {
+            *replicas = stream.within(usual.min(2), usual) as i16;
+            let padding = if stream.one_in(4) { " " } else { "" };
+            settings.push((
+                "min.insync.replicas".to_owned(),
+                format!("{padding}{}", stream.within(1, usual)),
+            ));
+        }
+        if allows_unclean && *topic == 1 {
+            settings.push((
+                "unclean.leader.election.enable".to_owned(),
+                "true".to_owned(),
+            ));
+        }
+    }
+}
+
+/// Adds a client with these operations.
+pub(super) fn add_client(script: &mut Script, idempotent: bool, mut ops: Vec<(Nanos, Operation)>) {
+    ops.sort_by_key(|(at, _)| *at);
+    let ops = (1..)
+        .zip(ops)
+        .map(|(number, (at, what))| TimedOp { at, number, what });
+    script.clients.push(ClientScript {
+        id: script
+            .clients
+            .iter()
+            .map(|client| client.id)
+            .max()
+            .unwrap_or(0)
+            + 1,
+        idempotent,
+        in_flight: 3,
+        versions: Versions::Newest,
+        sessions: false,
+        committed: false,
+        retries: 10,
+        patience: 3 * SECOND,
+        listener: 0,
+        padding: 0,
+        ops: ops.collect(),
+    });
+}
+
+/// The partitions of the topics that the script creates.
+pub(super) fn partitions(script: &Script) -> Vec<Place> {
+    let topics = script.operations().filter_map(|op| match op {
+        Operation::CreateTopic {
+            topic, partitions, ..
+        } => Some((*topic, *partitions)),
+        _ => None,
+    });
+    topics
+        .flat_map(|(topic, count)| (0..count).map(move |partition| Place { topic, partition }))
+        .collect()
+}

@@ -1,0 +1,127 @@
+//! Generates the operator of a seed, who moves partitions and changes configs, and a producer
+//! whose steady load keeps replication busy while faults occur.
+
+use super::Profile;
+use super::cluster::{STARTUP, add_client, partitions};
+use crate::draw::Stream;
+use crate::script::{ConfigResource, MS, Nanos, Operation, Place, Script};
+
+/// Configs that may change at any time without deleting data: the topic's name, the broker's name,
+/// and the range of values.
+const DYNAMIC: [(&str, &str, u64, u64); 3] = [
+    ("segment.ms", "log.roll.ms", 500, 60_000),
+    ("index.interval.bytes", "log.index.interval.bytes", 1, 8_192),
+    ("flush.messages", "log.flush.interval.messages", 1, 100),
+];
+
+pub(super) fn add(stream: &mut Stream, size: Profile, script: &mut Script) {
+    let places = partitions(script);
+    let (moves, elects, alters) = (stream.one_in(3), stream.coin(), stream.coin());
+    let mut ops = Vec::new();
+    let mut repeat = |stream: &mut Stream, count, make: &dyn Fn(&mut Stream) -> Operation| {
+        ops.extend((0..count).map(|_| {
+            (
+                stream.within(script.horizon / 8, script.horizon),
+                make(stream),
+            )
+        }));
+    };
+    if alters || size == Profile::Quorum {
+        let count = if size == Profile::Quorum {
+            stream.size(30, 400)
+        } else {
+            stream.size(1, 20)
+        };
+        repeat(stream, count, &|stream| {
+            alter_config(stream, script, &places)
+        });
+    }
+    if size == Profile::Cluster && !places.is_empty() {
+        let counts = [
+            stream.size(1, 30) * u64::from(moves),
+            stream.size(1, 10) * u64::from(elects),
+        ];
+        repeat(stream, counts[0], &|stream| {
+            reassign(stream, script, &places)
+        });
+        repeat(stream, counts[1], &|_| Operation::ElectLeaders);
+        let load = steady_load(stream, script.horizon, &places);
+        add_client(script, stream.coin(), load);
+    }
+    if !ops.is_empty() {
+        add_client(script, false, ops);
+    }
+}
+
+fn alter_config(stream: &mut Stream, script: &Script, places: &[Place]) -> Operation {
+    let brokers: Vec<_> = script.topology.brokers().collect();
+    let (of_topic, of_broker, least, most) = *stream.pick(&DYNAMIC);
+    let (resource, name) = match stream.below(3) {
+        0 if !places.is_empty() => (ConfigResource::Topic(stream.pick(places).topic), of_topic),
+        1 => (ConfigResource::Broker(stream.pick(&brokers).0), of_broker),
+        _ => (ConfigResource::Cluster, of_broker),
+    };
+    // Only values that leave the cluster as tolerant as it was.
+    let usual = script
+        .setting("min.insync.replicas")
+        .filter(|_| stream.one_in(4));
+    if let Some(usual) = usual.filter(|_| !matches!(resource, ConfigResource::Broker(_))) {
+        let value = Some(stream.within(usual, usual + 1).to_string());
+        return Operation::AlterConfig {
+            resource,
+            name: "min.insync.replicas".to_owned(),
+            value,
+        };
+    }
+    let value = match stream.below(8) {
+        0 => None,
+        2 => Some("abc".to_owned()),
+        1 => Some(format!(" {}", stream.size(least, most))),
+        _ => Some(stream.size(least, most).to_string()),
+    };
+    Operation::AlterConfig {
+        resource,
+        name: name.to_owned(),
+        value,
+    }
+}
+
+fn reassign(stream: &mut Stream, script: &Script, places: &[Place]) -> Operation {
+    let mut replicas: Vec<i32> = script.topology.brokers().map(|id| id.0).collect();
+    for last in (1..replicas.len()).rev() {
+        replicas.swap(last, stream.within(0, last as u64) as usize);
+    }
+    replicas.truncate(*stream.pick(&[0, 2, 2, 3, 3, 3]));
+    Operation::Reassign {
+        place: *stream.pick(places),
+        replicas,
+    }
+}
+
+fn steady_load(stream: &mut Stream, horizon: Nanos, places: &[Place]) -> Vec<(Nanos, Operation)> {
+    // Transactions have their own topics, whose numbers come last.
+    let plain = places.iter().filter(|place| place.topic < 100).count();
+    let hot: Vec<Place> = (0..stream.within(1, 4))
+        .filter(|_| plain > 0)
+        .map(|_| *stream.pick(&places[..plain]))
+        .collect();
+    let interval = (horizon / stream.size(40, 400)).max(10 * MS);
+    let times = (STARTUP..horizon)
+        .step_by(interval as usize)
+        .filter(|_| !hot.is_empty());
+    let produce = |at| {
+        let (places, bytes) = (vec![*stream.pick(&hot)], stream.size(100, 400) as u32);
+        (
+            at,
+            Operation::Produce {
+                places,
+                acks: -1,
+                records: 2,
+                bytes,
+                codec: 0,
+                skew: 0,
+            },
+        )
+    };
+    times.map(produce).collect()
+}

@@ -1,0 +1,57 @@
+//! Gives a seed realistic and extreme sizes: batches, offset commits, group records and
+//! transaction records of up to a megabyte, many of them next to one of the broker's thresholds.
+
+use crate::draw::Stream;
+use crate::script::{Operation, Script};
+
+/// Sizes at which the broker handles a batch differently: in its tail cache, as a file range, in
+/// one read or several, and the default limit.
+const THRESHOLDS: [u64; 5] = [4 << 10, 16 << 10, 64 << 10, 256 << 10, 1_048_588];
+/// The most bytes that a run adds to its batches. Each is copied many times.
+const BUDGET: u64 = 3 << 20;
+
+pub(super) fn enlarge(stream: &mut Stream, script: &mut Script) {
+    for name in ["message.max.bytes", "queued.max.request.bytes"] {
+        script.settings.remove(name);
+    }
+    script
+        .settings
+        .insert("offset.metadata.max.bytes".to_owned(), "32767".to_owned());
+    let (rate, id_length) = (stream.size(3, 30), size(stream, 1_001, 30_000) as u32);
+    let (has_long_ids, has_large_segments) = (stream.coin(), stream.coin());
+    let mut budget = BUDGET;
+    for client in &mut script.clients {
+        client.padding = if stream.one_in(4) {
+            0
+        } else {
+            size(stream, 200, 100_000) as u32
+        };
+        for op in &mut client.ops {
+            match &mut op.what {
+                Operation::CreateTopic { settings, .. } if has_large_segments => {
+                    settings.retain(|(name, _)| {
+                        name != "internal.segment.bytes" && name != "max.message.bytes"
+                    });
+                }
+                Operation::Produce { places, bytes, .. } if stream.one_in(rate) => {
+                    let large = size(stream, 2_000, 1_048_700);
+                    if let Some(left) = budget.checked_sub(large * places.len() as u64) {
+                        (*bytes, budget) = (large as u32, left);
+                    }
+                }
+                Operation::Transact { id, .. } if has_long_ids && *id == 1 => *id = id_length,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// A size of any magnitude in this range, or one next to a threshold.
+fn size(stream: &mut Stream, least: u64, most: u64) -> u64 {
+    let near = stream.pick(&THRESHOLDS) + stream.below(200) - 100;
+    if stream.coin() && (least..=most).contains(&near) {
+        near
+    } else {
+        stream.size(least, most)
+    }
+}

@@ -1,0 +1,84 @@
+//! An independent replay of `__transaction_state`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_media::Media;
+use ottla_protocol::Reader;
+use ottla_protocol::messages::{TransactionLogKey, TransactionLogValue};
+use ottla_record::Batch;
+
+use crate::observer::StoredBatch;
+use crate::on_disk::DECOMPRESSED_LIMIT;
+
+/// Kafka's codes for the states in which a transaction has open partitions.
+pub const ONGOING: i8 = 1;
+/// See [`ONGOING`].
+pub const PREPARE_COMMIT: i8 = 2;
+/// See [`ONGOING`].
+pub const PREPARE_ABORT: i8 = 3;
+
+/// The last record of a transactional id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedTransaction {
+    /// The producer id and epoch.
+    pub producer: (i64, i16),
+    /// Kafka's code for its state.
+    pub status: i8,
+    /// Its topics and partitions.
+    pub partitions: BTreeSet<(String, i32)>,
+}
+
+/// The state of each transactional id.
+pub type TransactionLog = BTreeMap<String, LoggedTransaction>;
+
+/// Applies batches of `__transaction_state`. An error describes a record that cannot be decoded.
+pub fn replay(
+    log: &mut TransactionLog,
+    media: &Media,
+    batches: &[StoredBatch],
+) -> Result<(), String> {
+    for stored in batches {
+        let bytes = stored.bytes(media);
+        let batch = Batch::parse(&bytes).map_err(|why| format!("{why:?}"))?;
+        let records = batch
+            .records(DECOMPRESSED_LIMIT)
+            .map_err(|why| format!("{why:?}"))?;
+        for record in records.iter() {
+            let record = record.map_err(|why| format!("{why:?}"))?;
+            apply(log, record.key.unwrap_or_default(), record.value)
+                .map_err(|why| why.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+fn apply(
+    log: &mut TransactionLog,
+    key: &[u8],
+    value: Option<&[u8]>,
+) -> Result<(), ottla_protocol::DecodeError> {
+    let mut key = Reader::new(key);
+    let version = key.i16()?;
+    let id = TransactionLogKey::decode(&mut key, version)?
+        .transactional_id
+        .into_owned();
+    let Some(mut value) = value.map(Reader::new) else {
+        log.remove(&id);
+        return Ok(());
+    };
+    let version = value.i16()?;
+    let value = TransactionLogValue::decode(&mut value, version)?;
+    let topics = value.transaction_partitions.iter().flatten();
+    let partitions = topics.flat_map(|it| {
+        it.partition_ids
+            .iter()
+            .map(|index| (it.topic.to_string(), *index))
+    });
+    let transaction = LoggedTransaction {
+        producer: (value.producer_id, value.producer_epoch),
+        status: value.transaction_status,
+        partitions: partitions.collect(),
+    };
+    log.insert(id, transaction);
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! Decides when a scheduled fault is injected, and which nodes it affects.
+
+use ottla_machine::NodeId;
+
+use super::{Phase, World};
+use crate::agenda::{Happening, Occasion};
+use crate::history::Seen;
+use crate::net::RpcEvent;
+use crate::observer::{Assignment, ClusterEvent};
+use crate::script::{Aim, Trigger};
+use crate::trace::Lane;
+
+impl World {
+    /// The time of a fault has come: it is injected, or starts to wait for its trigger.
+    pub(super) fn on_fault_due(&mut self, place: usize) {
+        match self.script.faults[place].after {
+            Some(_) => self.armed.push(place),
+            None => self.inject(place, None),
+        }
+    }
+
+    /// Schedules the faults that wait for this trigger.
+    pub(super) fn trigger(&mut self, trigger: Trigger, occasion: Occasion) {
+        let (faults, agenda, now) = (&self.script.faults, &mut self.around.agenda, self.now);
+        self.armed.retain(|place| {
+            let delay = faults[*place]
+                .after
+                .filter(|(awaited, _)| *awaited == trigger);
+            if let Some((_, delay)) = delay.filter(|_| self.phase == Phase::Faulty) {
+                agenda.at(now + delay, Happening::Triggered(*place, occasion));
+            }
+            delay.is_none()
+        });
+    }
+
+    /// Passes the traffic between nodes to the triggers and the oracles.
+    pub(super) fn observe_rpcs(&mut self) {
+        for rpc in self.around.net.take_rpcs() {
+            if let RpcEvent::Request(key) = rpc.event {
+                let occasion = Occasion {
+                    source: rpc.from,
+                    target: rpc.to,
+                    link: Some(rpc.link),
+                };
+                self.trigger(Trigger::Request(key.code()), occasion);
+                self.lines.say(self.now, Lane::Node(rpc.from), || {
+                    format!("sends {key} to node {}", rpc.to)
+                });
+            } else {
+                self.tell(Lane::Node(rpc.from), rpc.from, &Seen::Rpc(&rpc));
+            }
+        }
+    }
+
+    /// Fires the triggers of a decision that this node has made.
+    pub(super) fn trigger_by(&mut self, node: NodeId, event: &ClusterEvent) {
+        let between = |source, target| Occasion {
+            source,
+            target,
+            link: None,
+        };
+        match event {
+            ClusterEvent::Elected { previous, .. } => {
+                self.around.net.on_founded();
+                self.trigger(Trigger::Election, between(node, previous.unwrap_or(node)));
+            }
+            ClusterEvent::PartitionChanged {
+                before: Some(before),
+                after,
+                ..
+            } if after.has_leader() => {
+                if before.has_leader() && before.leader != after.leader {
+                    self.reached("a partition changed its leader");
+                    self.trigger(Trigger::LeaderChange, between(after.leader, before.leader));
+                }
+                let has_moved = |id: &&NodeId| before.isr.contains(id) != after.isr.contains(id);
+                if let Some(replica) = before.isr.iter().chain(&after.isr).find(has_moved) {
+                    self.trigger(Trigger::IsrChange, between(after.leader, *replica));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The nodes that a fault affects. There are none if no node has the role that it aims at.
+    pub(super) fn targets(&self, aim: Aim, occasion: Option<Occasion>) -> Vec<NodeId> {
+        let controller = self.observer.controller.map(|(id, ..)| id);
+        let replicas =
+            |internal: Option<bool>, select: fn(&Assignment, NodeId) -> bool| -> Vec<NodeId> {
+                let all = self.observer.assignments();
+                let all = all.filter(|(_, topic, _)| {
+                    internal.is_none_or(|it| it == topic.name.starts_with("__"))
+                });
+                all.flat_map(|(.., it)| {
+                    it.replicas
+                        .iter()
+                        .copied()
+                        .filter(move |id| select(it, *id))
+                })
+                .collect()
+            };
+        let (candidates, nth) = match aim {
+            Aim::All => return self.script.topology.ids().collect(),
+            Aim::Node(id) => (
+                self.script.topology.ids().filter(|it| it.0 == id).collect(),
+                0,
+            ),
+            Aim::Controller => (controller.into_iter().collect(), 0),
+            Aim::Source => (occasion.iter().map(|it| it.source).collect(), 0),
+            Aim::Target => (occasion.iter().map(|it| it.target).collect(), 0),
+            Aim::Standby(nth) => (
+                self.script
+                    .topology
+                    .controllers()
+                    .filter(|id| Some(*id) != controller)
+                    .collect(),
+                nth,
+            ),
+            Aim::Leader(nth) => (replicas(Some(false), |it, id| it.leader == id), nth),
+            Aim::Coordinator(nth) => (replicas(Some(true), |it, id| it.leader == id), nth),
+            Aim::Follower(nth) => (
+                replicas(Some(false), |it, id| {
+                    it.leader != id && it.isr.contains(&id)
+                }),
+                nth,
+            ),
+            Aim::OutOfSync(nth) => (replicas(None, |it, id| !it.isr.contains(&id)), nth),
+        };
+        candidates
+            .get(nth as usize % candidates.len().max(1))
+            .copied()
+            .into_iter()
+            .collect()
+    }
+}

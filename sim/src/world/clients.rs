@@ -1,0 +1,116 @@
+//! Connects the clients to the network, the agenda and the oracles.
+
+use std::sync::Arc;
+
+use super::World;
+use crate::agenda::Happening;
+use crate::client::{Act, Client};
+use crate::history::Seen;
+use crate::net::ClientTell;
+use crate::script::Script;
+use crate::trace::Lane;
+
+impl World {
+    /// Adds the client at this position of a script.
+    pub(super) fn join(&mut self, script: &Arc<Script>, place: usize) {
+        self.clients
+            .push(Client::new(Arc::clone(script), place, self.around.draw));
+        self.awake.push(None);
+        self.wake(self.clients.len() - 1);
+    }
+
+    fn place_of(&self, id: u32) -> Option<usize> {
+        self.clients.iter().position(|client| client.id() == id)
+    }
+
+    pub(super) fn on_client_time(&mut self, id: u32) {
+        let is_due = |place: &usize| self.awake[*place].is_some_and(|at| at <= self.now);
+        let Some(place) = self.place_of(id).filter(is_due) else {
+            return;
+        };
+        self.awake[place] = None;
+        let mut acts = Vec::new();
+        self.clients[place].on_time(self.now, self.clock.wall(self.now), &mut acts);
+        self.perform(place, acts);
+    }
+
+    pub(super) fn on_client_net(&mut self, id: u32, tell: ClientTell) {
+        let Some(place) = self.place_of(id) else {
+            return;
+        };
+        if let ClientTell::Received(_, bytes) = &tell {
+            self.hash.bytes(bytes);
+        }
+        let mut acts = Vec::new();
+        self.clients[place].on_net(self.now, self.clock.wall(self.now), tell, &mut acts);
+        self.perform(place, acts);
+    }
+
+    fn perform(&mut self, place: usize, acts: Vec<Act>) {
+        let client = self.clients[place].id();
+        let lane = Lane::Client(client);
+        for act in acts {
+            let (net, mut air) = self.around.air(self.now);
+            match act {
+                Act::Connect { node, listener } => {
+                    let link = net.connect(client, node, listener, &mut air);
+                    self.clients[place].connecting(node, link);
+                }
+                Act::Send(link, bytes) => {
+                    self.hash.bytes(&bytes);
+                    net.client_send(link, bytes, &mut air);
+                }
+                Act::Close(link) => net.client_close(link, &mut air),
+                Act::Asked(asked) => {
+                    self.counts.asked += 1;
+                    self.tell(lane, asked.node, &Seen::Asked(&asked));
+                }
+                Act::Answered(asked, reply) => {
+                    self.counts.answered += 1;
+                    self.tally.count(&reply);
+                    self.tell(lane, asked.node, &Seen::Answered(&asked, &reply));
+                }
+                Act::Lost(asked) => self.tell(lane, asked.node, &Seen::Lost(&asked)),
+                Act::HungUp(node, open) => self.tell(
+                    lane,
+                    node,
+                    &Seen::HungUp {
+                        client,
+                        open: &open,
+                    },
+                ),
+                Act::Garbled(node, what) => self.tell(
+                    lane,
+                    node,
+                    &Seen::Garbled {
+                        client,
+                        what: &what,
+                    },
+                ),
+            }
+        }
+        self.wake(place);
+    }
+
+    /// Calls `change` on every client, which may then want to act.
+    pub(super) fn each_client(&mut self, change: fn(&mut Client)) {
+        for place in 0..self.clients.len() {
+            change(&mut self.clients[place]);
+            self.wake(place);
+        }
+    }
+
+    /// Schedules a client's next timer.
+    pub(super) fn wake(&mut self, place: usize) {
+        let Some(at) = self.clients[place].wake_at() else {
+            return;
+        };
+        let at = at.max(self.now);
+        if self.awake[place].is_none_or(|known| at < known) {
+            self.awake[place] = Some(at);
+            self.around
+                .agenda
+                .at(at, Happening::Client(self.clients[place].id()));
+        }
+    }
+}

@@ -1,0 +1,395 @@
+//! Faults of a disk, and the decision whether a cluster tolerates the loss of data on one.
+//!
+//! A cluster tolerates fewer affected nodes than its smallest `min.insync.replicas` (KIP-966), and
+//! a minority of affected voters. A node counts as affected until it has caught up. A loss beyond
+//! that is skipped, unless the script asks for it; then only the `preservation` oracle applies.
+//! A single node gets every loss, and the atlas tells the oracles what to excuse.
+
+use ottla_broker::clean_shutdown;
+use ottla_machine::NodeId;
+use ottla_media::Media;
+
+use super::World;
+use super::process::Crash;
+use crate::agenda::Over;
+use crate::atlas::{Entry, Slow};
+use crate::history::{Death, Seen};
+use crate::observer::{Assignment, Guarantee, LogCursor, Loss, Requirement};
+use crate::script::{ConfigResource, Damage, Fault, Operation, SECOND, Script, Target};
+use crate::topology::index;
+use crate::trace::Lane;
+use crate::{damage, on_disk};
+
+/// What a fault takes from a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Extent {
+    /// Records of partitions. The metadata log is intact.
+    Partitions,
+    /// Everything, in a way that the node can detect.
+    Everything,
+    /// Everything since a backup, including the votes and acknowledgements of a voter.
+    SinceBackup,
+}
+
+impl World {
+    pub(super) fn inject_into_disk(&mut self, id: NodeId, fault: &Fault) {
+        let empty = Media::new(self.script.weather.capacity);
+        match *fault {
+            Fault::SyncFails => self.around.node(id).dice.arm(),
+            Fault::DiskStall { lasts } => {
+                self.late(id, Slow::Disk, lasts);
+                self.around.node(id).stalled = self.end_of(lasts);
+            }
+            Fault::DiskFull { lasts } => {
+                let until = self.end_of(lasts);
+                self.around.node(id).full = true;
+                self.atlas.note_for(id, self.now, Entry::Full { until });
+                self.over_at(until, Over::DiskFull(id));
+            }
+            Fault::Damage(ref what) => self.damage(id, what),
+            Fault::Wipe if self.may_lose(id, Extent::Everything) => {
+                self.replace_disk(id, Extent::Everything, |_| empty);
+                if !self.script.is_cluster() {
+                    self.atlas.note(self.now, Entry::Wiped);
+                }
+            }
+            Fault::Unmount { lasts }
+                if self.nodes[index(id)].unmounted.is_none()
+                    && self.may_lose(id, Extent::Everything) =>
+            {
+                self.node(id).unmounted =
+                    Some(self.replace_disk(id, Extent::Everything, |_| empty));
+                self.over_at(self.end_of(lasts), Over::Unmount(id));
+            }
+            Fault::Age => self.age(),
+            Fault::Backup => {
+                self.node(id).backup = Some(self.around.node(id).media.durable_image())
+            }
+            Fault::Restore => {
+                if let Some(backup) = self.nodes[index(id)].backup.clone()
+                    && self.may_lose(id, Extent::SinceBackup)
+                {
+                    self.replace_disk(id, Extent::SinceBackup, |_| backup);
+                }
+            }
+            Fault::LoseReplica { place, corrupt }
+                if self.is_within_tolerance(id, Extent::Partitions) =>
+            {
+                let draw = self.around.draw;
+                self.replace_disk(id, Extent::Partitions, |media| {
+                    damage::lose_replica(media, place, corrupt, draw)
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Restarts a node on its unmounted volume, as soon as the cluster tolerates that.
+    pub(super) fn mount(&mut self, id: NodeId) {
+        if self.may_lose(id, Extent::SinceBackup) {
+            if let Some(volume) = self.node(id).unmounted.take() {
+                self.replace_disk(id, Extent::SinceBackup, |_| volume);
+            }
+        } else if self.now + SECOND < self.script.horizon {
+            self.over_at(self.now + SECOND, Over::Unmount(id));
+        }
+    }
+
+    /// Makes each empty partition look as if retention had deleted two billion records.
+    fn age(&mut self) {
+        for id in self.script.topology.ids() {
+            self.crash(id, Crash::Kill, None);
+        }
+        for (partition, topic, assignment) in self
+            .observer
+            .assignments()
+            .filter(|(_, topic, _)| !topic.name.starts_with("__"))
+        {
+            let dir = format!("{}-{}", topic.name, partition.index);
+            let is_empty =
+                |id: &NodeId| damage::is_empty_replica(&self.around.nodes[index(*id)].media, &dir);
+            if assignment.replicas.iter().all(is_empty) {
+                for id in &assignment.replicas {
+                    damage::start_at(
+                        &mut self.around.nodes[index(*id)].media,
+                        &dir,
+                        i64::from(i32::MAX) - 20,
+                    );
+                }
+                *self
+                    .sites
+                    .entry("a partition started just below offset 2^31")
+                    .or_default() += 1;
+            }
+        }
+    }
+
+    fn damage(&mut self, id: NodeId, what: &Damage) {
+        self.crash(id, Crash::Kill, None);
+        let draw = self.around.draw;
+        if let Some(entry) = damage::damage(&mut self.around.node(id).media, what, draw) {
+            self.lines
+                .say(self.now, Lane::Fault, || format!("{entry:?}"));
+            self.atlas.note_for(id, self.now, entry);
+            if matches!(what.target, Target::Segment | Target::LeaderEpochs) {
+                self.stop_observing();
+            }
+        }
+    }
+
+    /// Kills the node and replaces its disk. Returns the old one.
+    fn replace_disk(
+        &mut self,
+        id: NodeId,
+        extent: Extent,
+        new: impl FnOnce(&Media) -> Media,
+    ) -> Media {
+        let is_tolerated = self.is_within_tolerance(id, extent);
+        self.crash(id, Crash::Kill, None);
+        self.note_loss(id, true, extent != Extent::Partitions);
+        if !self.script.is_cluster() {
+            self.stop_observing();
+        } else if is_tolerated {
+            self.reached("a cluster lost a disk that it can spare");
+        } else if self.is_tolerated() {
+            self.reached("a cluster lost more disks than it tolerates");
+            self.observer.guarantee = Guarantee::Preservation;
+        }
+        let media = &mut self.around.node(id).media;
+        let new = new(media);
+        let old = std::mem::replace(media, new);
+        let is_silent = self.claims_everything(id);
+        if let Some(loss) = &mut self.observer.losses[index(id)] {
+            loss.is_silent |= is_silent;
+        }
+        self.tell(Lane::Disk(id), id, &Seen::DiskLost);
+        old
+    }
+
+    /// Whether a marker on the disk says that it has all that the broker acknowledged since it last
+    /// served. The controller then keeps the broker eligible.
+    fn claims_everything(&self, id: NodeId) -> bool {
+        let served = self
+            .observer
+            .image()
+            .broker(id)
+            .map(|broker| broker.served_epoch);
+        [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE]
+            .iter()
+            .any(|name| {
+                let marker = on_disk::file(self.view(id).media, name);
+                marker
+                    .and_then(|bytes| clean_shutdown::parse(&bytes))
+                    .is_some_and(|epoch| Some(epoch) >= served)
+            })
+    }
+
+    /// No cluster survives the election of a replica that has lost records without anybody knowing.
+    pub(super) fn check_silent_leaders(&mut self) {
+        let is_silent =
+            |id: NodeId| self.observer.losses[index(id)].is_some_and(|loss| loss.is_silent);
+        let leads = |id: &NodeId| self.view(*id).broker.is_some() && is_silent(*id);
+        let is_short = |(partition, _, it): (_, _, &Assignment)| {
+            let log = &self.observer.partitions[&partition].log;
+            let required = Requirement {
+                to: log.end(),
+                durable: false,
+                compacted: true,
+            };
+            self.observer.has_led_since(it.leader, partition, self.now)
+                && leads(&it.leader)
+                && log
+                    .compare(
+                        self.view(it.leader).media,
+                        &mut LogCursor::default(),
+                        required,
+                    )
+                    .is_err()
+        };
+        if self.script.topology.ids().any(is_silent) && self.observer.assignments().any(is_short) {
+            self.reached("a replica with an undetectable loss was elected");
+            self.stop_observing();
+        }
+    }
+
+    /// Without `log.flush.on.ack`, a cluster must assume that a crashed node has lost records.
+    pub(super) fn crash_if_tolerated(&mut self, id: NodeId, crash: Crash, effects: Option<u32>) {
+        let has_lost_data = self
+            .observer
+            .losses
+            .iter()
+            .flatten()
+            .any(|loss| loss.of_data);
+        let is_risky = self.script.is_cluster()
+            && self.script.is_lossy()
+            && (crash == Crash::PowerCut || has_lost_data);
+        if !is_risky || self.is_within_tolerance(id, Extent::Partitions) {
+            self.crash(id, crash, effects);
+        }
+    }
+
+    /// A node without `log.flush.on.ack` has ended uncleanly.
+    pub(super) fn on_unsynced_death(&mut self, id: NodeId, how: &Death) {
+        let of_data = *how == Death::PowerCut || self.atlas.of(id).failed_in_last_life();
+        let is_risky = of_data
+            || self
+                .observer
+                .losses
+                .iter()
+                .flatten()
+                .any(|loss| loss.of_data);
+        if is_risky && !self.is_within_tolerance(id, Extent::Partitions) {
+            self.stop_observing();
+        }
+        self.note_loss(id, of_data, false);
+    }
+
+    fn note_loss(&mut self, id: NodeId, of_data: bool, of_metadata: bool) {
+        let is_voter = self.script.topology.node(id).role.is_controller();
+        let end = (of_metadata && is_voter).then(|| self.observer.metadata.log.end());
+        let earlier = self.observer.losses[index(id)];
+        self.observer.losses[index(id)] = Some(Loss {
+            life: self.nodes[index(id)].life,
+            of_data: of_data || earlier.is_some_and(|it| it.of_data),
+            is_silent: earlier.is_some_and(|it| it.is_silent),
+            of_metadata: end.or(earlier.and_then(|it| it.of_metadata)),
+        });
+    }
+
+    /// Committed data may legitimately be lost or replaced from now on.
+    pub(super) fn stop_observing(&mut self) {
+        self.observer.guarantee = Guarantee::None;
+    }
+
+    fn may_lose(&self, id: NodeId, extent: Extent) -> bool {
+        let is_founded = self.observer.controller.is_some();
+        !self.script.is_cluster()
+            || self.script.topology.exceeds_tolerance && is_founded
+            || self.is_within_tolerance(id, extent)
+    }
+
+    fn is_within_tolerance(&self, id: NodeId, extent: Extent) -> bool {
+        let (observer, topology) = (&self.observer, &self.script.topology);
+        let is_affected = |other: &NodeId| *other == id || observer.losses[index(*other)].is_some();
+        let affected = topology.brokers().filter(is_affected).count();
+        let has_other_copy = observer
+            .assignments()
+            .filter(|(.., it)| it.replicas.contains(&id))
+            .all(|(.., it)| {
+                it.replication_factor() > affected && !it.isr.iter().chain(&it.elr).all(is_affected)
+            });
+        let role = topology.node(id).role;
+        let spares_partitions =
+            !role.is_broker() || affected < least_redundancy(&self.script) && has_other_copy;
+        let spares_metadata =
+            extent == Extent::Partitions || !role.is_controller() || self.spares_voter(id, extent);
+        self.script.is_cluster() && self.is_tolerated() && spares_partitions && spares_metadata
+    }
+
+    fn spares_voter(&self, id: NodeId, extent: Extent) -> bool {
+        let (observer, topology) = (&self.observer, &self.script.topology);
+        let voters = topology.controllers().count();
+        let has_lost = |other: &NodeId| {
+            observer.losses[index(*other)].is_some_and(|it| it.of_metadata.is_some())
+        };
+        let affected = topology
+            .controllers()
+            .filter(|other| *other == id || has_lost(other))
+            .count();
+        let position = |id| {
+            self.view(id)
+                .broker?
+                .metadata_log()
+                .map(|log| (log.epoch, log.assigned))
+        };
+        // A restored voter votes again at once, so the others must know all that it has forgotten.
+        let own = position(id);
+        let others_know =
+            own.is_some() && topology.controllers().all(|other| position(other) == own);
+        observer.controller.is_some()
+            && observer.metadata.voters.len() == voters
+            && self
+                .nodes
+                .iter()
+                .all(|node| observer.metadata.voter_sets(self.view(node.id).media).len() == 1)
+            && 2 * affected < voters
+            && (extent != Extent::SinceBackup || others_know)
+    }
+
+    /// Forgets the losses of the nodes that have caught up.
+    pub(super) fn forget_repaired_losses(&mut self) {
+        for id in self.script.topology.ids() {
+            let Some(loss) = self.observer.losses[index(id)] else {
+                continue;
+            };
+            let view = self.view(id);
+            let is_in_sync = self
+                .observer
+                .assignments()
+                .all(|(.., it)| !it.replicas.contains(&id) || it.isr.contains(&id));
+            let directory = on_disk::directory_id(view.media);
+            let mut voters = self.observer.metadata.voters.iter();
+            let is_voter =
+                voters.any(|(voter, of)| *voter == id && (of.is_none() || *of == directory));
+            let known = view
+                .broker
+                .and_then(|it| it.metadata_log())
+                .map_or(-1, |log| log.high_watermark.0);
+            let has_metadata = loss.of_metadata.is_none_or(|end| is_voter && known >= end);
+            if view.ready && view.life != loss.life && is_in_sync && has_metadata {
+                self.observer.losses[index(id)] = None;
+                self.lines.say(self.now, Lane::Cluster, || {
+                    format!("node {id} has caught up")
+                });
+            }
+        }
+    }
+}
+
+/// The smallest replication factor or `min.insync.replicas` that any partition may ever have.
+fn least_redundancy(script: &Script) -> usize {
+    const MIN_ISR: &str = "min.insync.replicas";
+    let number = |value: &String| value.trim().parse::<usize>().unwrap_or(1);
+    let usual = script.settings.get(MIN_ISR).map_or(1, number);
+    let of_nodes = script
+        .topology
+        .nodes
+        .iter()
+        .filter_map(|node| node.settings.get(MIN_ISR))
+        .map(number);
+    let of_brokers = [
+        "transaction.state.log.min.isr",
+        "default.replication.factor",
+    ];
+    let of_brokers = of_brokers
+        .iter()
+        .filter_map(|name| script.settings.get(*name))
+        .map(number);
+    let of_clients = script.operations().flat_map(|op| match op {
+        Operation::CreateTopic {
+            replicas, settings, ..
+        } => {
+            let own = settings.iter().find(|(name, _)| name == MIN_ISR);
+            [
+                own.map(|(_, value)| number(value)),
+                (*replicas > 0).then_some(*replicas as usize),
+            ]
+        }
+        Operation::Reassign { replicas, .. } if !replicas.is_empty() => {
+            [Some(replicas.len()), None]
+        }
+        Operation::AlterConfig {
+            resource,
+            name,
+            value,
+        } if name == MIN_ISR => {
+            let restores_default = *resource == ConfigResource::Cluster && value.is_none();
+            [value.as_ref().map(number), restores_default.then_some(1)]
+        }
+        _ => [None, None],
+    });
+    of_nodes
+        .chain(of_brokers)
+        .chain(of_clients.flatten())
+        .fold(usual, usize::min)
+}

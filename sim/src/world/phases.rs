@@ -1,0 +1,240 @@
+//! The phases after the faults, in which the nodes must recover.
+//!
+//! | Phase | Lasts until | Then |
+//! |---|---|---|
+//! | Faulty | the script's horizon | faults stop, and clients start nothing new |
+//! | Healing | all nodes are ready and in sync, and no request is open | a last client writes to and reads every partition |
+//! | Checking | that client has finished | no client sends anything |
+//! | Resting | periodic work has had time to run, and every log is open | all nodes are asked to stop |
+//! | Stopping | they have stopped cleanly | the run is over |
+
+use std::sync::Arc;
+
+use ottla_machine::{Machine, Time};
+
+use super::{Phase, World};
+use crate::agenda::{Happening, Over};
+use crate::client::{Client, Hurt};
+use crate::history::{Death, Seen};
+use crate::net::NODE;
+use crate::observer::{Assignment, describe_assignment};
+use crate::oracle::Rest;
+use crate::trace::Lane;
+use crate::{group_log, liveness};
+
+impl World {
+    /// Ends all faults.
+    pub(super) fn heal(&mut self) {
+        self.lines
+            .say(self.now, Lane::Fault, || "no more faults".to_owned());
+        self.clock.thaw(self.now);
+        self.clock.synchronize();
+        for id in self.script.topology.ids() {
+            self.node(id).disarm();
+            let hardware = self.around.node(id);
+            hardware.dice.stop();
+            (hardware.full, hardware.stalled) = (false, 0);
+        }
+        let (net, mut air) = self.air();
+        net.heal(&mut air);
+        self.each_client(Client::finish);
+        self.phase = Phase::Healing;
+        self.patience = self.now + liveness::HEALING;
+    }
+
+    pub(super) fn on_tick(&mut self) {
+        self.around
+            .agenda
+            .at(self.now + liveness::TICK, Happening::Tick);
+        if self.is_tolerated() {
+            self.forget_repaired_losses();
+        }
+        if self.phase < Phase::Stopping {
+            self.tell(Lane::Oracle, NODE, &Seen::Tick);
+        }
+    }
+
+    /// Enters the next phase if the current one is complete.
+    pub(super) fn go_on(&mut self) {
+        let is_idle = || self.clients.iter().all(Client::is_idle);
+        match self.phase {
+            Phase::Faulty | Phase::Over => {}
+            _ if self.script.is_cluster() && !self.is_tolerated() => {
+                // The cluster may never recover. It has had time to destroy data.
+                if self.now > self.script.horizon + self.atlas.recovery {
+                    self.sweep();
+                    self.phase = Phase::Over;
+                }
+            }
+            Phase::Healing if is_idle() && self.is_whole() => self.start_checking(),
+            Phase::Checking if is_idle() => self.start_resting(),
+            Phase::Resting
+                if self.now >= self.rest.1 && self.has_opened_all() && self.is_whole() =>
+            {
+                self.start_stopping()
+            }
+            _ => {}
+        }
+    }
+
+    fn start_checking(&mut self) {
+        self.each_client(Client::retire);
+        let script = Arc::new(liveness::last_clients(&self.script, self.now));
+        for place in self.clients.len()..script.clients.len() {
+            self.join(&script, place);
+        }
+        self.phase = Phase::Checking;
+        self.patience = self.now + liveness::CHECKING;
+    }
+
+    fn start_resting(&mut self) {
+        self.sweep();
+        self.tell(Lane::Oracle, NODE, &Seen::Over);
+        self.phase = Phase::Resting;
+        for id in self.script.topology.ids() {
+            if let Some(process) = &mut self.node(id).process {
+                process.ask(ottla_broker::BrokerCommand::RefreshEndOffsets);
+            }
+        }
+        // Work that a stalled disk has held up, such as creating a topic, may run only now.
+        let quiet = self.now.max(self.atlas.quiet_since() - self.atlas.recovery);
+        self.rest = (quiet, quiet + liveness::rest(&self.script));
+        self.patience = self.rest.1 + liveness::RESTING;
+        self.over_at(self.rest.1, Over::Rest);
+    }
+
+    fn start_stopping(&mut self) {
+        for id in self.script.topology.ids() {
+            let rest = Rest {
+                lasted: self.now - self.rest.0,
+                wall: self.clock.wall_of(id, self.now),
+            };
+            self.judge(id, |oracles, stage| oracles.rested(stage, rest));
+        }
+        self.phase = Phase::Stopping;
+        let paths = self
+            .around
+            .nodes
+            .iter()
+            .flat_map(|node| node.media.paths().into_keys());
+        let segments = paths.filter(|path| path.ends_with(".log")).count();
+        let patience = liveness::stopping(segments as u64, &self.script.weather.sync);
+        self.patience = self.now + patience;
+        for id in self.script.topology.ids() {
+            self.ask_to_stop(id, patience);
+        }
+        if self.brokers().count() < self.nodes.len() {
+            self.fail(liveness::not_clean(&Death::Kill));
+        }
+    }
+
+    /// Whether every node is ready and, in a cluster, has all metadata and is in every ISR.
+    pub fn is_whole(&self) -> bool {
+        if !self.nodes.iter().all(|node| node.ready) {
+            return false;
+        }
+        let image = self.observer.image();
+        !self.script.is_cluster()
+            || self.brokers().all(|it| {
+                it.committed_image()
+                    .is_some_and(|own| own.offset == image.offset)
+            }) && image.brokers().all(|it| it.is_active())
+                && self.observer.metadata.voters.len() == self.script.topology.controllers().count()
+                && self.observer.losses.iter().all(Option::is_none)
+                && self.observer.assignments().all(|(.., it)| is_healthy(it))
+    }
+
+    /// The phase is overdue. Lets clients give up on corrupt partitions, and extends the phase if
+    /// one did and none waits for anything else. Returns whether it was extended.
+    pub(super) fn let_go(&mut self) -> bool {
+        let patience = match self.phase {
+            Phase::Healing if self.is_whole() => liveness::HEALING,
+            Phase::Checking if self.is_whole() => liveness::CHECKING,
+            _ => return false,
+        };
+        let hurt = Hurt {
+            partitions: self
+                .atlas
+                .damaged_partitions()
+                .map(|(of, _)| of)
+                .filter(|_| !self.script.is_cluster())
+                .collect(),
+            groups: self.atlas.hurt_a_segment(group_log::TOPIC),
+        };
+        let busy: Vec<usize> = (0..self.clients.len())
+            .filter(|place| !self.clients[*place].is_idle())
+            .collect();
+        for place in &busy {
+            if !self.clients[*place].let_go(&hurt) {
+                return false;
+            }
+            self.wake(*place);
+        }
+        self.patience = self.now + patience;
+        !busy.is_empty()
+    }
+
+    /// Whether recovery is complete. A shutdown before that is not a clean one.
+    pub(super) fn has_opened_all(&self) -> bool {
+        self.brokers().all(|broker| {
+            // A replica that the image lists, but that has not been looked at, has no log yet.
+            let is_unfinished = broker.deadline() == Some(Time::ZERO);
+            !is_unfinished
+                && broker
+                    .logs()
+                    .all(|it| it.is_open() || it.damaged || it.leaving)
+        })
+    }
+
+    /// A description of what the current phase waits for.
+    pub(super) fn pending(&self) -> String {
+        let nodes = self.nodes.iter().filter(|node| !node.ready);
+        let nodes = nodes.map(|node| {
+            format!(
+                "node {} is {}",
+                node.id,
+                if node.process.is_some() {
+                    "starting"
+                } else {
+                    "down"
+                }
+            )
+        });
+        let lost = self
+            .nodes
+            .iter()
+            .zip(&self.observer.losses)
+            .filter(|(_, loss)| loss.is_some());
+        let lost = lost.map(|(node, _)| format!("node {} has not caught up", node.id));
+        let partitions = self
+            .observer
+            .assignments()
+            .filter(|(.., it)| !is_healthy(it))
+            .take(3);
+        let partitions = partitions.map(|(partition, topic, it)| {
+            format!(
+                "{}-{} has {}",
+                topic.name,
+                partition.index,
+                describe_assignment(it)
+            )
+        });
+        let clients = self.clients.iter().filter(|client| !client.is_idle());
+        let clients = clients.map(|client| format!("client {} is busy", client.id()));
+        let voters = format!("{} voters", self.observer.metadata.voters.len());
+        nodes
+            .chain(lost)
+            .chain(partitions)
+            .chain(clients)
+            .chain([voters])
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+}
+
+fn is_healthy(partition: &Assignment) -> bool {
+    partition.has_leader()
+        && partition.isr.len() == partition.replicas.len()
+        && partition.adding.is_empty()
+        && partition.removing.is_empty()
+}
