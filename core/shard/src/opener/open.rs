@@ -149,7 +149,7 @@ impl Opener {
             _ => dir.checkpoints.offsets_of(&partition.key()),
         };
         partition.is_replacement = false;
-        let config = partition.settings.log_config(partition.id);
+        let config = partition.log_config();
         let mut log = match &mut partition.truncation {
             Some(truncation) => {
                 truncation.started = true;

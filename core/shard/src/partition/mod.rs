@@ -244,13 +244,24 @@ impl Partition {
         }
     }
 
+    /// The configuration of its log. A corrupt batch is only kept if no other replica could
+    /// replace it.
+    pub fn log_config(&self) -> Arc<ottla_log::LogConfig> {
+        let mut config = self.settings.log_config(self.id);
+        let mut candidates = self.metadata.isr.iter().chain(&self.metadata.elr);
+        if config.keeps_corrupt_batches && candidates.any(|id| *id != self.node) {
+            Arc::make_mut(&mut config).keeps_corrupt_batches = false;
+        }
+        config
+    }
+
     /// Applies the topic's configuration. Returns whether it has changed.
     pub fn update_settings(&mut self, settings: Arc<TopicSettings>) -> bool {
         if self.settings == settings {
             return false;
         }
-        let config = settings.log_config(self.id);
         self.settings = settings;
+        let config = self.log_config();
         if let Some(replica) = self.replica_mut() {
             replica.log_mut().update(config);
         }
