@@ -177,9 +177,12 @@ impl ClassicGroup {
             .members
             .get(id)
             .is_some_and(|it| it.protocols == join.protocols);
+        // If the log rejected the previous generation's record, no member may see this one.
+        let stored = turn.metadata(&self.group).map_or(0, |it| it.generation);
+        let is_public = self.generation.saturating_sub(stored) <= 1;
         match state {
             // The member may have missed its last JoinGroup response.
-            ClassicGroupState::CompletingRebalance if same => {
+            ClassicGroupState::CompletingRebalance if same && is_public => {
                 let result = self.current(id, self.is_leader(id));
                 self.respond_with_current(turn, ticket, id, result);
             }
@@ -193,6 +196,9 @@ impl ClassicGroup {
             | ClassicGroupState::Stable => {
                 if state != ClassicGroupState::PreparingRebalance {
                     let reason = match same {
+                        true if !is_public => {
+                            "rejoined before the generation was stored, which starts a rebalance"
+                        }
                         true => "rejoined as the group leader, which starts a rebalance",
                         false => "rejoined with changed metadata, which starts a rebalance",
                     };
