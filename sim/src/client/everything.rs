@@ -392,6 +392,7 @@ mod tests {
             name: "t0".into(),
             id: [1; 16],
             partitions: (0..many).map(|index| (index, 1, 0, 0)).collect(),
+            offline: Vec::new(),
         };
         whole.on_topics(0, std::slice::from_ref(&topic));
         let first = lists(&mut whole);

@@ -13,7 +13,7 @@ use crate::history::{Ask, Asked, Batch, RecordId, Reply};
 use crate::net::{ClientTell, Link};
 use crate::script::{
     Arm, Chances, ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp,
-    Versions, Weather,
+    Topology, Versions, Weather,
 };
 use crate::swarm::operations;
 pub(super) const WALL: i64 = 1_700_000_000_000;
@@ -185,10 +185,10 @@ impl Town {
                 *trace = mix(*trace ^ entity(&format!("{act:?}")));
             }
             match act {
-                Act::Connect { .. } => {
+                Act::Connect { node, .. } => {
                     self.count += 1;
                     let link = Link(self.count);
-                    self.clients[client].connecting(link);
+                    self.clients[client].connecting(node, link);
                     let wire = Wire {
                         client,
                         input: Vec::new(),
@@ -217,11 +217,11 @@ impl Town {
                     self.end(&asked);
                     self.lost.push(asked);
                 }
-                Act::HungUp(open) => {
+                Act::HungUp(_, open) => {
                     let known = |asked: &Arc<Asked>| self.open.contains_key(&asked.number);
                     assert!(open.iter().all(known), "what is told as open is open");
                 }
-                Act::Garbled(what) => self.garbled.push(what),
+                Act::Garbled(_, what) => self.garbled.push(what),
             }
         }
         if let Some(wake) = self.clients[client].wake_at() {
@@ -302,6 +302,8 @@ pub(super) fn script(seed: u64, clients: Vec<ClientScript>) -> Script {
         seed,
         planted: None,
         limits: None,
+        aged: false,
+        topology: Topology::default(),
         arm: Arm::Contract,
         horizon: 10 * SECOND,
         settings: BTreeMap::new(),
@@ -345,6 +347,7 @@ pub(super) fn client(id: u32, ops: Vec<Operation>) -> ClientScript {
         retries: 50,
         patience: 10 * SECOND,
         listener: 0,
+        padding: 0,
         ops: ops.collect(),
     }
 }
@@ -358,6 +361,7 @@ pub(super) fn create(partitions: i32) -> Operation {
     Operation::CreateTopic {
         topic: 1,
         partitions,
+        replicas: 0,
         settings: Vec::new(),
     }
 }
