@@ -1,4 +1,4 @@
-//! Worlds in which something is wrong that no script can say: each must end with the finding that it deserves, and without it in peace.
+//! Runs with a defect that no script can express. Each must end with the right violation.
 
 use std::sync::Arc;
 
@@ -6,205 +6,182 @@ use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{Conn, Effect, Want};
 use ottla_media::{Media, Opening};
 
-use super::process::{Crash, Turned};
+use super::process::{Crash, Process, Turned};
 use super::turns::RESTLESS;
-use super::{Phase, Report, World, lives};
+use super::{Phase, World};
 use crate::agenda::Agenda;
 use crate::history::Death;
-use crate::oracle::rig::{create, fires, passes, script, write};
+use crate::net::NODE;
+use crate::node_config;
+use crate::oracle::rig::{create, script, write};
 use crate::script::{Arm, Damage, DamageKind, Fault, Nanos, SECOND, Target, TimedFault};
 
 impl World {
-    /// Runs until then, and nothing has failed.
-    fn run_until(&mut self, there: impl Fn(&World) -> bool) {
-        while !there(self) {
-            self.happen_next();
-            assert_eq!(self.failure, None);
-        }
+    #[track_caller]
+    fn reach(&mut self, condition: impl FnMut(&World) -> bool) {
+        assert!(self.run_until(condition), "{:?}", self.failure);
     }
 
-    /// The broker as it is at this time, and its disk, when nothing has failed.
+    fn process(&mut self) -> &mut Process {
+        self.node(NODE).process.as_mut().expect("the node is up")
+    }
+
+    /// The broker and the disk of a single node at this time.
     pub(crate) fn node_at(mut self, at: Nanos) -> (Broker, Media) {
-        self.run_until(|world| world.now >= at);
-        let process = self.node.process.expect("it lives");
-        (process.broker, self.around.media)
+        self.reach(|world| world.now >= at);
+        let process = self.node(NODE).process.take().expect("the node is up");
+        (process.broker, self.view(NODE).media.clone())
     }
 }
 
-/// A world that lives in peace: a topic is made, a batch is written.
+/// A single node without faults, after a client has created a topic and written a batch.
 fn calm(arm: Arm) -> World {
     let mut script = script(vec![create(1), write()]);
     script.arm = arm;
     let mut world = World::new(script.into(), false);
-    world.run_until(|world| world.now >= 50 * SECOND);
+    world.reach(|world| world.now >= 50 * SECOND);
     world
 }
 
-fn verdict(report: Report) -> crate::oracle::Verdict {
-    report
-        .failure
-        .map_or(Ok(()), |failure| Err(failure.violation))
+#[track_caller]
+fn assert_passes(world: World) {
+    assert_eq!(world.run().failure, None);
 }
 
-/// This oracle fires, with these words.
 #[track_caller]
-fn ends(world: World, oracle: &str, words: &str) {
-    let verdict = verdict(world.run());
-    let by = verdict.as_ref().err().map(|violation| violation.oracle);
-    assert_eq!(by, Some(oracle), "{verdict:?}");
-    fires(verdict, words);
+fn assert_fails(world: World, oracle: &str, message: &str) {
+    let violation = world.run().failure.expect("the run fails").violation;
+    assert_eq!(violation.oracle, oracle, "{violation:?}");
+    assert!(violation.what.contains(message), "{violation:?}");
 }
 
 #[test]
-fn a_calm_world_ends_in_peace() {
+fn run_without_faults_passes() {
     for arm in [Arm::Contract, Arm::DriverCore] {
-        passes(verdict(calm(arm).run()));
+        assert_passes(calm(arm));
     }
 }
 
-/// Stops the node, and the power goes when it has stopped, or not. Whether it could take anything more of bytes that nobody has synced.
-fn stop(power: bool) -> (World, bool) {
+#[test]
+fn stop_with_power_cut_leaves_nothing_unsynced() {
+    for power in [false, true] {
+        let mut world = calm(Arm::Contract);
+        let how = Opening {
+            create: true,
+            truncate: false,
+        };
+        let media = &mut world.around.node(NODE).media;
+        let file = media.open("unsynced", how).expect("there is space").node;
+        media.write(file, 0, &[1; 100]).expect("there is space");
+        let patience = SECOND;
+        let stop = TimedFault::new(0, Fault::Stop { patience, power });
+        Arc::make_mut(&mut world.script).faults = vec![stop];
+        world.inject(0, None);
+        world.reach(|world| world.view(NODE).broker.is_none());
+        let media = world.view(NODE).media;
+        let left = media.status("unsynced");
+        let at_risk = left.is_ok_and(|left| media.durable(left.node, 0, left.len) == Ok(false));
+        assert_eq!(at_risk, !power);
+        // The oracles must not excuse any loss after a clean shutdown.
+        let clean = Death::Stopped { clean: true };
+        assert_eq!(world.atlas.of(NODE).last_death(), Some(&clean));
+        assert_passes(world);
+    }
+}
+
+#[test]
+fn power_cut_affects_a_node_that_is_down() {
     let mut world = calm(Arm::Contract);
-    let how = Opening {
-        create: true,
-        truncate: false,
-    };
-    let media = &mut world.around.media;
-    let node = media.open("not-synced", how).expect("room").node;
-    media.write(node, 0, &[1; 100]).expect("room");
-    let patience = SECOND;
-    let what = Fault::Stop { patience, power };
-    Arc::make_mut(&mut world.script).faults = vec![TimedFault { at: 0, what }];
-    world.on_fault(0);
-    world.run_until(|world| world.node.process.is_none());
-    let media = &world.around.media;
-    let left = media.status("not-synced");
-    let at_risk = left.is_ok_and(|left| media.durable(left.node, 0, left.len) == Ok(false));
-    (world, at_risk)
+    world.crash(NODE, Crash::Kill, None);
+    assert_eq!(world.atlas.of(NODE).last_death(), Some(&Death::Kill));
+    world.crash(NODE, Crash::PowerCut, None);
+    assert_eq!(world.atlas.of(NODE).last_death(), Some(&Death::PowerCut));
+    assert_passes(world);
 }
 
 #[test]
-fn the_power_goes_when_the_node_has_stopped() {
-    let (world, at_risk) = stop(false);
-    assert!(at_risk);
-    passes(verdict(world.run()));
-    let (world, at_risk) = stop(true);
-    assert!(!at_risk);
-    // Nothing of a clean stop may be lost by that.
-    assert_eq!(
-        world.node.atlas.last_death(),
-        Some(&Death::Stopped { clean: true })
-    );
-    passes(verdict(world.run()));
-}
-
-#[test]
-fn the_power_goes_while_no_process_lives() {
-    let mut world = calm(Arm::Contract);
-    world.crash(Crash::Kill, None);
-    assert_eq!(world.node.atlas.last_death(), Some(&Death::Kill));
-    world.crash(Crash::PowerCut, None);
-    assert_eq!(world.node.atlas.last_death(), Some(&Death::PowerCut));
-    passes(verdict(world.run()));
-}
-
-#[test]
-fn a_damaged_log_costs_its_own_partition_and_nobody_else() {
+fn corrupt_log_affects_only_its_partition() {
     let mut script = script(vec![create(3), write()]);
-    let patience = SECOND;
+    let (patience, power) = (SECOND, true);
     let damage = Damage {
         target: Target::Segment,
         place: 0,
         kind: DamageKind::Rot,
     };
-    let faults = [
-        Fault::Stop {
-            patience,
-            power: true,
-        },
-        Fault::Damage(damage),
+    script.faults = vec![
+        TimedFault::new(10 * SECOND, Fault::Stop { patience, power }),
+        TimedFault::new(11 * SECOND, Fault::Damage(damage)),
     ];
-    let faults = (10..).zip(faults);
-    script.faults = faults
-        .map(|(at, what)| TimedFault {
-            at: at * SECOND,
-            what,
-        })
-        .collect();
     let mut world = World::new(script.into(), false);
-    world.run_until(|world| world.now >= 50 * SECOND);
-    let broker = world.node.broker().expect("it lives");
-    assert_eq!(broker.logs().filter(|held| held.damaged).count(), 1);
-    passes(verdict(world.run()));
+    world.reach(|world| world.now >= 50 * SECOND);
+    let logs = world.process().broker.logs();
+    assert_eq!(logs.filter(|log| log.damaged).count(), 1);
+    assert_passes(world);
 }
 
 #[test]
-fn a_broker_that_panics_is_a_finding() {
+fn broker_panic_is_a_violation() {
     for arm in [Arm::Contract, Arm::DriverCore] {
         let mut world = calm(arm);
-        let again = lives::start_of(&world.script.settings, world.around.draw, 1);
-        let process = world.node.process.as_mut().expect("it lives");
-        process.ask(BrokerCommand::Start(Box::new(again)));
-        ends(world, "panic", "a broker starts once");
+        let again = node_config::start(&world.script, NODE, [0; 32]);
+        world.process().ask(BrokerCommand::Start(Box::new(again)));
+        assert_fails(world, "panic", "a broker starts once");
     }
 }
 
 #[test]
-fn a_host_that_finds_its_contract_broken_is_a_finding() {
+fn broken_host_contract_is_a_violation() {
     for arm in [Arm::Contract, Arm::DriverCore] {
         let mut world = calm(arm);
-        let process = world.node.process.as_mut().expect("it lives");
-        // The broker waits for the only client's next request already.
+        // The broker is already waiting for the only client's next request.
         let want = Want {
             carry: Default::default(),
             least: 4,
             most: 4,
         };
-        process.asks_for(Effect::Receive(Conn(2), want));
-        ends(world, "panic", "2: a second Receive of");
+        world.process().asks_for(Effect::Receive(Conn(2), want));
+        assert_fails(world, "panic", "second Receive");
     }
 }
 
 #[test]
-fn a_node_that_does_not_come_to_serve_is_a_finding() {
+fn node_that_never_becomes_ready_is_a_violation() {
     let mut world = calm(Arm::Contract);
-    world.node.ready = false;
-    let words = "the node does not come to rest: the node is starting";
-    ends(world, "liveness", words);
+    world.node(NODE).ready = false;
+    assert_fails(world, "liveness", "node 1 is starting");
 }
 
 #[test]
-fn a_node_that_hangs_is_a_finding_in_every_phase() {
-    for (phase, words) in [
-        (Phase::Checking, "fresh calls do not all succeed"),
-        (Phase::Stopping, "the node was asked to stop, and does not"),
-    ] {
+fn hanging_node_is_a_violation_in_every_phase() {
+    for phase in [Phase::Checking, Phase::Stopping] {
         let mut world = calm(Arm::Contract);
-        world.run_until(|world| world.phase == phase);
-        world.node.paused = 1_000_000 * SECOND;
-        ends(world, "liveness", words);
+        world.reach(|world| world.phase == phase);
+        world.node(NODE).paused = 1_000_000 * SECOND;
+        assert_fails(world, "liveness", &crate::liveness::late(phase, "").what);
     }
 }
 
 #[test]
-fn a_world_in_which_nothing_will_happen_is_a_finding() {
+fn empty_agenda_is_a_violation() {
     let mut world = calm(Arm::Contract);
     world.around.agenda = Agenda::new(world.around.draw);
-    ends(world, "liveness", "nothing will ever happen again");
+    let stuck = crate::liveness::stuck(Phase::Faulty);
+    assert_fails(world, "liveness", &stuck.what);
 }
 
 #[test]
-fn a_broker_that_spins_is_a_finding() {
-    let turns = |busy_at: u32| {
+fn spinning_broker_is_a_violation() {
+    let spin = |busy_at: u32| {
         let mut world = calm(Arm::Contract);
         for turn in 0..=RESTLESS {
-            world.after_turn(Turned {
+            let turned = Turned {
                 idle: turn != busy_at,
                 ..Turned::default()
-            });
+            };
+            world.after_turn(NODE, turned);
         }
         world
     };
-    passes(verdict(turns(RESTLESS / 2).run()));
-    ends(turns(RESTLESS + 1), "rest", "turns in a row did nothing");
+    assert_passes(spin(RESTLESS / 2));
+    assert_fails(spin(RESTLESS + 1), "rest", "consecutive turns did nothing");
 }

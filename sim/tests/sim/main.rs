@@ -1,0 +1,4 @@
+//! Tests that run complete simulations.
+
+mod scripts;
+mod seeds;

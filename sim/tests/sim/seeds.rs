@@ -1,0 +1,125 @@
+//! Generated runs: determinism, the reach of the workload, and finding and shrinking a bug.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_sim::script::{Arm, Script};
+use ottla_sim::swarm::{self, Profile};
+use ottla_sim::tally::Tally;
+use ottla_sim::world::World;
+
+#[test]
+fn seed_determines_the_run_with_or_without_a_trace() {
+    let mut hashes = BTreeSet::new();
+    for (profile, seeds) in [(Profile::Single, 1..=15), (Profile::Cluster, 16..=17)] {
+        for seed in seeds {
+            let run = |trace| World::new(Arc::new(swarm::script(seed, profile)), trace).run();
+            let (silent, traced) = (run(false), run(true));
+            assert_eq!(silent.hash, traced.hash, "seed {seed}");
+            assert_eq!(silent.counts, traced.counts, "seed {seed}");
+            assert!(traced.lines.len() > 100, "seed {seed}");
+            assert!(hashes.insert(silent.hash), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn seeds_vary_in_host_size_and_faults() {
+    let scripts: Vec<_> = (1..=60)
+        .map(|seed| swarm::script(seed, Profile::Mixed))
+        .collect();
+    for arm in [Arm::Contract, Arm::DriverCore] {
+        assert!(scripts.iter().filter(|script| script.arm == arm).count() > 15);
+    }
+    assert!(scripts.iter().any(|script| script.faults.is_empty()));
+    assert!(scripts.iter().any(|script| script.faults.len() > 10));
+    assert!(scripts.iter().any(Script::is_cluster));
+    assert!(!scripts.iter().all(Script::is_cluster));
+}
+
+#[test]
+fn most_requests_succeed_without_faults() {
+    let scripts = (1..).map(|seed| swarm::script(seed, Profile::Calm));
+    let (mut sent, mut answered, mut tally) = (0, 0, Tally::default());
+    for script in scripts.filter(|script| !script.is_cluster()).take(150) {
+        let seed = script.seed;
+        let report = World::new(Arc::new(script), false).run();
+        assert_eq!(report.failure, None, "seed {seed}");
+        sent += report.counts.asked;
+        answered += report.counts.answered;
+        tally.add(&report.tally);
+    }
+    assert!(answered * 10 > sent * 8, "{answered} of {sent} responses");
+    // Some requests name a topic that does not exist, or find nothing to read.
+    assert_eq!(tally.0.len(), 26, "{tally:?}");
+    for (kind, (answered, succeeded)) in &tally.0 {
+        assert!(
+            *succeeded >= 5 && succeeded * 4 >= *answered,
+            "{kind} succeeded {succeeded} times out of {answered}"
+        );
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn determinism_check_reports_the_seed_that_differs() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let program = env!("CARGO_BIN_EXE_ottla-sim");
+    let folder = std::env::temp_dir().join(format!("ottla-sim-{}", std::process::id()));
+    std::fs::create_dir_all(&folder).expect("the directory is writable");
+    let compare = |change: &str| {
+        let beside = folder.join("beside");
+        let text = format!("#!/bin/sh\n'{program}' \"$@\" | sed '{change}'\n");
+        std::fs::write(&beside, text).expect("the directory is writable");
+        let executable = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(&beside, executable).expect("the file exists");
+        let mut command = std::process::Command::new(program);
+        command.args(["check-determinism", "--seeds", "1..3", "--beside"]);
+        let output = command.arg(&beside).output().expect("the simulator starts");
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        (output.status.success(), text)
+    };
+    let (same, text) = compare("");
+    assert!(same, "{text}");
+    let (same, text) = compare("s/^2 [0-9]*/2 7/");
+    assert!(!same && text.contains("2 7 "), "{text}");
+    std::fs::remove_dir_all(&folder).expect("the directory exists");
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn planted_bug_is_found_and_shrunk() {
+    use std::time::Duration;
+
+    use ottla_sim::hunt::{self, Hunt};
+    use ottla_sim::shrink;
+
+    let hunt = Hunt {
+        seeds: 1..=500,
+        profile: Profile::Single,
+        jobs: 2,
+        planted: Some("ack-before-flush".to_owned()),
+        first: true,
+        time: None,
+    };
+    let summary = hunt::hunt(&hunt, |_| {});
+    let (seed, report) = summary.failures.first().expect("an oracle fires");
+    let before = hunt::script(*seed, Profile::Single, Some("ack-before-flush"));
+    let shrunk = shrink::shrink(&before, Duration::from_secs(60)).expect("the failure reproduces");
+    let oracle = |failure: &ottla_sim::world::Failure| failure.violation.oracle;
+    let first = report.failure.as_ref().map(oracle);
+    assert_eq!(Some(oracle(&shrunk.failure)), first);
+    let ops =
+        |script: &Script| -> usize { script.clients.iter().map(|client| client.ops.len()).sum() };
+    assert!(
+        ops(&shrunk.script) * 4 < ops(&before) + 4,
+        "{:?}",
+        shrunk.script
+    );
+    assert!(
+        shrunk.script.faults.len() <= 3,
+        "{:?}",
+        shrunk.script.faults
+    );
+}
