@@ -4,13 +4,15 @@
 use std::ops::Range;
 
 use ottla_conformance::{
-    Act, CHECKS, Does, FULL, Network, News, POWER, SMALL, Told, WIRES, everywhere, over_all,
+    DISK_CHECKS, FULL_DISK_CHECKS, NETWORK_CHECKS, Network, Observation, POWER_LOSS_CHECKS,
+    PeerAction, SMALL_DISK_BYTES, TestEffect, TestEvent, run_disk_checks, run_network_checks,
 };
 use ottla_machine::Endpoint;
 
 use super::rig::Rig;
 use crate::net::{ClientTell, Link, NODE, Whose};
 use crate::script::{Arm, BreakHow, Chance, SECOND};
+use crate::topology;
 
 const SEEDS: Range<u64> = 0..40;
 
@@ -39,8 +41,8 @@ fn name(seed: u64, rig: &Rig) -> String {
 /// Some of them stalled at first.
 fn disks(capacity: u64) -> Vec<(String, Rig)> {
     let disks = hosts(SEEDS).map(|(seed, mut rig)| {
-        rig.around.media.resize(capacity);
-        rig.around.stalled = u64::from(seed % 4 < 2) * SECOND;
+        rig.around.nodes[0].media.resize(capacity);
+        rig.around.nodes[0].stalled = u64::from(seed % 4 < 2) * SECOND;
         (name(seed, &rig), rig)
     });
     disks.collect()
@@ -51,7 +53,7 @@ struct Caller {
     link: Link,
     address: Box<str>,
     /// What it will do when it is connected; `None` when it is.
-    waits: Option<Vec<Does>>,
+    waits: Option<Vec<PeerAction>>,
 }
 
 /// A host, and the clients that dial it.
@@ -72,7 +74,7 @@ impl Wire {
     }
 
     /// What a client hears next.
-    fn news(&mut self) -> Option<News> {
+    fn news(&mut self) -> Option<Observation> {
         while let Some(tell) = self.rig.heard.get(self.heard) {
             self.heard += 1;
             let (ClientTell::Connected(link)
@@ -82,12 +84,14 @@ impl Wire {
             let known = self.callers.iter().position(|caller| caller.link == *link);
             let peer = known.expect("a caller's link");
             match tell {
-                ClientTell::Received(_, bytes) => return Some(News::Heard(peer, bytes.clone())),
-                ClientTell::Gone(_) => return Some(News::Ended(peer)),
+                ClientTell::Received(_, bytes) => {
+                    return Some(Observation::PeerReceived(peer, bytes.clone()));
+                }
+                ClientTell::Gone(_) => return Some(Observation::PeerEof(peer)),
                 ClientTell::HungUp(_) => {}
                 ClientTell::Connected(_) => {
                     for what in self.callers[peer].waits.take().unwrap_or_default() {
-                        self.does(peer, what);
+                        self.peer_action(peer, what);
                     }
                 }
             }
@@ -102,7 +106,7 @@ fn client(peer: usize) -> u32 {
 }
 
 impl Network for Wire {
-    fn act(&mut self, acts: Vec<Act>) {
+    fn act(&mut self, acts: Vec<TestEffect>) {
         for act in acts {
             self.rig.take(act.effect());
         }
@@ -122,36 +126,36 @@ impl Network for Wire {
         peer
     }
 
-    fn does(&mut self, peer: usize, what: Does) {
+    fn peer_action(&mut self, peer: usize, what: PeerAction) {
         if let Some(waits) = &mut self.callers[peer].waits {
             return waits.push(what);
         }
         let (link, client) = (self.callers[peer].link, client(peer));
         let mut out = Vec::new();
         self.rig.on_net(|net, air| match what {
-            Does::Says(bytes) => net.client_send(link, bytes, air),
-            Does::Finishes => net.client_finish(link, air),
-            Does::Leaves => net.client_close(link, air),
-            Does::Resets => {
+            PeerAction::Send(bytes) => net.client_send(link, bytes, air),
+            PeerAction::ShutdownWrite => net.client_finish(link, air),
+            PeerAction::Close => net.client_close(link, air),
+            PeerAction::Reset => {
                 net.break_links(Whose::Client(client), BreakHow::Reset, air, &mut out);
             }
-            Does::Stops => net.reading(client, false, air),
-            Does::Listens => net.reading(client, true, air),
+            PeerAction::StopReading => net.reading(client, false, air),
+            PeerAction::ResumeReading => net.reading(client, true, air),
         });
         self.rig.told(out);
     }
 
-    fn next(&mut self) -> News {
+    fn next(&mut self) -> Observation {
         loop {
             if let Some(news) = self.news() {
                 return news;
             }
             if self.rig.is_ready() {
                 self.rig.turn();
-                let told: Vec<Told> =
-                    std::iter::from_fn(|| self.rig.event().map(Told::of)).collect();
+                let told: Vec<TestEvent> =
+                    std::iter::from_fn(|| self.rig.event().map(TestEvent::of)).collect();
                 if !told.is_empty() {
-                    return News::Turn(told);
+                    return Observation::Turn(told);
                 }
             }
             assert!(
@@ -165,27 +169,27 @@ impl Network for Wire {
         self.callers[peer].address.clone()
     }
 
-    fn unsaid(&self, peer: usize) -> usize {
+    fn unsent(&self, peer: usize) -> usize {
         let end = self.rig.around.net.client_end(self.callers[peer].link);
         end.map_or(0, |(_, held_back)| held_back)
     }
 
-    fn beyond(&self) -> usize {
+    fn send_buffer_bound(&self) -> usize {
         10 * self.rig.around.weather.socket as usize
     }
 
-    fn beyond_unasked(&self) -> usize {
-        self.beyond()
+    fn receive_buffer_bound(&self) -> usize {
+        self.send_buffer_bound()
     }
 
-    fn nobody(&mut self) -> Endpoint {
+    fn closed_endpoint(&mut self) -> Endpoint {
         Endpoint {
-            host: "elsewhere".into(),
-            port: 9093,
+            host: topology::host(NODE).into(),
+            port: 1,
         }
     }
 
-    fn itself(&mut self) -> Endpoint {
+    fn own_endpoint(&mut self) -> Endpoint {
         unreachable!("there is one node: nobody listens anywhere else")
     }
 }
@@ -197,14 +201,14 @@ fn wires(seeds: Range<u64>) -> Vec<(String, Wire)> {
 
 #[test]
 fn both_hosts_keep_what_is_said_of_disks() {
-    everywhere(CHECKS, || disks(64 << 20));
-    everywhere(FULL, || disks(SMALL));
-    everywhere(POWER, || disks(64 << 20));
+    run_disk_checks(DISK_CHECKS, || disks(64 << 20));
+    run_disk_checks(FULL_DISK_CHECKS, || disks(SMALL_DISK_BYTES));
+    run_disk_checks(POWER_LOSS_CHECKS, || disks(64 << 20));
 }
 
 #[test]
 fn both_hosts_keep_what_is_said_of_connections() {
-    over_all(WIRES, || wires(0..24));
+    run_network_checks(NETWORK_CHECKS, || wires(0..24));
 }
 
 /// F3 of `core/files`: what changes nothing excuses nothing.
@@ -212,19 +216,19 @@ fn both_hosts_keep_what_is_said_of_connections() {
 fn calls_are_short_and_interrupted_and_excuse_nothing() {
     let (mut fired, mut on_wires) = (0, 0);
     let harmless = || hosts(0..2).filter(|(seed, rig)| *seed == 0 && rig.arm == Arm::DriverCore);
-    for (_, act) in CHECKS {
+    for (_, act) in DISK_CHECKS {
         for (_, mut rig) in harmless() {
             act(&mut rig);
-            assert!(rig.around.failed.is_empty());
-            fired += rig.around.dice.fired().len();
+            assert!(rig.around.nodes[0].failed.is_empty());
+            fired += rig.around.nodes[0].dice.fired().len();
         }
     }
-    for play in WIRES {
+    for play in NETWORK_CHECKS {
         for (_, rig) in harmless() {
             let mut wire = Wire::new(rig);
             play.on(&mut wire);
-            assert!(wire.rig.around.failed.is_empty());
-            on_wires += wire.rig.around.dice.fired().len();
+            assert!(wire.rig.around.nodes[0].failed.is_empty());
+            on_wires += wire.rig.around.nodes[0].dice.fired().len();
         }
     }
     assert!(fired > 100 && on_wires > 100, "{fired} and {on_wires}");

@@ -5,11 +5,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_broker::Broker;
 pub(super) use ottla_conformance::{
-    Answer, DONE, Disk, ROOT, bytes, list, make_dir, open, opened, read, remove, rename, sync,
+    DONE, Disk, DiskResult, ROOT, bytes, list, make_dir, open, opened, read, remove, rename, sync,
     write,
 };
 use ottla_machine::{DiskOp, Effect, Effects, Emit, Event, Op, Output, Owner, Switch};
-use ottla_media::{Fate, Media};
+use ottla_media::Fate;
 
 use crate::agenda::Happening;
 use crate::draw::Draw;
@@ -17,8 +17,7 @@ use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, Outside, Surroundings};
 use crate::net::{Air, ClientTell, NODE, Net, NetTell};
-use crate::planted::plant;
-use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, US, Weather};
+use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, Topology, US, Weather};
 
 /// A world with one process and no broker.
 #[derive(Clone)]
@@ -84,7 +83,7 @@ impl Rig {
 
     pub(super) fn with(seed: u64, chances: Chances) -> Rig {
         let mut around =
-            Surroundings::new(Draw::new(seed), weather(), chances, Media::new(64 << 20));
+            Surroundings::new(Draw::new(seed), &Topology::default(), weather(), &chances);
         around.net.listening(NODE, true);
         Rig {
             arm: Arm::Contract,
@@ -100,9 +99,11 @@ impl Rig {
     }
 
     /// With limits of the driver core that are drawn from a number.
+    #[cfg_attr(not(feature = "planted"), allow(unused_mut, unused_variables))]
     pub(super) fn drawn(self, limits: u64) -> Rig {
         let mut fx: Effects<Broker> = Effects::new();
-        plant(&mut fx, None, cfg!(feature = "planted").then_some(limits));
+        #[cfg(feature = "planted")]
+        fx.plant(None, Some(limits));
         Rig {
             core: DriverHost::new(ROOT, fx.switch()),
             switch: fx.switch(),
@@ -189,7 +190,7 @@ impl Rig {
     }
 
     /// The `Done`s that are there.
-    pub(super) fn dones(&mut self) -> Vec<(u64, Answer)> {
+    pub(super) fn dones(&mut self) -> Vec<(u64, DiskResult)> {
         let mut dones = Vec::new();
         self.turn();
         while let Some(event) = self.event() {
@@ -208,7 +209,7 @@ impl Rig {
     }
 
     /// Works the agenda off; all `Done`s in the order told.
-    pub(super) fn rest(&mut self) -> Vec<(u64, Answer)> {
+    pub(super) fn rest(&mut self) -> Vec<(u64, DiskResult)> {
         let mut dones = self.dones();
         while self.is_ready() || self.happen() {
             dones.extend(self.dones());
@@ -218,7 +219,7 @@ impl Rig {
 
     /// The process dies, and another begins.
     pub(super) fn dies(&mut self) {
-        self.around.media.kill();
+        self.around.nodes[0].media.kill();
         self.begins();
     }
 
@@ -230,18 +231,18 @@ impl Rig {
 
     /// The power goes; all that may be lost is.
     pub(super) fn loses_power(&mut self) {
-        self.around.media.power_cut(|_| Fate::Old);
+        self.around.nodes[0].media.power_cut(|_| Fate::Old);
         self.begins();
     }
 
     /// All of a file.
     pub(super) fn bytes(&self, path: &str) -> Option<Bytes> {
-        crate::on_disk::file(&self.around.media, path)
+        crate::on_disk::file(&self.around.nodes[0].media, path)
     }
 }
 
 impl Disk for Rig {
-    fn told(&mut self, ops: Vec<DiskOp>) -> Vec<(usize, Answer)> {
+    fn completions(&mut self, ops: Vec<DiskOp>) -> Vec<(usize, DiskResult)> {
         let first = self.seq + 1;
         for op in ops {
             self.issue(op);
@@ -251,8 +252,8 @@ impl Disk for Rig {
         told.map(|(seq, answer)| (number(seq), answer)).collect()
     }
 
-    fn left(&mut self, path: &str) -> Option<Vec<u8>> {
-        let durable = self.around.media.durable_image();
+    fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>> {
+        let durable = self.around.nodes[0].media.durable_image();
         crate::on_disk::file(&durable, path).map(|bytes| bytes.to_vec())
     }
 }

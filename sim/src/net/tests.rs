@@ -7,7 +7,7 @@ use super::{Air, ClientTell, Got, Link, NODE, Net, NetTell, NodeId, NodeTell, To
 use crate::agenda::{Agenda, Happening};
 use crate::chance::Dice;
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{BreakHow, Chance, Chances, MS, Nanos, SECOND, Span, US, Weather};
+use crate::script::{BreakHow, Chance, Chances, MS, Nanos, SECOND, Span, Topology, US, Weather};
 
 fn weather(segment: u64, socket: u64) -> Weather {
     let span = |least, spread, rare| Span {
@@ -53,9 +53,9 @@ impl Wire {
             now: 0,
             draw,
             weather,
-            dice: Dice::new(draw, chances),
+            dice: Dice::new(draw, 0, chances),
             agenda: Agenda::new(draw),
-            net: Net::new(),
+            net: Net::new(&Topology::default()),
             told: Vec::new(),
         };
         wire.net.listening(NODE, true);
@@ -565,7 +565,10 @@ impl Crowd {
         self.heard = self.wire.told.len();
         for (_, tell) in told {
             match tell {
-                NetTell::Node(_, NodeTell::Incoming { link, .. }) => {
+                NetTell::Node(
+                    _,
+                    NodeTell::Incoming { link, .. } | NodeTell::Connected(link, _),
+                ) => {
                     assert!(self.node_open.insert(link));
                 }
                 NetTell::Node(_, NodeTell::Gone(link, _)) => {

@@ -10,7 +10,8 @@ use ottla_machine::{
 };
 
 use crate::host::rig::{
-    Answer, DONE, Disk, ROOT, Rig, bytes, list, make_dir, open, read, remove, rename, sync, write,
+    DONE, Disk, DiskResult, ROOT, Rig, bytes, list, make_dir, open, read, remove, rename, sync,
+    write,
 };
 use crate::net::{Link, NODE, Whose};
 use crate::script::{Arm, BreakHow, Chance, MS, SECOND};
@@ -39,12 +40,12 @@ fn with_file(seed: u64, chance: Chance) -> Rig {
         DiskOp::SyncDir(ROOT),
         make_dir(ROOT, "t", 7),
     ]);
-    rig.around.dice = failing(seed, 1, &[chance]).around.dice;
+    rig.around.nodes[0].dice = failing(seed, 1, &[chance]).around.nodes[0].dice.clone();
     rig
 }
 
 /// One of each kind, as answered while everything fails in this way.
-fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, Answer)> {
+fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
     let file = FILE;
     let ops = [
         ("write", write(1, 0, b"x")),
@@ -111,12 +112,12 @@ fn each_fault_meets_the_calls_that_it_can_meet() {
             let failed = answers.iter().filter(|(_, answer)| *answer == Err(fault));
             let failed: Vec<_> = failed.map(|(what, _)| *what).collect();
             assert_eq!(failed, meets, "{chance:?}");
-            assert!(rig.around.failed.len() >= meets.len(), "F3");
+            assert!(rig.around.nodes[0].failed.len() >= meets.len(), "F3");
             let names_it = |what: &String| what.starts_with(chance.name());
             assert!(
-                rig.around.failed.iter().all(names_it),
+                rig.around.nodes[0].failed.iter().all(names_it),
                 "{:?}",
-                rig.around.failed
+                rig.around.nodes[0].failed
             );
             let other = answers.iter().filter(|(_, answer)| answer.is_err());
             // A directory that cannot be opened to be synced is believed no longer.
@@ -129,7 +130,7 @@ fn each_fault_meets_the_calls_that_it_can_meet() {
 #[test]
 fn a_full_disk_takes_what_fits() {
     let mut rig = with_file(1, Chance::SegmentBreaks);
-    rig.around.full = true;
+    rig.around.nodes[0].full = true;
     assert_eq!(rig.run(write(1, 2048, &[2; 2048])), DONE, "F2");
     assert_eq!(rig.run(write(1, 0, &[3; 100])), DONE, "F2");
     rig.each(vec![DiskOp::Truncate {
@@ -139,9 +140,12 @@ fn a_full_disk_takes_what_fits() {
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), Err(Fault::Full));
     let space = rig.run(DiskOp::Space(ROOT));
     assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
-    rig.around.full = false;
+    rig.around.nodes[0].full = false;
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), DONE);
-    assert!(rig.around.failed.is_empty(), "the atlas knows of it");
+    assert!(
+        rig.around.nodes[0].failed.is_empty(),
+        "the atlas knows of it"
+    );
 }
 
 #[test]
@@ -164,7 +168,7 @@ fn a_failed_sync_loses_what_it_should_have_covered() {
         let mut rig = with_file(3, chance);
         assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
         assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
-        rig.around.dice.stop();
+        rig.around.nodes[0].dice.stop();
         assert_eq!(bytes(&rig.run(read(1, 0, 1))), [shown], "{chance:?}");
         assert_eq!(rig.run(sync(1)), DONE);
         rig.loses_power();
@@ -178,7 +182,7 @@ fn a_lane_does_one_thing_after_the_other_and_lanes_do_not_wait_for_each_other() 
     for seed in 0..100 {
         let mut rig = with_file(seed, Chance::Stall);
         rig.run(open(2, ROOT, "b", Mode::Create)).expect("opened");
-        rig.around.dice.stop();
+        rig.around.nodes[0].dice.stop();
         rig.issue(write(2, 0, b"x"));
         let syncs = [rig.issue(sync(1)), rig.issue(sync(2))];
         let reading = rig.issue(read(1, 0, 1));
@@ -196,13 +200,13 @@ fn a_stall_holds_the_lanes_until_it_is_over() {
     for early in [false, true] {
         let mut rig = with_file(1, Chance::SegmentBreaks);
         let begins = rig.now;
-        rig.around.stalled = begins + 20 * SECOND;
+        rig.around.nodes[0].stalled = begins + 20 * SECOND;
         let syncs = rig.issue(sync(1));
         let mut told = Vec::new();
         while told.is_empty() {
             assert!(rig.is_ready() || rig.happen());
             if early && rig.now > begins + 5 * SECOND {
-                rig.around.stalled = 0;
+                rig.around.nodes[0].stalled = 0;
             }
             told = rig.dones();
         }

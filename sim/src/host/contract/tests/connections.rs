@@ -124,7 +124,7 @@ fn what_was_sent_is_told_before_it_arrives_or_after() {
 #[test]
 fn nothing_keeps_a_file_when_all_of_it_is_sent() {
     for (seed, mut rig) in Rig::both(SEEDS) {
-        let (free, _) = rig.around.media.space();
+        let (free, _) = rig.around.nodes[0].media.space();
         rig.each(vec![
             open(1, ROOT, "a", Mode::Create),
             write(1, 0, &[7; 50_000]),
@@ -139,7 +139,7 @@ fn nothing_keeps_a_file_when_all_of_it_is_sent() {
         }
         rig.turns();
         assert_eq!(rig.run(DiskOp::SyncDir(ROOT)), DONE);
-        assert_eq!(rig.around.media.space().0, free, "C5");
+        assert_eq!(rig.around.nodes[0].media.space().0, free, "C5");
     }
 }
 
@@ -208,7 +208,9 @@ fn a_disk_that_fails_closes_the_connection_to_which_it_is_sent() {
     for seed in SEEDS {
         let mut rig = with_file(seed);
         let (_, conn) = rig.connect();
-        rig.around.dice = Rig::failing(seed, 1, &[Chance::ReadFails]).around.dice;
+        rig.around.nodes[0].dice = Rig::failing(seed, 1, &[Chance::ReadFails]).around.nodes[0]
+            .dice
+            .clone();
         rig.send(conn, vec![range(1, 0, 10)]);
         let turns = rig.turns();
         let told: Vec<_> = turns.iter().flatten().collect();
@@ -216,6 +218,6 @@ fn a_disk_that_fails_closes_the_connection_to_which_it_is_sent() {
             panic!("{told:?}");
         };
         assert_eq!(*why, CloseReason::Disk(File(1), Fault::Broken));
-        assert_eq!(rig.around.failed.len(), 1);
+        assert_eq!(rig.around.nodes[0].failed.len(), 1);
     }
 }

@@ -125,14 +125,14 @@ fn nothing_ends_in_a_stall_and_all_ends_after_it() {
     for seed in SEEDS {
         let mut rig = Rig::new(seed);
         rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
-        rig.around.stalled = rig.now + SECOND;
+        rig.around.nodes[0].stalled = rig.now + SECOND;
         rig.issue(write(1, 0, b"x"));
         rig.issue(sync(1));
         rig.issue(make_dir(ROOT, "d", 3));
         let mut told = 0;
         loop {
             let dones = rig.dones();
-            assert!(dones.is_empty() || rig.now >= rig.around.stalled);
+            assert!(dones.is_empty() || rig.now >= rig.around.nodes[0].stalled);
             told += dones.len();
             if !rig.happen() {
                 break;
@@ -212,7 +212,7 @@ fn a_removal_may_be_half_done() {
             rig.happen();
         }
         rig.dies();
-        let names = rig.around.media.list("t", None, 9);
+        let names = rig.around.nodes[0].media.list("t", None, 9);
         left.insert(names.map_or(0, |names| names.len() + 1));
     }
     assert_eq!(left, BTreeSet::from([0, 1, 2, 3, 4]));

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode};
 
 use super::{
-    Answer, DONE, Disk, ROOT, Rig, bytes, list, make_dir, open, opened, read, remove, rename, sync,
-    write,
+    DONE, Disk, DiskResult, ROOT, Rig, bytes, list, make_dir, open, opened, read, remove, rename,
+    sync, write,
 };
 use crate::script::{Chance, SECOND};
 
@@ -26,12 +26,14 @@ fn with_file(seed: u64, chance: Chance) -> Rig {
         DiskOp::SyncDir(ROOT),
         make_dir(ROOT, "t", 7),
     ]);
-    rig.around.dice = Rig::failing(seed, 1, &[chance]).around.dice;
+    rig.around.nodes[0].dice = Rig::failing(seed, 1, &[chance]).around.nodes[0]
+        .dice
+        .clone();
     rig
 }
 
 fn heal(rig: &mut Rig) {
-    rig.around.dice.stop();
+    rig.around.nodes[0].dice.stop();
 }
 
 #[test]
@@ -46,7 +48,7 @@ fn a_write_that_fails_or_is_refused_leaves_any_of_its_sectors() {
             let mut rig = with_file(seed, chance);
             // It ends beyond what was set aside: only that can meet a full disk.
             assert_eq!(rig.run(write(1, 512, &[2; 4096])), Err(fault));
-            assert_eq!(rig.around.failed, [format!("{} a", chance.name())]);
+            assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
             heal(&mut rig);
             let answer = rig.run(read(1, 0, 9000));
             let there = bytes(&answer);
@@ -84,7 +86,7 @@ fn a_failed_sync_loses_what_it_should_have_covered_at_once_or_with_the_power() {
             let mut rig = with_file(seed, chance);
             assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
             assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
-            assert_eq!(rig.around.failed, [format!("{} a", chance.name())]);
+            assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
             heal(&mut rig);
             let answer = rig.run(read(1, 0, 1));
             assert_eq!(bytes(&answer), [shown], "{chance:?}");
@@ -111,13 +113,13 @@ fn a_failed_sync_of_a_directory_makes_no_name_durable() {
 fn reads_fail() {
     let mut rig = with_file(1, Chance::ReadFails);
     assert_eq!(rig.run(read(1, 0, 9)), Err(Fault::Broken));
-    assert_eq!(rig.around.failed, ["read-fails a"]);
+    assert_eq!(rig.around.nodes[0].failed, ["read-fails a"]);
     heal(&mut rig);
     assert_eq!(bytes(&rig.run(read(1, 0, 2))), [1, 1]);
 }
 
 /// One of each kind, as answered while everything fails in this way.
-fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, Answer)> {
+fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
     let file = FILE;
     let ops = [
         ("write", write(1, 0, b"x")),
@@ -141,7 +143,7 @@ fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, Answer)> {
         .collect()
 }
 
-fn failing(answers: &[(&'static str, Answer)], fault: Fault) -> Vec<&'static str> {
+fn failing(answers: &[(&'static str, DiskResult)], fault: Fault) -> Vec<&'static str> {
     let failed = answers.iter().filter(|(_, answer)| *answer == Err(fault));
     failed.map(|(what, _)| *what).collect()
 }
@@ -153,15 +155,18 @@ fn only_what_needs_room_meets_a_full_disk() {
         let mut rig = with_file(seed, Chance::Full);
         let answers = one_of_each(&mut rig);
         assert_eq!(failing(&answers, Fault::Full), full, "by chance");
-        assert_eq!(rig.around.failed.len(), full.len());
+        assert_eq!(rig.around.nodes[0].failed.len(), full.len());
 
         let mut rig = with_file(seed, Chance::SegmentBreaks);
-        rig.around.full = true;
+        rig.around.nodes[0].full = true;
         let answers = one_of_each(&mut rig);
         assert_eq!(failing(&answers, Fault::Full), full, "for a while");
         let space = &answers[13].1;
         assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
-        assert!(rig.around.failed.is_empty(), "the atlas knows of it");
+        assert!(
+            rig.around.nodes[0].failed.is_empty(),
+            "the atlas knows of it"
+        );
         assert_eq!(
             rig.bytes("a").expect("there").len(),
             1000,
@@ -186,7 +191,7 @@ fn whoever_is_busy_did_nothing_but_parts_of_writes() {
         let after = rig.bytes("a").expect("there");
         assert_eq!(after[1..2048], before[1..]);
         assert_eq!(rig.bytes("new"), None);
-        assert!(rig.around.media.status("d").is_err());
+        assert!(rig.around.nodes[0].media.status("d").is_err());
     }
 }
 
@@ -202,7 +207,7 @@ fn names_fail_and_may_have_changed_nevertheless() {
         ];
         assert_eq!(failed, names);
         for name in ["new", "d", "b"] {
-            left.insert((name, rig.around.media.status(name).is_ok()));
+            left.insert((name, rig.around.nodes[0].media.status(name).is_ok()));
         }
         heal(&mut rig);
         // An identity that was not given can be given.
@@ -231,7 +236,7 @@ fn a_call_fails_by_its_place_and_no_other() {
     let mut rig = Rig::failing(5, 10, &[Chance::WriteFails]);
     let failed = fired(&mut rig);
     assert!(failed.contains(&true) && failed.contains(&false));
-    let places = rig.around.dice.fired().clone();
+    let places = rig.around.nodes[0].dice.fired().clone();
     // The same from a list, without one of them.
     let mut listed = places.clone();
     let taken = listed.pop_first().expect("some");
