@@ -43,6 +43,8 @@ mod refusal;
 mod replication;
 mod replies;
 mod retention;
+#[cfg(test)]
+mod tests;
 mod topics;
 mod transactions;
 mod transactions_replay;
@@ -68,6 +70,8 @@ use crate::script::{Nanos, Script};
 use crate::topology::index;
 pub use bounds::step_budget;
 pub use periodic_work::Rest;
+#[cfg(test)]
+pub(crate) use tests::{rig, rig_groups};
 pub(crate) use transactions::read as read_committed;
 
 /// Something that cannot be.
@@ -476,10 +480,3 @@ impl<'a> Stage<'a> {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "tests/rig.rs"]
-pub(crate) mod rig;
-#[cfg(test)]
-#[path = "tests/rig_groups.rs"]
-pub(crate) mod rig_groups;

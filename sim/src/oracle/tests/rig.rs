@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_broker::Broker;
+use ottla_machine::NodeId;
 use ottla_media::Media;
 
-use super::{Oracle, Rehearsal, Scene, Verdict};
 use crate::atlas::{Atlas, Entry};
 use crate::clock::Clock;
 use crate::history::{
@@ -18,10 +18,13 @@ use crate::history::{
     Producer, RecordId, Reply, Seen, TopicShown,
 };
 use crate::ledger::Ledger;
+use crate::observer::{NodeView, Observer};
+use crate::oracle::{Oracle, Rehearsal, Scene, Verdict};
 use crate::script::{
     Arm, Chances, ClientScript, Damage, DamageKind, MS, Nanos, Operation, Place, SECOND, Script,
     Span, Target, TimedOp, US, Versions, Weather,
 };
+use crate::topology::Topology;
 use crate::world::World;
 
 /// When the last client begins.
@@ -89,6 +92,7 @@ impl<O: Oracle + Default> Rig<O> {
         let asked = Asked {
             number: self.asked,
             client: 1,
+            node: NodeId(1),
             link: 1,
             at: self.at,
             version: self.version,
@@ -219,7 +223,7 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// The broker settled.
     pub fn settled(&mut self, broker: Option<&Broker>) -> Verdict {
-        self.judge(broker, |oracle, scene| oracle.settled(scene))
+        self.judge(broker, |oracle, scene| oracle.settled(scene, &[]))
     }
 
     /// Everything is looked at.
@@ -240,6 +244,14 @@ impl<O: Oracle + Default> Rig<O> {
         broker: Option<&Broker>,
         judge: impl FnOnce(&mut O, &Scene<'_>) -> Verdict,
     ) -> Verdict {
+        let node = NodeView {
+            id: NodeId(1),
+            broker,
+            media: &self.media,
+            life: self.life,
+            ready: true,
+            is_running: true,
+        };
         let scene = Scene {
             at: self.at,
             script: &self.script,
@@ -248,6 +260,9 @@ impl<O: Oracle + Default> Rig<O> {
             broker,
             media: &self.media,
             life: self.life,
+            node: node.id,
+            nodes: &[node],
+            observer: &Observer::new(&self.script),
             ledger: &self.ledger,
         };
         let verdict = judge(&mut self.oracle, &scene);
@@ -288,6 +303,7 @@ pub(crate) fn listed(named: &Named) -> TopicShown {
         name: Arc::clone(&named.topic),
         id: named.id,
         partitions: vec![(0, 1, 0, 0)],
+        offline: Vec::new(),
     }
 }
 
@@ -451,12 +467,15 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
         retries: 10,
         patience: 30 * SECOND,
         listener: 0,
+        padding: 0,
         ops: ops.collect(),
     };
     Script {
         seed: 1,
         planted: None,
         limits: None,
+        aged: false,
+        topology: Topology::default(),
         arm: Arm::Contract,
         horizon: HORIZON,
         settings: BTreeMap::new(),
@@ -484,6 +503,7 @@ pub(crate) fn create(partitions: i32) -> Operation {
     Operation::CreateTopic {
         topic: 0,
         partitions,
+        replicas: 0,
         settings: Vec::new(),
     }
 }
