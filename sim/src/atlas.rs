@@ -1,72 +1,74 @@
-//! The map of all damage: what was done to the node and its disk, when. It is the only excuse there is: an oracle that lets something
-//! pass must name an entry of it.
+//! The record of all injected faults. An oracle may excuse a loss or a delay only with an entry in
+//! this record.
 //!
-//! T1: with `log.flush.on.ack=true` no crash excuses the loss of anything that was acknowledged (acks=all) or shown to a reader.
-//! T2: with `log.flush.on.ack=false` a power cut excuses the loss of what was not synced when it came, and nothing below that.
-//! T3: damage to a segment excuses its own batches and what follows them in the same partition, damage to anything else excuses nothing.
+//! - With `log.flush.on.ack=true`, no crash excuses the loss of data that was acknowledged with
+//!   acks=all or fetched.
+//! - With `log.flush.on.ack=false`, a power loss excuses only the loss of unsynced data.
+//! - A corrupt segment excuses the loss of its batches and all later ones in its partition.
+//!   Corruption of other files excuses no loss of records.
 
 use ottla_machine::NodeId;
 
 use crate::history::{Death, Partition};
 use crate::script::{Damage, Nanos, Target};
 
-/// What was done.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
     /// A process ended.
     Died {
-        /// Which life.
+        /// The process.
         life: u32,
-        /// How.
+        /// How it ended.
         how: Death,
     },
-    /// A file was damaged.
+    /// A file was corrupted.
     Damaged {
-        /// What was asked for.
+        /// The fault in the script.
         damage: Damage,
         /// The file's path below the log directory.
         path: String,
-        /// The first byte that is another.
+        /// The first byte that changed.
         from: u64,
         /// The partition it belongs to.
         partition: Option<Partition>,
         /// For a segment: the first offset that may be lost.
         offset: Option<i64>,
     },
-    /// The disk of the only node was emptied.
+    /// The disk of the only node was wiped.
     Wiped,
     /// An unclean election, which the topic allows, may have replaced all of this partition.
     ElectedUncleanly(Partition),
     /// A node of a cluster is down, paused or isolated from all others.
     Away {
-        /// The end of it.
+        /// When the node returns.
         until: Nanos,
     },
     /// A proxy refuses other nodes' connections to a running node.
     Refuses {
-        /// The end of it.
+        /// When the fault ends.
         until: Nanos,
     },
-    /// A disk operation was made to fail: the call's name and path.
+    /// A disk operation was made to fail.
     Failed {
-        /// What failed.
+        /// The name of the call, and its path.
         what: String,
     },
-    /// The disk was full until then.
+    /// The disk was full.
     Full {
-        /// The end of it.
+        /// When space became available.
         until: Nanos,
     },
-    /// The node was asked to stop: who waits is answered at once, and connections are closed.
+    /// A shutdown was requested. The node completes waiting requests and closes its connections.
     Stops {
-        /// Its patience ends then.
+        /// When the shutdown times out.
         until: Nanos,
     },
-    /// Something did little or nothing until then: what needs it may be late.
+    /// A component stalled, which may delay everything that depends on it.
     Late {
-        /// What.
+        /// The component.
         what: Slow,
-        /// The end of it.
+        /// When the stall ends.
         until: Nanos,
     },
 }
@@ -85,7 +87,7 @@ impl Entry {
     }
 }
 
-/// What is slow.
+/// The component that stalls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slow {
     /// The node.
@@ -94,7 +96,7 @@ pub enum Slow {
     Disk,
     /// The connections of all clients.
     Clients,
-    /// What this client and the node say to each other.
+    /// The connections of this client.
     Client(u32),
 }
 
@@ -177,7 +179,8 @@ impl Atlas {
             })
     }
 
-    /// What came since the death before the life that ended last. One life may have two deaths: the power may go after it.
+    /// The entries since the process before the last one ended. One process may have two `Died`
+    /// entries, because a power loss may follow its exit.
     fn last_life(&self) -> &[(Nanos, Entry)] {
         let life = |(_, entry): &(Nanos, Entry)| match entry {
             Entry::Died { life, .. } => Some(*life),
@@ -189,13 +192,13 @@ impl Atlas {
         &self.entries[before.map_or(0, |before| before + 1)..]
     }
 
-    /// Whether a disk operation was made to fail in the life that ended last.
+    /// Whether a disk operation was made to fail in the process that ended last.
     pub fn failed_in_last_life(&self) -> bool {
         let failed = |(_, entry): &(Nanos, Entry)| matches!(entry, Entry::Failed { .. });
         self.last_life().iter().any(failed)
     }
 
-    /// Whether the disk was full at some time in the life that ended last.
+    /// Whether the disk was ever full while the process that ended last was running.
     pub fn full_in_last_life(&self) -> bool {
         let before = self.entries.len() - self.last_life().len();
         let since = before.checked_sub(1).map_or(0, |last| self.entries[last].0);
@@ -204,28 +207,28 @@ impl Atlas {
         self.entries.iter().any(full)
     }
 
-    /// Since when nothing was done to the node: what is late after that is late by itself.
+    /// When the nodes had recovered from the last fault. No delay is excused after that.
     pub fn quiet_since(&self) -> Nanos {
         self.quiet(|_| true)
     }
 
-    /// As [`Atlas::quiet_since`], for one client: others may be cut off.
+    /// As [`Atlas::quiet_since`], but ignores the stalls of other clients.
     pub fn quiet_for(&self, client: u32) -> Nanos {
         self.quiet(|slow| !matches!(slow, Slow::Client(other) if other != client))
     }
 
-    /// Since when nothing ends or holds up what the node and this client say to each other.
+    /// When the last fault ended that may close or delay this client's connections.
     pub fn heard_since(&self, client: u32) -> Nanos {
         let between = [Slow::Node, Slow::Clients, Slow::Client(client)];
         let (mut stops, mut late) = (0, 0);
         for (at, entry) in self.entries() {
             match entry {
                 Entry::Stops { until } => stops = *until,
-                // What has ended stops no more.
+                // A shutdown ends with the process.
                 Entry::Died { .. } => stops = at,
                 Entry::Late { what, until } if between.contains(what) => late = late.max(*until),
                 Entry::Away { until } => late = late.max(*until),
-                // An answer whose bytes cannot be read ends its connection.
+                // The node closes a connection if it cannot read the data of a response.
                 Entry::Failed { what } if what.starts_with("read-fails") => late = late.max(at),
                 _ => {}
             }
@@ -233,7 +236,7 @@ impl Atlas {
         stops.max(late)
     }
 
-    /// Until when the disk did nothing.
+    /// When the last disk stall ends.
     pub fn stalled_until(&self) -> Nanos {
         let stalls = self.entries().filter_map(|(_, entry)| match entry {
             Entry::Late {
@@ -253,39 +256,41 @@ impl Atlas {
         self.entries().filter_map(end).max().unwrap_or(0) + self.recovery
     }
 
-    /// Whether the node was asked to stop since then.
+    /// Whether a shutdown was requested since then.
     pub fn stops_since(&self, since: Nanos) -> bool {
         let stops = |entry: &Entry| matches!(entry, Entry::Stops { .. });
         self.entries()
             .any(|(at, entry)| at >= since && stops(entry))
     }
 
-    /// When the disk was emptied last.
+    /// When the disk was last wiped.
     pub fn wiped(&self) -> Option<Nanos> {
         let wiped = self.entries().filter(|(_, entry)| **entry == Entry::Wiped);
         wiped.map(|(at, _)| at).last()
     }
 
-    /// Whether a segment of this topic was damaged: a node may refuse to serve such a log, in words.
+    /// Whether a segment of this topic was corrupted, so that a node may return errors for it.
     pub fn hurt_a_segment(&self, topic: &str) -> bool {
         let of_topic = |path: &str| path.rsplit_once('-').is_some_and(|(name, _)| name == topic);
         let segment = |entry: &Entry| matches!(entry, Entry::Damaged { damage, path, .. } if damage.target == Target::Segment && of_topic(path));
         self.entries().any(|(_, entry)| segment(entry))
     }
 
-    /// Whether a producer snapshot of this partition was damaged: where retention has taken the batches, nothing else knows of them.
+    /// Whether a producer snapshot of this partition was corrupted. It is the only record of
+    /// batches that retention has deleted.
     pub fn hurt_producers(&self, partition: Partition) -> bool {
         let hurts = |entry: &Entry| matches!(entry, Entry::Damaged { damage, partition: Some(of), .. } if *of == partition && damage.target == Target::ProducerSnapshot);
         self.entries().any(|(_, entry)| hurts(entry))
     }
 
-    /// Whether a file of leader epochs was damaged: it is believed, as by Kafka.
+    /// Whether a leader epoch checkpoint was corrupted. Like Kafka, Ottla trusts that file.
     pub fn hurt_epochs(&self) -> bool {
         let epochs = |entry: &Entry| matches!(entry, Entry::Damaged { damage, .. } if damage.target == Target::LeaderEpochs);
         self.entries().any(|(_, entry)| epochs(entry))
     }
 
-    /// Partitions of which a segment was damaged, and the first offset of each whose loss that excuses.
+    /// The partitions with a corrupt segment or an unclean election, and the first offset of each
+    /// that may be lost.
     pub fn damaged_partitions(&self) -> impl Iterator<Item = (Partition, i64)> {
         self.entries().filter_map(|(_, entry)| match entry {
             Entry::Damaged {
@@ -298,7 +303,7 @@ impl Atlas {
         })
     }
 
-    /// The first offset of a partition whose loss is excused by damage to a segment.
+    /// The first offset of the partition that may be lost, if any.
     pub fn damaged_from(&self, partition: Partition) -> Option<i64> {
         let of = self.damaged_partitions().filter(|(of, _)| *of == partition);
         of.map(|(_, from)| from).min()
@@ -310,7 +315,7 @@ mod tests {
     use super::*;
     use crate::script::SECOND;
 
-    /// Each entry a second after the one before.
+    /// An atlas with one entry per second.
     fn atlas(entries: Vec<Entry>) -> Atlas {
         let mut atlas = Atlas::new(true);
         for (at, entry) in (1..).zip(entries) {
@@ -329,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_counts_for_the_life_in_which_it_failed() {
+    fn disk_failure_counts_only_for_its_process() {
         let failed_in = |entries| atlas(entries).failed_in_last_life();
         assert!(!failed_in(vec![died(1, Death::Kill)]));
         assert!(failed_in(vec![failed(), died(1, Death::Kill)]));
@@ -341,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_full_in_every_life_until_it_is_not() {
+    fn full_disk_outlasts_restarts() {
         let full_in = |until| {
             let entries = vec![
                 Entry::Full { until },
@@ -355,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_cut_off_holds_up_nobody_else() {
+    fn stalled_client_excuses_no_other_client() {
         let late = |what, until| Entry::Late { what, until };
         let atlas = atlas(vec![
             late(Slow::Node, 2 * SECOND),
@@ -369,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_ended_stops_no_more() {
+    fn shutdown_ends_with_the_process() {
         let stops = Entry::Stops { until: 9 * SECOND };
         let heard = |entries| atlas(entries).heard_since(1) / SECOND;
         assert_eq!(heard(vec![stops.clone()]), 9);
@@ -377,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_death_is_that_of_the_power() {
+    fn power_loss_after_exit_is_the_last_death() {
         assert_eq!(atlas(vec![failed()]).last_death(), None);
         let clean = Death::Stopped { clean: true };
         let deaths = vec![

@@ -1,9 +1,10 @@
-//! What is known to be true, from what clients were told and shown: the books that several oracles read. Written after the oracles have
-//! judged what happened; it judges nothing itself.
+//! The results that clients have seen, which several oracles share. The ledger records an event
+//! after the oracles have checked it, and checks nothing itself.
 //!
-//! G1: what was told or shown is struck out only for a reason of the atlas: what no sync covered when the power went or the disk failed
-//! (`log.flush.on.ack=false`, or acks=1), a wiped disk, damage to the segment.
-//! G2: a name that was deleted once may mean another topic: what was said by such a name is not written down.
+//! It forgets an acknowledged or fetched batch only for a fault in the atlas: a wiped disk, a
+//! corrupt segment, or a power loss or disk failure before a sync (`log.flush.on.ack=false` or
+//! acks=1). It ignores requests that address a topic by a name that was ever deleted, because the
+//! name may now belong to another topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,25 +23,25 @@ use crate::script::{NEVER, Nanos, Operation, Script};
 use crate::transactions::{self, TransactionAsk};
 use crate::visited::Transactions;
 
-/// A batch that a reader was shown.
+/// A batch that a consumer has fetched.
 #[derive(Clone, Debug)]
 pub struct Shown {
     /// The batch.
     pub batch: Arc<BatchShown>,
-    /// When a reader was shown it last.
+    /// When it was last fetched.
     pub last: Nanos,
 }
 
 impl Book {
-    /// The largest log start and high watermark that anybody had been told before `at`. An answer may be long on its way: it is judged by what
-    /// was known when it was asked for.
+    /// The highest log start offset and high watermark that clients had seen before `at`. A
+    /// response may be delayed, so oracles compare it with the state when its request was sent.
     pub fn told_before(&self, at: Nanos) -> (i64, i64) {
         let known = self.told.partition_point(|(told, ..)| *told < at);
         let last = known.checked_sub(1).map(|last| self.told[last]);
         last.map_or((0, 0), |(_, start, high)| (start, high))
     }
 
-    fn tell(&mut self, at: Nanos, log_start: i64, high_watermark: i64) {
+    fn record_offsets(&mut self, at: Nanos, log_start: i64, high_watermark: i64) {
         let more = log_start > self.log_start || high_watermark > self.high_watermark;
         self.log_start = self.log_start.max(log_start);
         self.high_watermark = self.high_watermark.max(high_watermark);
@@ -52,93 +53,94 @@ impl Book {
     }
 }
 
-/// A batch that a producer was told is taken.
+/// A batch that was acknowledged.
 #[derive(Clone, Debug)]
 pub struct Acked {
     /// The batch.
     pub batch: Arc<Batch>,
-    /// When it was told.
+    /// When it was acknowledged.
     pub at: Nanos,
-    /// What the producer asked for: 1 or -1.
+    /// The request's `acks`: 1 or -1.
     pub acks: i16,
 }
 
-/// What is known of one partition.
+/// The results that clients have seen for one partition.
 #[derive(Clone, Debug, Default)]
 pub struct Book {
-    /// What readers were shown, by base offset.
+    /// The fetched batches, by base offset.
     pub shown: BTreeMap<i64, Shown>,
-    /// What producers were told, by base offset.
+    /// The acknowledged batches, by base offset.
     pub acked: BTreeMap<i64, Acked>,
-    /// The largest log start that anybody was told.
+    /// The highest log start offset in any response.
     pub log_start: i64,
-    /// The largest high watermark that anybody was told.
+    /// The highest high watermark in any response.
     pub high_watermark: i64,
-    /// When somebody was told a larger log start or high watermark than anybody before: time, log start, high watermark.
+    /// The history of those two: time, log start offset and high watermark.
     pub told: Vec<(Nanos, i64, i64)>,
-    /// Since when everything in it counts: nothing was struck out after that.
+    /// When a fault last removed entries.
     pub struck: Option<Nanos>,
 }
 
-/// What is known of one topic.
+/// A topic that clients have seen.
 #[derive(Clone, Debug)]
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// When its deletion was asked for first.
+    /// When its deletion was first requested.
     pub delete_asked: Option<Nanos>,
-    /// When its deletion was answered without an error.
+    /// When its deletion was acknowledged.
     pub deleted: Option<Nanos>,
-    /// When it was known first.
+    /// When a client first saw it.
     pub since: Nanos,
 }
 
-/// One batch that left a client, however often.
+/// A batch that a client has sent at least once.
 #[derive(Clone, Debug)]
 pub struct Sent {
     /// The batch.
     pub batch: Arc<Batch>,
-    /// Where to; the ids under which the client sent it.
+    /// The topic's name.
     pub topic: Arc<str>,
-    /// Topic ids by which it was sent: only these may hold it; empty when it was sent by name as well.
+    /// The topic ids that it was sent to. Unless `by_name` is set, only these may contain it.
     pub ids: BTreeSet<TopicId>,
     /// Whether it was sent by name.
     pub by_name: bool,
     /// The partition.
     pub index: i32,
-    /// How many times it left.
+    /// How many times it was sent.
     pub times: u32,
 }
 
-/// Everything that is known.
+/// The results that clients have seen.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     /// Topics by id.
     pub topics: BTreeMap<TopicId, Topic>,
-    /// Names whose deletion was asked for, or whose topic was lost with a wiped disk.
+    /// The names of topics whose deletion was requested, or that were lost with a wiped disk.
     pub unsure: BTreeSet<Arc<str>>,
     /// Partitions.
     pub books: BTreeMap<Partition, Book>,
     /// When a process last died, or a partition last changed its leader epoch.
     died: Option<Nanos>,
-    /// Whether there are several nodes.
+    /// Whether there is more than one node.
     is_cluster: bool,
-    /// When a process died last in a way that may have lost what no sync covered.
+    /// When a process last ended in a way that may have lost unsynced data.
     pub lossy: Option<Nanos>,
-    /// All batches.
+    /// All batches that were sent.
     pub sent: BTreeMap<BatchId, Sent>,
-    /// Those of transactions that are open, or were aborted.
+    /// The batches of open or aborted transactions.
     void: BTreeSet<BatchId>,
-    /// What another broker has left.
+    /// The transactions that another broker has written to the disk.
     pub transactions: BTreeMap<Partition, Transactions>,
-    /// Partitions to which clients have written in transactions, and groups of which they have committed offsets so.
+    /// The partitions that clients have written in transactions. `transacted` has the groups whose
+    /// offsets they have committed in transactions.
     pub written_in_transactions: BTreeSet<(Arc<str>, i32)>,
     transacted: BTreeSet<Arc<str>>,
     /// Topics whose logs may be compacted.
     pub compacted: BTreeSet<Arc<str>>,
-    /// Below which offset records were to be deleted, by topic and partition.
+    /// The highest offset of a DeleteRecords request, by topic and partition.
     given_up: BTreeMap<(Arc<str>, i32), i64>,
-    /// What was sent to those, by topic, partition and key.
+    /// The records sent to compacted topics, by topic, partition and key.
     keyed: BTreeMap<(Arc<str>, i32, u64), Keyed>,
 }
 
@@ -148,9 +150,9 @@ type BatchId = (u32, u32, u16);
 /// The records of one key.
 #[derive(Clone, Debug)]
 struct Keyed {
-    /// The largest offset where one is known to lie.
+    /// The highest known offset.
     newest: i64,
-    /// Those that may lie anywhere.
+    /// The records whose offsets are unknown.
     anywhere: BTreeSet<RecordId>,
 }
 
@@ -168,7 +170,7 @@ fn batch_of(record: RecordId) -> BatchId {
 }
 
 impl Ledger {
-    /// Nothing is known but what the script will have.
+    /// An empty ledger that knows which topics of the script are compacted.
     pub fn new(script: &Script) -> Ledger {
         let mut ledger = Ledger {
             is_cluster: script.is_cluster(),
@@ -201,7 +203,8 @@ impl Ledger {
         topic.is_some_and(|topic| self.compacted.contains(&topic.name))
     }
 
-    /// Whether a compaction may have left out this record, which lies at `offset`: it has no value, or another of its key lies behind it, or may.
+    /// Whether compaction may have removed the record at `offset`: it is a tombstone, or a later
+    /// record may have the same key.
     pub fn may_be_left_out(&self, record: RecordId, offset: i64) -> bool {
         let Some((key, sent)) = self.key_of(record) else {
             return true;
@@ -214,7 +217,7 @@ impl Ledger {
             || keyed.is_none_or(|keyed| keyed.newest > offset || !keyed.anywhere.is_empty())
     }
 
-    /// Below which offset somebody wanted records deleted.
+    /// The highest offset of a DeleteRecords request for this partition.
     pub fn given_up(&self, partition: Partition) -> i64 {
         let topic = self.topics.get(&partition.topic);
         let of = topic.map(|topic| (Arc::clone(&topic.name), partition.index));
@@ -223,13 +226,13 @@ impl Ledger {
             .unwrap_or(0)
     }
 
-    /// The newest record of a key is known, and lies here.
+    /// The offset of a key's newest record, if that is certain.
     pub fn newest_of(&self, topic: &Arc<str>, index: i32, hash: u64) -> Option<i64> {
         let keyed = self.keyed.get(&(Arc::clone(topic), index, hash))?;
         keyed.anywhere.is_empty().then_some(keyed.newest)
     }
 
-    /// What a record's key is, and what it was sent with.
+    /// A record's key and batch.
     pub fn key_of(&self, record: RecordId) -> Option<(Key, &Sent)> {
         let sent = self.sender(record)?;
         let key = sent.batch.keys.get(usize::from(record.record))?;
@@ -238,14 +241,14 @@ impl Ledger {
 
     /// Whether clients write to this partition in transactions.
     pub fn is_written_in_transactions(&self, named: &Named) -> bool {
-        // It is asked for at every answer.
+        // This runs for every response, so avoid the clone if possible.
         !self.written_in_transactions.is_empty()
             && self
                 .written_in_transactions
                 .contains(&(Arc::clone(&named.topic), named.index))
     }
 
-    /// Whether the node writes to this partition by itself.
+    /// Whether brokers append to this partition without a Produce request.
     pub fn goes_on(&self, topic: &str, index: i32) -> bool {
         let written = &self.written_in_transactions;
         let is_it = |(of, at): &(Arc<str>, i32)| **of == *topic && *at == index;
@@ -257,20 +260,20 @@ impl Ledger {
         self.transacted.contains(group)
     }
 
-    /// Whether it belongs to a transaction that does not hold, or not yet.
+    /// Whether the record belongs to an open or aborted transaction.
     pub fn is_void(&self, record: RecordId) -> bool {
         self.void.contains(&batch_of(record))
     }
 
-    /// A record lies here.
-    fn lies(&mut self, record: RecordId, offset: i64) {
+    /// Records the offset of a record.
+    fn record_offset(&mut self, record: RecordId, offset: i64) {
         if self.is_void(record) {
             return;
         }
         let Some((key, sent)) = self.key_of(record) else {
             return;
         };
-        // What was sent twice may lie twice.
+        // A batch that was retried without idempotence may be stored twice.
         let once = sent.times == 1 || sent.batch.producer.is_some();
         let of = key
             .hash
@@ -283,7 +286,7 @@ impl Ledger {
         }
     }
 
-    /// Which partition is meant, if that is sure (G2).
+    /// The partition that `named` refers to, unless its topic name is ambiguous.
     pub fn sure(&self, named: &Named) -> Option<Partition> {
         let known = named.id != [0; 16];
         let sure = known && (named.by_id || !self.unsure.contains(&named.topic));
@@ -293,7 +296,7 @@ impl Ledger {
         })
     }
 
-    /// Whether a topic's end was asked for; by its name perhaps before anybody knew this topic, and done late.
+    /// Whether the topic may be deleted. A delayed deletion by name may even predate the topic.
     pub fn may_be_gone(&self, topic: &TopicId) -> bool {
         self.topics
             .get(topic)
@@ -305,12 +308,12 @@ impl Ledger {
         self.died.is_some_and(|died| died >= at)
     }
 
-    /// Who made a record.
+    /// The batch that contains a record.
     pub fn sender(&self, record: RecordId) -> Option<&Sent> {
         self.sent.get(&batch_of(record))
     }
 
-    /// Writes down what happened.
+    /// Records an event.
     pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, atlas: &Atlas, media: &Media) {
         match seen {
             Seen::Asked(asked) => self.asked(at, asked),
@@ -338,7 +341,7 @@ impl Ledger {
                 self.transacted.insert(Arc::clone(group));
             }
             Ask::DeleteRecords { parts } => {
-                // What lies behind everything is refused.
+                // The broker rejects an offset beyond the end of the log.
                 for (named, before) in parts.iter().filter(|(_, before)| *before < NEVER) {
                     let of = (Arc::clone(&named.topic), named.index);
                     let before = if *before < 0 { i64::MAX } else { *before };
@@ -376,7 +379,7 @@ impl Ledger {
                 let Some(hash) = key.hash else { continue };
                 let of = (Arc::clone(&named.topic), named.index, hash);
                 let keyed = self.keyed.entry(of).or_default();
-                // One that is known to lie somewhere, and has a producer, lies nowhere else.
+                // A retry of an idempotent batch cannot store it at a second offset.
                 if sent.times == 1 || sent.batch.producer.is_none() {
                     keyed.anywhere.insert(*record);
                 }
@@ -390,7 +393,7 @@ impl Ledger {
     }
 
     fn answered(&mut self, at: Nanos, asked: &Asked, reply: &Reply, atlas: &Atlas) {
-        // The answer may be of a life that has ended since, and what it says no longer so: G1.
+        // The response may come from a process that has since lost unsynced data.
         let late = self.lossy.is_some_and(|lossy| lossy >= asked.at);
         match (&asked.ask, reply) {
             (Ask::Produce { acks, parts, .. }, Reply::Produce { parts: answers }) => {
@@ -461,7 +464,7 @@ impl Ledger {
         self.known(at, partition.topic, &named.topic);
         let of_this_life = self.died.is_none_or(|died| died < asked.at);
         let book = self.books.entry(partition).or_default();
-        book.tell(at, if of_this_life { produced.log_start } else { -1 }, 0);
+        book.record_offsets(at, if of_this_life { produced.log_start } else { -1 }, 0);
         let acked = book
             .acked
             .entry(produced.base_offset)
@@ -475,7 +478,7 @@ impl Ledger {
         }
         if self.compacted.contains(&named.topic) {
             for (offset, (record, _)) in (produced.base_offset..).zip(&batch.records) {
-                self.lies(*record, offset);
+                self.record_offset(*record, offset);
             }
         }
     }
@@ -490,8 +493,8 @@ impl Ledger {
         let of_this_life = self.died.is_none_or(|died| died < asked.at);
         let book = self.books.entry(partition).or_default();
         let start = if of_this_life { fetched.log_start } else { -1 };
-        book.tell(at, start, fetched.high_watermark);
-        // What a damaged batch says of itself proves nothing.
+        book.record_offsets(at, start, fetched.high_watermark);
+        // The header of a corrupt batch proves nothing.
         for batch in fetched.batches.iter().filter(|batch| batch.crc_fits) {
             let shown = book.shown.entry(batch.base_offset);
             let shown = shown.or_insert_with(|| Shown {
@@ -505,7 +508,7 @@ impl Ledger {
         }
     }
 
-    /// What a compacted log shows now is what it holds.
+    /// Replaces earlier versions of the fetched batches, which compaction may have changed.
     fn fetched_compacted(&mut self, partition: Partition, fetched: &Fetched) {
         for batch in fetched.batches.iter().filter(|batch| batch.crc_fits) {
             let book = self.books.get_mut(&partition);
@@ -514,13 +517,14 @@ impl Ledger {
             }
             for (offset, _, record, _) in &batch.records {
                 if let Some(record) = record {
-                    self.lies(*record, *offset);
+                    self.record_offset(*record, *offset);
                 }
             }
         }
     }
 
-    /// What another broker has appended is durable. Of a log that is compacted only that is sure to stay which holds.
+    /// Records another broker's batch, which is durable. A compacted log only has to keep committed
+    /// ones.
     fn visited(&mut self, at: Nanos, left: &Appended) {
         let (topic, partition) = (&left.topic, left.partition);
         self.known(at, partition.topic, topic);
@@ -541,15 +545,15 @@ impl Ledger {
                 self.sent.insert(id, sent);
                 self.void.insert(id);
                 if !compacted {
-                    self.stays(at, partition, left.base, batch);
+                    self.record_durable(at, partition, left.base, batch);
                 }
             }
             What::End { committed: true } => {
                 for (base, batch) in &transaction.batches {
                     self.void.remove(&batch_of(batch.records[0].0));
                     if compacted {
-                        self.stays(at, partition, *base, batch);
-                        self.holds(topic, partition.index, *base, batch);
+                        self.record_durable(at, partition, *base, batch);
+                        self.record_keys(topic, partition.index, *base, batch);
                     }
                 }
             }
@@ -557,7 +561,7 @@ impl Ledger {
         }
     }
 
-    fn stays(&mut self, at: Nanos, partition: Partition, base: i64, batch: &Arc<Batch>) {
+    fn record_durable(&mut self, at: Nanos, partition: Partition, base: i64, batch: &Arc<Batch>) {
         let acked = Acked {
             batch: Arc::clone(batch),
             at,
@@ -567,8 +571,8 @@ impl Ledger {
         book.acked.insert(base, acked);
     }
 
-    /// From now on its records count among those of their keys.
-    fn holds(&mut self, topic: &Arc<str>, index: i32, base: i64, batch: &Batch) {
+    /// Records the offsets of a committed batch's keys.
+    fn record_keys(&mut self, topic: &Arc<str>, index: i32, base: i64, batch: &Batch) {
         for (offset, key) in (base..).zip(&batch.keys) {
             if let Some(hash) = key.hash {
                 let keyed = self.keyed.entry((Arc::clone(topic), index, hash));
@@ -595,11 +599,11 @@ impl Ledger {
         }
     }
 
-    /// G1.
+    /// Forgets the unsynced data that a single node may have lost.
     fn died(&mut self, at: Nanos, how: &Death, atlas: &Atlas, media: &Media) {
         self.died = Some(at);
         for book in self.books.values_mut() {
-            // What retention had begun to take away may be there once more, as with Kafka.
+            // As in Kafka, segments that retention was deleting may reappear.
             book.told.push((at, 0, book.high_watermark));
         }
         let lossy = *how == Death::PowerCut || atlas.failed_in_last_life();
@@ -614,7 +618,7 @@ impl Ledger {
                 book.acked
                     .retain(|base, acked| acked.acks == -1 || *base < end);
             } else {
-                strike(book, at, end);
+                forget_from(book, at, end);
             }
         }
     }
@@ -635,14 +639,14 @@ impl Ledger {
         }
         for (partition, book) in &mut self.books {
             if let Some(from) = atlas.damaged_from(*partition) {
-                strike(book, at, from);
+                forget_from(book, at, from);
             }
         }
     }
 }
 
-/// What lies at or behind this offset is not known any more.
-fn strike(book: &mut Book, at: Nanos, from: i64) {
+/// Forgets everything from this offset on.
+fn forget_from(book: &mut Book, at: Nanos, from: i64) {
     let whole = |shown: &mut Shown| shown.batch.last_offset < from;
     book.shown.retain(|_, shown| whole(shown));
     book.acked
@@ -653,7 +657,7 @@ fn strike(book: &mut Book, at: Nanos, from: i64) {
     book.struck = Some(at);
 }
 
-/// Whether both name the same partition, as far as request and response say.
+/// Whether a request and a response refer to the same partition.
 pub fn same(asked: &Named, answered: &Named) -> bool {
     let topic = if asked.by_id {
         asked.id == answered.id

@@ -1,4 +1,5 @@
-//! When faults have stopped, does the node recover? The phases' bounds in virtual time, what may be an excuse, and the last client.
+//! Checks that the nodes recover once faults have stopped. Defines the phases of a run with their
+//! bounds in virtual time, the allowed ways for a process to end, and the final clients.
 
 use std::collections::BTreeSet;
 
@@ -7,18 +8,19 @@ use crate::history::Death;
 use crate::oracle::{Verdict, Violation};
 use crate::script::{ClientScript, MS, Nanos, Operation, SECOND, Script, Span, TimedOp, Versions};
 
-/// Where a run is.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Things go wrong.
+    /// Faults are injected.
     Faulty,
-    /// Nothing goes wrong any more; what was under way must end.
+    /// Faults have stopped, and requests in flight must complete.
     Healing,
-    /// A last client writes everywhere and reads everything.
+    /// A final client writes to and reads all partitions.
     Checking,
-    /// Nobody asks for anything; what is left is the node's own: logs to open, topics of clients that are gone.
+    /// Clients are idle. The nodes finish background work, such as opening logs and creating topics
+    /// for clients that have disconnected.
     Resting,
-    /// The node was asked to stop.
+    /// The nodes shut down.
     Stopping,
     /// The run has ended.
     Over,
@@ -26,79 +28,82 @@ pub enum Phase {
 
 /// The interval of a cluster's periodic checks.
 pub const TICK: Nanos = 250 * MS;
-/// From the horizon until the node serves and no call is open: a recovery, plus the longest patience of a client.
+/// The bound from the horizon until the nodes serve and no request is in flight: a recovery plus
+/// the longest client timeout.
 pub const HEALING: Nanos = 180 * SECOND;
-/// Until the last client has written everywhere and read everything.
+/// The bound for the final client to write to and read all partitions.
 pub const CHECKING: Nanos = 180 * SECOND;
-/// How long nothing is asked at least before the node is asked to stop ..
+/// The shortest idle time before the shutdown.
 const REST: Nanos = SECOND;
-/// .. and, after that, until it has opened every log.
+/// The bound for opening all logs after the idle time.
 pub const RESTING: Nanos = 60 * SECOND;
-/// Until the node has stopped cleanly, when nothing is left to be written.
+/// The bound for a clean shutdown with nothing left to write.
 const STOPPING: Nanos = 60 * SECOND;
-/// What a node does again and again, each time after so many milliseconds. A turn comes for it even when there is nothing to do.
-const BUSY: [&str; 4] = [
+/// The intervals of periodic tasks. Each expiry costs a turn even if there is nothing to do.
+const INTERVALS: [&str; 4] = [
     "broker.heartbeat.interval.ms",
     "log.cleaner.backoff.ms",
     "log.retention.check.interval.ms",
     "offsets.retention.check.interval.ms",
 ];
-/// What comes so many milliseconds after something else.
-const LATER: [&str; 4] = [
+/// The delays of one-shot timers.
+const DELAYS: [&str; 4] = [
     "log.flush.interval.ms",
     "log.flush.offset.checkpoint.interval.ms",
     "log.retention.ms",
     "metadata.log.max.snapshot.interval.ms",
 ];
-/// The longest of them comes so often while nobody asks for anything,
-const TIMES: u64 = 8;
-/// and the shortest at most so often: that is what it costs.
-const MOST: u64 = 1_000;
+/// The idle time covers the longest interval or delay this many times.
+const MIN_PERIODS: u64 = 8;
+/// The idle time covers the shortest interval at most this many times, to limit CPU time.
+const MAX_PERIODS: u64 = 1_000;
 
-/// How long nothing is asked before the node is asked to stop.
+/// How long clients are idle before the shutdown.
 pub fn rest(script: &Script) -> Nanos {
     let set = |name: &&str| script.settings.get(*name)?.parse::<u64>().ok();
-    let busy = BUSY.iter().filter_map(set);
+    let busy = INTERVALS.iter().filter_map(set);
     let shortest = busy.clone().min().unwrap_or(u64::MAX);
-    let longest = busy.chain(LATER.iter().filter_map(set)).max().unwrap_or(0);
-    let wanted = longest.saturating_mul(TIMES);
-    let ms = wanted.min(shortest.saturating_mul(MOST)).min(LONGEST_MS);
+    let longest = busy.chain(DELAYS.iter().filter_map(set)).max().unwrap_or(0);
+    let wanted = longest.saturating_mul(MIN_PERIODS);
+    let ms = wanted
+        .min(shortest.saturating_mul(MAX_PERIODS))
+        .min(LONGEST_MS);
     if script.is_cluster() {
         return REST.max(ms.min(LONGEST_IN_CLUSTER_MS) * MS);
     }
-    // A slow disk is busy for a while with the logs of transactions, of which there are more than others.
-    let more = script.transacted().map_or(0, |_| TRANSACTED);
+    // Transactions add logs, which keep a slow disk busy for longer.
+    let more = script.transacted().map_or(0, |_| TRANSACTION_LOGS);
     let sync = &script.weather.sync;
     REST.max(ms * MS) + more * SIDECARS * SYNCS * (sync.least + sync.spread)
 }
 
-/// Logs that are there for transactions, at most.
-const TRANSACTED: u64 = 12;
+/// The most logs that transactions add.
+const TRANSACTION_LOGS: u64 = 12;
 
-/// What takes longer than this comes in nobody's run.
+/// The longest idle time that timers can cause.
 const LONGEST_MS: u64 = 600_000;
 /// An idle cluster still exchanges fetches and heartbeats, which takes CPU time.
 const LONGEST_IN_CLUSTER_MS: u64 = 6_000;
 
-/// Files that recovery makes anew beside a segment, and what each waits for: it is synced, and so is its name.
+/// The files that recovery rebuilds for each segment, and the syncs of each: file and directory.
 const SIDECARS: u64 = 3;
 const SYNCS: u64 = 2;
 
-/// Until the node has stopped cleanly: a log writes what its recovery has found one file after the other, and a disk may be slow.
+/// The bound for a clean shutdown. A log writes the files that it has rebuilt one at a time.
 pub fn stopping(segments: u64, sync: &Span) -> Nanos {
     STOPPING + segments * SIDECARS * SYNCS * (sync.least + sync.spread)
 }
 
 const ORACLE: &str = "liveness";
 
-/// A phase did not end in time.
+/// The violation for a phase that has exceeded its bound.
 pub fn late(phase: Phase, pending: &str) -> Violation {
     let what = match phase {
-        Phase::Healing => "faults have stopped, and the node does not come to rest",
-        Phase::Checking => "faults have stopped, and fresh calls do not all succeed",
-        Phase::Resting => "nobody asks for anything, and the node does not open its logs",
-        Phase::Stopping => "the node was asked to stop, and does not",
-        Phase::Faulty | Phase::Over => "a phase without a bound was late",
+        Phase::Healing => "faults stopped, but the nodes did not recover in time",
+        Phase::Checking => "faults stopped, but new requests do not all succeed",
+        Phase::Resting => "clients are idle, but a node did not open its logs",
+        Phase::Stopping => "a node did not shut down in time",
+        Phase::Faulty | Phase::Over => "a phase without a bound timed out",
     };
     Violation {
         oracle: ORACLE,
@@ -106,16 +111,16 @@ pub fn late(phase: Phase, pending: &str) -> Violation {
     }
 }
 
-/// Nothing is on the agenda any more.
+/// The violation for a run that has no events left.
 pub fn stuck(phase: Phase) -> Violation {
     Violation {
         oracle: ORACLE,
-        what: format!("nothing will ever happen again, in phase {phase:?}"),
+        what: format!("no events are left in phase {phase:?}"),
     }
 }
 
-/// Whether the last stop may end like this: cleanly, unless something was made to fail before and only came back now. A node that `refuses` a
-/// log does not say of it that it is well.
+/// Checks that the final shutdown was clean, unless an earlier injected disk error has surfaced
+/// only now. A node that `refuses` to serve a corrupt log must not report a clean shutdown.
 pub fn may_stop(how: &Death, refuses: bool, atlas: &Atlas) -> Verdict {
     let excused = match how {
         Death::Stopped { clean } => {
@@ -130,15 +135,15 @@ pub fn may_stop(how: &Death, refuses: bool, atlas: &Atlas) -> Verdict {
     Err(not_clean(how))
 }
 
-/// The last stop was no clean one.
+/// The violation for a final shutdown that was not clean.
 pub fn not_clean(how: &Death) -> Violation {
     Violation {
         oracle: ORACLE,
-        what: format!("with nothing going wrong, a stop did not end cleanly: {how:?}"),
+        what: format!("the shutdown was not clean, and no fault excuses it: {how:?}"),
     }
 }
 
-/// Whether a process may end like this: by itself it may only for what the atlas says was done to its disk while it lived.
+/// Checks how a process ended. It may exit by itself only after a fault of its disk.
 pub fn may_end(how: &Death, atlas: &Atlas) -> Verdict {
     let excused = match how {
         Death::Kill | Death::PowerCut | Death::Stopped { .. } => true,
@@ -152,12 +157,12 @@ pub fn may_end(how: &Death, atlas: &Atlas) -> Verdict {
     }
     Err(Violation {
         oracle: ORACLE,
-        what: format!("the node gave up by itself, and nothing was done to it: {how:?}"),
+        what: format!("the node exited by itself, and no fault excuses it: {how:?}"),
     })
 }
 
-/// The script with one more client, which begins now: it writes everywhere and reads everything. Where there may be transactions, another reads
-/// all that is committed.
+/// Adds the final client, which starts now, writes to all partitions and reads them. If the run may
+/// have transactions, also adds a `read_committed` consumer.
 pub fn last_clients(script: &Script, now: Nanos) -> Script {
     let mut script = script.clone();
     let id = script.clients.iter().map(|client| client.id).max();
@@ -170,7 +175,7 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
         op(1, Operation::ProduceEverywhere),
         op(2, Operation::ReadEverything),
     ];
-    // Behind what it reads it asks every group what was committed.
+    // After reading, it fetches the committed offsets of every group.
     let groups = groups(&script).into_iter().zip(3..);
     ops.extend(groups.map(|(group, number)| {
         let places = None;
@@ -189,7 +194,7 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
         padding: 0,
         ops,
     };
-    // When all transactions are over, it asks which offsets they have committed.
+    // The consumer fetches the offsets that transactions committed, once they have all ended.
     let transacted = script.transacted();
     let offsets = transacted.iter().flatten().zip(2..);
     let offsets = offsets.map(|(group, number)| {
@@ -210,7 +215,7 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
     script
 }
 
-/// The groups that anybody uses.
+/// The groups that the script uses.
 fn groups(script: &Script) -> BTreeSet<u32> {
     let ops = script.clients.iter().flat_map(|client| &client.ops);
     let groups = ops.filter_map(|op| match op.what {
@@ -259,15 +264,15 @@ mod tests {
     }
 
     #[test]
-    fn a_node_gives_up_only_for_what_was_done_to_its_disk() {
-        let by_itself = "the node gave up by itself";
+    fn node_exits_only_after_a_disk_fault() {
+        let by_itself = "the node exited by itself";
         let why = || "no such file".to_owned();
         for how in [Death::Offline(why()), Death::Refused(why())] {
             fires(may_end(&how, &atlas(&[])), by_itself);
             fires(may_end(&how, &atlas(&[Entry::Wiped])), by_itself);
             passes(may_end(&how, &atlas(&[failed()])));
             passes(may_end(&how, &atlas(&[Entry::Full { until: 2 }])));
-            // What was done to one life is no excuse for the next.
+            // A fault in one process does not excuse the next.
             let ended = |life| Entry::Died {
                 life,
                 how: Death::Kill,
@@ -289,8 +294,8 @@ mod tests {
     }
 
     #[test]
-    fn the_last_stop_is_clean() {
-        let not_clean = "a stop did not end cleanly";
+    fn final_shutdown_is_clean() {
+        let not_clean = "the shutdown was not clean";
         let offline = Death::Offline("a sync failed".to_owned());
         let stop = |how: &Death, entries: &[Entry]| may_stop(how, false, &atlas(entries));
         passes(stop(&Death::Stopped { clean: true }, &[]));
@@ -298,7 +303,7 @@ mod tests {
         fires(stop(&unclean, &[]), not_clean);
         fires(stop(&offline, &[]), not_clean);
         passes(stop(&offline, &[failed()]));
-        // A damaged log that is refused costs the marker, one that is served does not.
+        // Corruption excuses an unclean shutdown only if the node has taken the log offline.
         let damaged = atlas(&[damaged()]);
         passes(may_stop(&unclean, true, &damaged));
         fires(may_stop(&unclean, false, &damaged), not_clean);

@@ -1,5 +1,5 @@
-//! What was acknowledged is there, and what was shown to a reader stays: at every reading, and at the end, when everything is read once more.
-//! Of a partition of which a segment was damaged a reader may be refused what lies there: nothing is said of what is behind.
+//! Acknowledged and fetched batches stay in the log. Every fetch is checked, and so is the final
+//! read. If a fetch of a corrupt segment fails, the records from there on are not checked.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,10 +8,9 @@ use super::{Oracle, Scene, Verdict, asked_from, fired};
 use crate::history::{Asked, BatchShown, Fetched, Named, Partition, RecordId, Reply, Seen};
 use crate::ledger::{Acked, Book};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct AckedDurability {
-    /// Where readers of damaged partitions were refused last.
+    /// The offset at which the last fetch of each corrupt partition failed.
     refused: BTreeMap<Partition, i64>,
 }
 
@@ -27,7 +26,7 @@ impl Oracle for AckedDurability {
         match seen {
             Seen::Answered(asked, Reply::Fetch { parts, .. }) => {
                 for (named, fetched) in parts {
-                    self.hear(scene, asked, named, fetched);
+                    self.on_fetch(scene, asked, named, fetched);
                     read(scene, named, scene.sound(asked, named, fetched))?;
                 }
                 Ok(())
@@ -39,7 +38,7 @@ impl Oracle for AckedDurability {
 }
 
 impl AckedDurability {
-    fn hear(&mut self, scene: &Scene<'_>, asked: &Asked, named: &Named, fetched: &Fetched) {
+    fn on_fetch(&mut self, scene: &Scene<'_>, asked: &Asked, named: &Named, fetched: &Fetched) {
         let Some(partition) = scene.ledger.sure(named) else {
             return;
         };
@@ -69,7 +68,7 @@ impl AckedDurability {
     }
 }
 
-/// Every acknowledged batch in the range that was read is in it.
+/// Checks that a fetch has every acknowledged batch in its range.
 fn read(scene: &Scene<'_>, named: &Named, batches: &[BatchShown]) -> Verdict {
     let Some(partition) = scene.ledger.sure(named) else {
         return Ok(());
@@ -91,36 +90,36 @@ fn read(scene: &Scene<'_>, named: &Named, batches: &[BatchShown]) -> Verdict {
                 *base,
                 acked,
                 there,
-                "a reader was shown something else",
+                "a fetch returned other data",
             )
         });
     }
     let mut read = batches.iter();
     for (base, acked) in book.acked.range(range) {
         let found = read.find(|batch| batch.base_offset >= *base);
-        if !found.is_some_and(|batch| batch.base_offset == *base && holds(batch, acked)) {
+        if !found.is_some_and(|batch| batch.base_offset == *base && has_records(batch, acked)) {
             return lost(
                 scene,
                 partition,
                 *base,
                 acked,
-                "a reader was shown something else",
+                "a fetch returned other data",
             );
         }
     }
     Ok(())
 }
 
-/// Everything that is known of this range was shown by the last reading.
+/// Checks that the final read returned every known batch in this range.
 fn read_again(scene: &Scene<'_>, partition: Partition, book: &Book, range: Range<i64>) -> Verdict {
-    let how = "the last reading did not show it";
+    let how = "the final read did not return it";
     for (base, acked) in book.acked.range(range.clone()) {
         let shown = book.shown.get(base);
         let shown = shown.filter(|shown| shown.last >= scene.script.horizon);
         let there = shown.map(|shown| &*shown.batch);
         if scene.ledger.is_compacted(partition) {
             compacted(scene, partition, *base, acked, there, how)?;
-        } else if !there.is_some_and(|batch| holds(batch, acked)) {
+        } else if !there.is_some_and(|batch| has_records(batch, acked)) {
             return lost(scene, partition, *base, acked, how);
         }
     }
@@ -132,7 +131,7 @@ fn read_again(scene: &Scene<'_>, partition: Partition, book: &Book, range: Range
             return fired(
                 NAME,
                 format!(
-                    "{} was shown the batch at {base} and at the end it is gone",
+                    "{}: the batch at {base} was fetched but is missing at the end",
                     scene.name(partition)
                 ),
             );
@@ -141,7 +140,7 @@ fn read_again(scene: &Scene<'_>, partition: Partition, book: &Book, range: Range
     Ok(())
 }
 
-/// Of a compacted log: every record that no other of its key can have superseded is there.
+/// Checks that a compacted batch has every record that cannot have been superseded.
 fn compacted(
     scene: &Scene<'_>,
     partition: Partition,
@@ -164,7 +163,7 @@ fn compacted(
     Ok(())
 }
 
-fn holds(batch: &BatchShown, acked: &Acked) -> bool {
+fn has_records(batch: &BatchShown, acked: &Acked) -> bool {
     let sent: Vec<RecordId> = acked.batch.records.iter().map(|(id, _)| *id).collect();
     let shown = batch.records.iter().map(|(_, _, id, _)| *id);
     shown.eq(sent.into_iter().map(Some))
@@ -174,7 +173,7 @@ fn lost(scene: &Scene<'_>, partition: Partition, base: i64, acked: &Acked, how: 
     fired(
         NAME,
         format!(
-            "the batch of {} records that {} took at {base} with acks={} is lost: {how}",
+            "the batch of {} records that {} acknowledged at {base} with acks={} is lost: {how}",
             acked.batch.records.len(),
             scene.name(partition),
             acked.acks
@@ -189,7 +188,7 @@ mod tests {
     use crate::history::{Ask, Death, Fetched, Named};
 
     #[test]
-    fn what_a_damaged_batch_says_of_itself_proves_nothing() {
+    fn corrupt_batch_header_is_ignored() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let reading = |damaged: bool| {
             let mut rig = Rig::<AckedDurability>::new();
@@ -202,12 +201,12 @@ mod tests {
             far.crc_fits = false;
             rig.fetch(&t, 0, fetched(5, vec![far]))
         };
-        fires(reading(false), "was shown something else");
+        fires(reading(false), "returned other data");
         passes(reading(true));
     }
 
     #[test]
-    fn what_was_acknowledged_is_shown_to_whoever_reads_there() {
+    fn fetch_returns_acknowledged_batches() {
         let (t, one, two, other) = (topic("t", 1), batch(1, 2), batch(2, 3), batch(3, 3));
         let reading = |second| {
             let mut rig = Rig::<AckedDurability>::new();
@@ -216,14 +215,11 @@ mod tests {
             rig.fetch(&t, 0, fetched(5, vec![shown(&one, 0), second]))
         };
         passes(reading(shown(&two, 2)));
-        fires(
-            reading(shown(&other, 2)),
-            "a reader was shown something else",
-        );
+        fires(reading(shown(&other, 2)), "a fetch returned other data");
     }
 
     #[test]
-    fn what_was_acknowledged_is_there_at_the_end() {
+    fn final_read_returns_acknowledged_batches() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let end = |last| {
             let mut rig = Rig::<AckedDurability>::new();
@@ -235,11 +231,11 @@ mod tests {
         };
         passes(end(fetched(5, vec![shown(&one, 0), shown(&two, 2)])));
         let lost = end(fetched(2, vec![shown(&one, 0)]));
-        fires(lost, "the last reading did not show it");
+        fires(lost, "the final read did not return it");
     }
 
     #[test]
-    fn nothing_is_said_of_what_lies_behind_damage_that_a_reader_was_refused() {
+    fn records_after_reported_corruption_are_excused() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let end = |damaged, error| {
             let mut rig = Rig::<AckedDurability>::new();
@@ -255,12 +251,12 @@ mod tests {
             rig.over()
         };
         passes(end(true, STORAGE));
-        fires(end(true, 0), "the last reading did not show it");
-        fires(end(false, STORAGE), "the last reading did not show it");
+        fires(end(true, 0), "the final read did not return it");
+        fires(end(false, STORAGE), "the final read did not return it");
     }
 
     #[test]
-    fn what_a_reader_was_shown_is_there_at_the_end() {
+    fn final_read_returns_fetched_batches() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let both = || fetched(5, vec![shown(&one, 0), shown(&two, 2)]);
         let end = |last| {
@@ -272,14 +268,11 @@ mod tests {
             rig.over()
         };
         passes(end(both()));
-        fires(
-            end(fetched(2, vec![shown(&one, 0)])),
-            "at the end it is gone",
-        );
+        fires(end(fetched(2, vec![shown(&one, 0)])), "missing at the end");
     }
 
     #[test]
-    fn only_what_the_mode_promises_outlives_a_power_cut() {
+    fn power_loss_is_excused_only_without_flush_on_ack() {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let cut = |flush_on_ack| {
             let mut rig = Rig::<AckedDurability>::with("log.flush.on.ack", flush_on_ack);
@@ -290,12 +283,12 @@ mod tests {
             passes(rig.fetch(&t, 0, fetched(0, Vec::new())));
             rig.over()
         };
-        fires(cut("true"), "the last reading did not show it");
+        fires(cut("true"), "the final read did not return it");
         passes(cut("false"));
     }
 
     #[test]
-    fn a_name_whose_topic_was_deleted_promises_nothing() {
+    fn deleted_topic_name_is_not_checked() {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let named = |named: &Named, deleted: bool| {
             let mut rig = Rig::<AckedDurability>::new();
@@ -307,11 +300,8 @@ mod tests {
             let other = fetched(2, vec![shown(&batch(2, 2), 0)]);
             rig.fetch(named, 0, other)
         };
-        fires(
-            named(&by_name(&t), false),
-            "a reader was shown something else",
-        );
-        fires(named(&t, true), "a reader was shown something else");
+        fires(named(&by_name(&t), false), "a fetch returned other data");
+        fires(named(&t, true), "a fetch returned other data");
         passes(named(&by_name(&t), true));
     }
 }

@@ -1,15 +1,14 @@
-//! Who asks for no answer is told of an error by the end of the connection: a batch with acks=0 that must be refused is the last thing that
-//! its connection carries, and nothing behind it is answered.
+//! With acks=0, the broker reports an error by closing the connection. No request that follows a
+//! corrupt batch with acks=0 on the same connection gets a response.
 
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Seen, Wrong};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct AcksZero {
-    /// Connections that carried such a batch: the number of the first request with one.
+    /// The number of the first such request on each connection.
     ended: BTreeMap<u64, u64>,
 }
 
@@ -36,7 +35,7 @@ impl Oracle for AcksZero {
                 Some(last) if *last < asked.number => fired(
                     NAME,
                     format!(
-                        "#{last} was a corrupt batch with acks=0, and #{} behind it on the same connection is answered",
+                        "request #{last} had a corrupt batch with acks=0, but the later request #{} on its connection got a response",
                         asked.number
                     ),
                 ),
@@ -55,7 +54,7 @@ mod tests {
     use super::*;
     use crate::history::{Asked, Batch, Reply};
 
-    /// A corrupt batch with these acks leaves; then what was asked before it is answered, and what was asked after it.
+    /// Sends a corrupt batch between two requests, and returns the verdicts on their responses.
     fn history(acks: i16) -> [Verdict; 2] {
         let topic = rig::topic("t0", 1);
         let batch = Arc::new(Batch {
@@ -74,21 +73,21 @@ mod tests {
             rig.answer(&before, &versions),
             rig.answer(&after, &versions),
         ];
-        // Another connection is another matter.
+        // Other connections are not affected.
         let elsewhere = Asked { link: 2, ..after };
         passes(rig.answer(&elsewhere, &versions));
         verdicts
     }
 
     #[test]
-    fn nothing_is_answered_behind_what_was_refused_without_a_word() {
+    fn no_response_follows_a_rejected_acks_zero_batch() {
         let [before, after] = history(0);
         passes(before);
-        fires(after, "behind it");
+        fires(after, "got a response");
     }
 
     #[test]
-    fn who_is_told_of_the_error_goes_on() {
+    fn connection_continues_after_an_error_response() {
         let [before, after] = history(-1);
         passes(before);
         passes(after);

@@ -1,4 +1,4 @@
-//! Nothing grows without a bound, and no step takes too long: what a step spends, what a node holds of its clients.
+//! Checks the bounds on the work of a step, and on a node's connections and request memory.
 
 use ottla_machine::limits::{STEP_BYTES, STEP_PARTITIONS, STEP_RECORDS};
 use ottla_machine::{Inspect, Spent};
@@ -7,10 +7,10 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::script::Script;
 
 const NAME: &str = "step-budget";
-/// One batch may be looked at on top: no client of ours sends a larger one.
+/// A step may exceed its budget by one batch. No simulated client sends a larger one.
 const BATCH: u64 = 4 << 20;
 
-/// What one step, or one settle, may spend.
+/// Checks the work of one step or settle.
 pub fn step_budget(spent: Spent) -> Verdict {
     let within = spent.bytes <= STEP_BYTES as u64 + BATCH
         && spent.records <= STEP_RECORDS as u64 + BATCH / 8
@@ -18,17 +18,16 @@ pub fn step_budget(spent: Spent) -> Verdict {
     if within {
         return Ok(());
     }
-    fired(NAME, format!("one step has spent {spent:?}"))
+    fired(NAME, format!("a step exceeded its budget: {spent:?}"))
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct ResourceBounds;
 
 const BOUNDS: &str = "resource-bounds";
-/// Past its budget a node reads no further, but one request may have come in that is larger than all of it: `socket.request.max.bytes`.
+/// A node stops reading at its budget, but one request of `socket.request.max.bytes` may exceed it.
 const OVER: i64 = 100 << 20;
-/// `queued.max.request.bytes` when it is not set.
+/// The default of `queued.max.request.bytes`.
 const BUDGET: i64 = 512 << 20;
 
 impl Oracle for ResourceBounds {
@@ -46,7 +45,7 @@ impl Oracle for ResourceBounds {
     }
 }
 
-/// What is held of clients.
+/// The resources that a node holds for its clients.
 #[derive(Debug, Default)]
 struct Gauges {
     held: i64,
@@ -61,7 +60,9 @@ impl Gauges {
         if self.held > budget + OVER || self.held < 0 || self.connections > most {
             return fired(
                 BOUNDS,
-                format!("it holds {self:?}, allowed are {budget} bytes and {most} connections"),
+                format!(
+                    "the node has {self:?}; the limits are {budget} bytes and {most} connections"
+                ),
             );
         }
         Ok(())
@@ -102,12 +103,12 @@ mod tests {
         fires(spent(1 << 20, 1 << 30, 1), "records: 1073741824");
         fires(
             spent(1 << 20, 1_000, 1 + 2 * STEP_PARTITIONS as u64),
-            "one step has spent",
+            "exceeded its budget",
         );
     }
 
     #[test]
-    fn a_real_node_is_looked_at_through_its_gauges() {
+    fn gauges_of_a_real_node_are_checked() {
         let (broker, _) = node(script(vec![create(1)]));
         let mut rig = Rig::<ResourceBounds>::new();
         passes(rig.sweep(Some(&broker)));
@@ -117,13 +118,13 @@ mod tests {
         };
         most(&mut rig, "1");
         passes(rig.sweep(Some(&broker)));
-        // The one client of the node is one too many.
+        // The node's only client now exceeds the limit.
         most(&mut rig, "0");
         fires(rig.sweep(Some(&broker)), "connections: 1");
     }
 
     #[test]
-    fn what_is_held_of_clients_has_a_bound() {
+    fn request_memory_is_bounded() {
         let holding = |held| {
             let gauges = Gauges {
                 held,
@@ -132,7 +133,7 @@ mod tests {
             gauges.within(&script(Vec::new()))
         };
         passes(holding(BUDGET + OVER));
-        fires(holding(BUDGET + OVER + 1), "it holds");
-        fires(holding(-1), "it holds");
+        fires(holding(BUDGET + OVER + 1), "the limits are");
+        fires(holding(-1), "the limits are");
     }
 }

@@ -1,5 +1,5 @@
-//! What a restart finds of a compacted log: of every key the newest record that was acknowledged, or a later one; a tombstone for its
-//! time; and never an older record where the newest is gone.
+//! Checks a compacted log after a restart. Each key has its newest acknowledged record or a later
+//! one, a tombstone stays for `delete.retention.ms`, and no record outlives a newer one of its key.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,16 @@ use crate::history::{Ask, Partition, RecordId, Reply, Seen, TopicId};
 use crate::on_disk;
 use crate::script::{Fault, MS};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Compaction {
-    /// How long tombstones stay, milliseconds, of topics whose ids an answer has told.
+    /// The `delete.retention.ms` of each topic whose id a CreateTopics response has reported.
     tombstones: BTreeMap<TopicId, u64>,
 }
 
 const NAME: &str = "compaction";
 const DAY_MS: u64 = 86_400_000;
 
-/// The newest record of a key: where it lies, and who made it.
+/// The offset and id of each key's newest record.
 type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
 
 impl Oracle for Compaction {
@@ -49,19 +48,19 @@ impl Oracle for Compaction {
             if hurt || gone || !scene.ledger.is_compacted(partition) {
                 continue;
             }
-            // Where a directory was refused, and its log not finished, there is nothing to see.
+            // There is nothing to check if the directory was rejected before the log was complete.
             let left = on_disk::names(rehearsal.left, &log.dir);
             if left.is_empty() {
                 continue;
             }
             let newest = newest_on_disk(scene, &log.dir);
-            self.judge(scene, partition, log.first, &newest)?;
+            self.check(scene, partition, log.first, &newest)?;
         }
         Ok(())
     }
 }
 
-/// The newest record of every key that lies on the disk.
+/// The newest record of every key on the disk.
 fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
     let mut newest = Newest::new();
     for name in on_disk::segments(scene.media, dir).values() {
@@ -80,7 +79,7 @@ fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
 }
 
 impl Compaction {
-    fn judge(
+    fn check(
         &self,
         scene: &Scene<'_>,
         partition: Partition,
@@ -90,7 +89,7 @@ impl Compaction {
         let Some(book) = scene.ledger.books.get(&partition) else {
             return Ok(());
         };
-        // What retention may take is its own oracle's to say.
+        // The `retention` oracle checks deletions at the start of the log.
         let start = book
             .log_start
             .max(scene.ledger.given_up(partition))
@@ -108,20 +107,22 @@ impl Compaction {
                 let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
                 let found = there.get(&hash).map(|(at, _)| *at);
                 let what = match found {
-                    Some(found) if found < offset => "an older one of its key is there",
-                    // A later one may have been left out in its turn.
+                    Some(found) if found < offset => "an older record of its key remains",
+                    // If there is a later record, compaction may have removed that too.
                     None if newest == Some(offset) && !key.tombstone => {
-                        "nothing of its key is there"
+                        "no record of its key remains"
                     }
-                    None if newest == Some(offset) && self.stays(scene, partition, acked.at) => {
-                        "its time as a tombstone is not over"
+                    None if newest == Some(offset)
+                        && self.must_keep_tombstone(scene, partition, acked.at) =>
+                    {
+                        "it is a tombstone that has not expired"
                     }
                     _ => continue,
                 };
                 return fired(
                     NAME,
                     format!(
-                        "{}: the record at {offset} is gone, and {what}",
+                        "{}: the record at {offset} is missing, but {what}",
                         scene.name(partition)
                     ),
                 );
@@ -130,12 +131,12 @@ impl Compaction {
         Ok(())
     }
 
-    /// Whether a tombstone that was acknowledged then must still be there.
-    fn stays(&self, scene: &Scene<'_>, partition: Partition, acked: u64) -> bool {
+    /// Whether a tombstone that was acknowledged at `acked` must still exist.
+    fn must_keep_tombstone(&self, scene: &Scene<'_>, partition: Partition, acked: u64) -> bool {
         let jumps =
             |fault: &crate::script::TimedFault| matches!(fault.what, Fault::WallJump { .. });
         let stays = self.tombstones.get(&partition.topic).copied().unwrap_or(0);
-        // The node's clock drifts against ours by less than a thousandth.
+        // The node's clock drifts by less than a thousandth.
         let past = (scene.at - acked) / MS;
         past + past / 500 < stays && !scene.script.faults.iter().any(jumps)
     }
@@ -148,7 +149,7 @@ mod tests {
     use crate::history::{Ask, Partition, Reply};
     use crate::script::SECOND;
 
-    /// Keys 1 and 2 were written twice, then key 9 was deleted; this is there after a restart.
+    /// Writes keys 1 and 2 twice, deletes key 9, and checks a disk that has `there` after `later`.
     fn found(there: &[(u64, i64)], later: u64) -> Verdict {
         let t = topic("t", 1);
         let mut rig = Rig::<Compaction>::new();
@@ -174,28 +175,28 @@ mod tests {
             index: 0,
         };
         rig.judge(None, |oracle, scene| {
-            oracle.judge(scene, partition, 0, &there)
+            oracle.check(scene, partition, 0, &there)
         })
     }
 
     #[test]
-    fn of_every_key_the_newest_is_there() {
+    fn newest_record_of_each_key_remains() {
         passes(found(&[(1, 2), (2, 3), (9, 4)], 0));
         fires(
             found(&[(1, 0), (2, 3), (9, 4)], 0),
-            "an older one of its key is there",
+            "an older record of its key remains",
         );
-        fires(found(&[(2, 3), (9, 4)], 0), "nothing of its key is there");
+        fires(found(&[(2, 3), (9, 4)], 0), "no record of its key remains");
     }
 
     #[test]
-    fn a_tombstone_is_there_for_its_time() {
+    fn tombstone_remains_until_it_expires() {
         fires(
             found(&[(1, 2), (2, 3)], SECOND),
-            "its time as a tombstone is not over",
+            "it is a tombstone that has not expired",
         );
         passes(found(&[(1, 2), (2, 3)], 6 * SECOND));
-        // What has come since counts as well.
+        // Later records count too.
         passes(found(&[(1, 7), (2, 8), (9, 9)], 0));
     }
 }

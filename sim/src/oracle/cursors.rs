@@ -1,5 +1,5 @@
-//! The cursors of every open log stand in order and go forward: log start <= high watermark <= what this node promises <= written <=
-//! assigned; within one life nothing of it goes back but what a failed write undoes.
+//! The offsets of a leader's log are ordered: log start <= high watermark <= promised <= written <=
+//! assigned. None of them decreases within one process and leader epoch.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,13 @@ use crate::history::Partition;
 use crate::observer::ReplicaState;
 use ottla_machine::{LeaderEpoch, NodeId};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Cursors {
-    /// Log start, high watermark, flushed and written, as last seen in one life and leader epoch.
+    /// The last seen log start, high watermark, flushed and written offsets of each replica.
     seen: BTreeMap<(NodeId, Partition), (Term, [i64; 4])>,
 }
 
-/// A life, and the epoch in which it leads a partition.
+/// A process, and the epoch in which it leads the partition.
 type Term = (u32, Option<LeaderEpoch>);
 
 const NAME: &str = "cursors";
@@ -32,7 +31,7 @@ impl Oracle for Cursors {
             return Ok(());
         };
         for held in broker.touched() {
-            self.judge(scene, &held)?;
+            self.check(scene, &held)?;
         }
         Ok(())
     }
@@ -42,14 +41,14 @@ impl Oracle for Cursors {
             return Ok(());
         };
         for held in broker.logs() {
-            self.judge(scene, &held)?;
+            self.check(scene, &held)?;
         }
         Ok(())
     }
 }
 
 impl Cursors {
-    fn judge(&mut self, scene: &Scene<'_>, held: &ReplicaView<'_>) -> Verdict {
+    fn check(&mut self, scene: &Scene<'_>, held: &ReplicaView<'_>) -> Verdict {
         if !held.is_open() {
             return Ok(());
         }
@@ -72,7 +71,7 @@ impl Cursors {
             return fired(
                 NAME,
                 format!(
-                    "{}-{}: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {}",
+                    "{}-{}: offsets out of order: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {}",
                     held.topic, held.id.index, held.assigned.0
                 ),
             );
@@ -109,7 +108,7 @@ mod tests {
     use super::{Cursors, ReplicaView};
 
     #[test]
-    fn a_real_log_stands_in_order() {
+    fn offsets_of_a_real_log_are_ordered() {
         let (broker, _) = node(script(vec![create(2), write()]));
         let mut rig = Rig::<Cursors>::new();
         passes(rig.settled(Some(&broker)));
@@ -119,26 +118,25 @@ mod tests {
             rig.oracle
                 .seen
                 .values()
-                .any(|seen| *seen == [0, 10, 10, 10])
+                .any(|seen| seen.1 == [0, 10, 10, 10])
         );
     }
 
-    /// What an oracle says that was shown a real log of ten records, and now this.
+    /// Checks a real log of ten records, and then the same log with `change` applied.
     fn now(flush_on_ack: bool, change: impl FnOnce(&mut ReplicaView<'_>)) -> super::Verdict {
         let (broker, _) = node(script(vec![create(1), write()]));
         let held = broker.logs().next().expect("one log");
-        let mut rig = Rig::<Cursors>::new();
-        rig.atlas.flush_on_ack = flush_on_ack;
-        passes(rig.judge(Some(&broker), |oracle, scene| oracle.judge(scene, &held)));
+        let mut rig = Rig::<Cursors>::with("log.flush.on.ack", &flush_on_ack.to_string());
+        passes(rig.judge(Some(&broker), |oracle, scene| oracle.check(scene, &held)));
         let mut doctored = held;
         change(&mut doctored);
         rig.judge(Some(&broker), |oracle, scene| {
-            oracle.judge(scene, &doctored)
+            oracle.check(scene, &doctored)
         })
     }
 
     #[test]
-    fn each_cursor_has_its_place() {
+    fn each_offset_is_checked() {
         passes(now(true, |_| {}));
         fires(
             now(true, |held| held.log_start = Offset(11)),
@@ -153,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_promised_is_durable_where_acknowledged_means_durable() {
+    fn high_watermark_is_flushed_with_flush_on_ack() {
         let ahead = |held: &mut ReplicaView<'_>| {
             held.high_watermark = Offset(12);
             held.written = Offset(12);
@@ -164,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_back_within_a_life() {
+    fn offsets_do_not_decrease_within_a_process() {
         let back = |held: &mut ReplicaView<'_>| held.high_watermark = Offset(9);
         fires(
             now(true, back),

@@ -1,16 +1,16 @@
-//! What was deleted by DeleteRecords, and answered, is not shown again, whatever ends a life; and nothing above it goes with it.
+//! An acknowledged DeleteRecords request deletes at least the requested records, and they never
+//! reappear, even after a crash.
 
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Asked, Named, Partition, Reply, Seen};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Deletions {
-    /// Where each log starts at least, by the number of the request that it was answered to.
+    /// The acknowledged log start offsets of each partition, with the value of `answers` then.
     starts: BTreeMap<Partition, Vec<(u64, i64)>>,
-    /// How many answers there were, and how many when a request left.
+    /// The number of DeleteRecords responses. `open` has its value when each read was sent.
     answers: u64,
     open: BTreeMap<u64, u64>,
 }
@@ -42,7 +42,7 @@ impl Oracle for Deletions {
                     .filter(|(named, it)| it.error == 0 && scene.is_from_leader(asked, named))
                 {
                     let last = fetched.batches.first().map(|batch| batch.last_offset);
-                    self.judge(scene, named, since, fetched.log_start, last)?;
+                    self.check(scene, named, since, fetched.log_start, last)?;
                 }
             }
             Seen::Answered(asked, Reply::ListOffsets { parts }) => {
@@ -51,7 +51,7 @@ impl Oracle for Deletions {
                     .iter()
                     .filter(|(named, it)| it.error == 0 && scene.is_from_leader(asked, named))
                 {
-                    self.judge(scene, named, since, -1, Some(listed.offset))?;
+                    self.check(scene, named, since, -1, Some(listed.offset))?;
                 }
             }
             _ => {}
@@ -79,7 +79,10 @@ impl Deletions {
             if wanted.is_some_and(|(_, before)| start < before) {
                 return fired(
                     NAME,
-                    format!("{}: {wanted:?} was answered with {start}", named.topic),
+                    format!(
+                        "{}: DeleteRecords for {wanted:?} returned low watermark {start}",
+                        named.topic
+                    ),
                 );
             }
             let starts = self.starts.entry(partition).or_default();
@@ -88,7 +91,7 @@ impl Deletions {
         Ok(())
     }
 
-    fn judge(
+    fn check(
         &self,
         scene: &Scene<'_>,
         named: &Named,
@@ -110,7 +113,7 @@ impl Deletions {
             return fired(
                 NAME,
                 format!(
-                    "{}: everything below {start} was deleted; now a reader is told log start {log_start} and shown {shown:?}",
+                    "{}: everything below {start} was deleted, but a response has log start {log_start} and offset {shown:?}",
                     scene.name(partition)
                 ),
             );
@@ -126,7 +129,7 @@ mod tests {
     use crate::history::{Ask, Death, Reply};
 
     #[test]
-    fn what_was_deleted_stays_away() {
+    fn deleted_records_do_not_reappear() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 2));
         let reading = |answered: i64, base: i64| {
             let mut rig = Rig::<Deletions>::new();
@@ -150,12 +153,12 @@ mod tests {
         };
         passes(reading(2, 2));
         fires(reading(2, 0), "everything below 2 was deleted");
-        // Nobody was told that it was done.
+        // The deletion was not acknowledged.
         passes(reading(-1, 0));
     }
 
     #[test]
-    fn as_much_is_deleted_as_was_wanted() {
+    fn low_watermark_reaches_the_requested_offset() {
         let t = topic("t", 1);
         let ask = Ask::DeleteRecords {
             parts: vec![(t.clone(), 2)],
@@ -165,7 +168,7 @@ mod tests {
         };
         fires(
             Rig::<Deletions>::new().exchange(ask, &reply),
-            "was answered with 1",
+            "returned low watermark 1",
         );
     }
 }

@@ -1,29 +1,28 @@
-//! What the node says of leader epochs is what the batches say: ListOffsets names the epoch of the batch that it points to, and an epoch ends
-//! where OffsetForLeaderEpoch says that it ends. Judged at the end, when all that is left of the log is known.
+//! The leader epochs in ListOffsets and OffsetForLeaderEpoch responses match those of the batches.
+//! They are checked at the end of the run, when the remaining log is known.
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Partition, Reply, Seen};
 use crate::ledger::Book;
 use crate::script::Nanos;
 
-/// One answer.
+/// The epoch information in one response.
 #[derive(Clone, Copy, Debug)]
-enum Said {
-    /// The record at this offset was taken in this epoch.
+enum Reported {
+    /// The record at this offset was appended in this epoch.
     At { offset: i64, epoch: i32 },
-    /// The largest epoch that is not newer than `asked` is `epoch`, and it ends here.
+    /// `epoch` is the largest epoch up to `asked`, and ends at `end`.
     Ends { asked: i32, epoch: i32, end: i64 },
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Epochs {
-    answers: Vec<(Nanos, Partition, Said)>,
+    answers: Vec<(Nanos, Partition, Reported)>,
 }
 
 const NAME: &str = "epochs";
-/// Answers that are kept.
-const KEPT: usize = 2_000;
+/// The most responses to keep.
+const MAX_RESPONSES: usize = 2_000;
 /// The first version of ListOffsets with epochs.
 const WITH_EPOCHS: i16 = 4;
 
@@ -39,19 +38,19 @@ impl Oracle for Epochs {
                     let Some(partition) = scene.ledger.sure(named) else {
                         continue;
                     };
-                    // What nobody may read yet has no batch that could be compared.
+                    // An offset at or above the high watermark has no batch to compare with.
                     let book = scene.ledger.books.get(&partition);
                     let told = book.map_or(0, |book| book.told_before(asked.at).1);
-                    // Where a transaction is open, the end is told with the leader's own epoch.
-                    let judged = listed.error == 0
+                    // The last stable offset is reported with the leader's current epoch.
+                    let is_checked = listed.error == 0
                         && !scene.is_held_up(asked, named)
                         && scene.is_from_leader(asked, named);
-                    if judged && (0..told).contains(&listed.offset) {
-                        let said = Said::At {
+                    if is_checked && (0..told).contains(&listed.offset) {
+                        let reported = Reported::At {
                             offset: listed.offset,
                             epoch: listed.leader_epoch,
                         };
-                        self.keep(asked.at, partition, said);
+                        self.keep(asked.at, partition, reported);
                     }
                 }
             }
@@ -69,18 +68,18 @@ impl Oracle for Epochs {
                     if let (Some(partition), Some((_, wanted)), 0) =
                         (scene.ledger.sure(named), wanted, ended.error)
                     {
-                        let said = Said::Ends {
+                        let reported = Reported::Ends {
                             asked: *wanted,
                             epoch: ended.leader_epoch,
                             end: ended.end_offset,
                         };
-                        self.keep(asked.at, partition, said);
+                        self.keep(asked.at, partition, reported);
                     }
                 }
             }
             Seen::Over => {
-                for (at, partition, said) in &self.answers {
-                    judge(scene, *at, *partition, said)?;
+                for (at, partition, reported) in &self.answers {
+                    check(scene, *at, *partition, reported)?;
                 }
             }
             _ => {}
@@ -90,14 +89,14 @@ impl Oracle for Epochs {
 }
 
 impl Epochs {
-    fn keep(&mut self, at: Nanos, partition: Partition, said: Said) {
-        if self.answers.len() < KEPT {
-            self.answers.push((at, partition, said));
+    fn keep(&mut self, at: Nanos, partition: Partition, reported: Reported) {
+        if self.answers.len() < MAX_RESPONSES {
+            self.answers.push((at, partition, reported));
         }
     }
 }
 
-fn judge(scene: &Scene<'_>, at: Nanos, partition: Partition, said: &Said) -> Verdict {
+fn check(scene: &Scene<'_>, at: Nanos, partition: Partition, reported: &Reported) -> Verdict {
     let Some(book) = scene.ledger.books.get(&partition) else {
         return Ok(());
     };
@@ -107,16 +106,19 @@ fn judge(scene: &Scene<'_>, at: Nanos, partition: Partition, said: &Said) -> Ver
     if struck || gone || damaged || scene.atlas.hurt_epochs() {
         return Ok(());
     }
-    let odd = match *said {
-        Said::At { offset, epoch } => at_offset(book, offset, epoch),
-        // The end of the newest epoch is the end of the log, which a crash may take back.
-        Said::Ends { .. } if scene.ledger.died_since(at) => None,
-        Said::Ends { asked, epoch, end } => ends(book, asked, epoch, end),
+    let odd = match *reported {
+        Reported::At { offset, epoch } => at_offset(book, offset, epoch),
+        // The newest epoch ends at the log end offset, which a crash may lower.
+        Reported::Ends { .. } if scene.ledger.died_since(at) => None,
+        Reported::Ends { asked, epoch, end } => ends(book, asked, epoch, end),
     };
     match odd {
         Some(what) => fired(
             NAME,
-            format!("{}: told {said:?}, but {what}", scene.name(partition)),
+            format!(
+                "{}: a response has {reported:?}, but {what}",
+                scene.name(partition)
+            ),
         ),
         None => Ok(()),
     }
@@ -139,10 +141,10 @@ fn ends(book: &Book, asked: i32, epoch: i32, end: i64) -> Option<String> {
         return None;
     }
     if epoch > asked {
-        return Some("that is newer than was asked for".to_owned());
+        return Some("that epoch is newer than requested".to_owned());
     }
     let newer = |base: &i64, of: i32| of > epoch && *base < end;
-    // An epoch whose records retention has taken ends where the log starts.
+    // An epoch whose records retention has deleted ends at the log start offset.
     let (base, shown) = book
         .shown
         .range(book.log_start..)
@@ -159,7 +161,7 @@ mod tests {
     use super::{Ask, Epochs, Reply, Seen};
     use crate::history::{Death, EpochEnd, Listed};
 
-    /// A batch of epoch 0 lies at 0..2, one of epoch 3 at 2..4.
+    /// A log with a batch of epoch 0 at 0..2 and one of epoch 3 at 2..4.
     fn log() -> Rig<Epochs> {
         let t = topic("t", 1);
         let mut rig = Rig::<Epochs>::new();
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_told_with_its_batch_s_epoch() {
+    fn listed_offset_has_the_epoch_of_its_batch() {
         let listed = |at, epoch| {
             let mut rig = log();
             let listed = Listed {
@@ -213,7 +215,7 @@ mod tests {
         passes(ended(2, 0, 2, false));
         passes(ended(3, 3, 4, false));
         fires(ended(0, 0, 4, false), "the batch at 2 is of epoch 3");
-        fires(ended(0, 3, 4, false), "newer than was asked for");
+        fires(ended(0, 3, 4, false), "newer than requested");
         passes(ended(0, 0, 4, true));
     }
 }

@@ -1,4 +1,5 @@
-//! What several oracles of groups let pass, each for a reason of the atlas, the settings or the script.
+//! The excuses and time bounds that several oracles share. Each follows from the atlas, the
+//! settings or the script.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,18 +13,22 @@ use crate::groups::GroupReply;
 use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
 use crate::observer::ClusterEvent;
-use crate::script::{MS, Nanos, Operation};
+use crate::script::{Chance, MS, Nanos, Operation, SECOND};
 
-/// How often groups that are gone are looked for when nobody says otherwise, milliseconds.
+/// The default of `offsets.retention.check.interval.ms`.
 const CHECKS: u64 = 600_000;
-/// How many partitions the groups' topic has when nobody says otherwise.
+/// The default of `offsets.topic.num.partitions`.
 const PARTITIONS: u64 = 50;
-/// How long a commit is kept when nobody says otherwise, minutes.
+/// The default of `offsets.retention.minutes`.
 const RETENTION: u64 = 10_080;
-/// How long a silent producer is remembered when nobody says otherwise, milliseconds.
+/// The default of `producer.id.expiration.ms`.
 const PRODUCERS: u64 = 86_400_000;
+/// The longest stall of a disk operation.
+const STALL: Nanos = 21 * SECOND;
+/// A `queued.max.request.bytes` that small requests never exhaust.
+const AMPLE_QUEUE_BYTES: u64 = 1 << 20;
 
-/// A setting of the broker that is a number.
+/// The value of an integer setting.
 pub(super) fn setting(scene: &Scene<'_>, name: &str, otherwise: u64) -> u64 {
     let value = scene.script.settings.get(name);
     value
@@ -31,8 +36,8 @@ pub(super) fn setting(scene: &Scene<'_>, name: &str, otherwise: u64) -> u64 {
         .unwrap_or(otherwise)
 }
 
-/// Whether something was done since then that may have changed what the log of this group says: the disk was emptied, or a file of that very
-/// partition damaged. Both come when the node is dead: what it says afterwards is as good as ever.
+/// Whether the disk was wiped or the group's log corrupted since then. Both happen while the node
+/// is down, so its later responses are reliable.
 pub(super) fn hurt_since(scene: &Scene<'_>, group: &str, since: Nanos) -> bool {
     let partitions = setting(scene, "offsets.topic.num.partitions", PARTITIONS) as i32;
     hurt_log_since(scene, partition_of(group, partitions), since)
@@ -46,7 +51,7 @@ pub(super) fn has_replica_of(scene: &Scene<'_>, group: &str) -> bool {
     !scene.script.is_cluster() || partition.is_some_and(|it| it.replicas.contains(&scene.node))
 }
 
-/// The same of a partition of the groups' topic.
+/// As [`hurt_since`], for a partition of `__consumer_offsets`.
 pub(super) fn hurt_log_since(scene: &Scene<'_>, index: i32, since: Nanos) -> bool {
     let dir = format!("{TOPIC}-{index}/");
     let hurts = |entry: &Entry| match entry {
@@ -74,13 +79,14 @@ pub(super) fn is_failover(scene: &Scene<'_>, seen: &Seen<'_>) -> bool {
     scene.script.is_cluster() && truth.is_some_and(|it| &*it.topic == TOPIC)
 }
 
-/// Whether this death may lose what was acknowledged.
+/// Whether this death may lose acknowledged data.
 pub(super) fn loses(scene: &Scene<'_>, how: &Death) -> bool {
     let hard = *how == Death::PowerCut || scene.atlas.failed_in_last_life();
     hard && !scene.atlas.flush_on_ack
 }
 
-/// Whether the node may have looked by now for what has expired: it does from time to time, and when a topic goes.
+/// Whether a coordinator may have checked for expired offsets. It does so periodically, and when a
+/// topic is deleted.
 pub(super) fn may_have_looked(scene: &Scene<'_>) -> bool {
     let often = setting(scene, "offsets.retention.check.interval.ms", CHECKS);
     scene.at >= often * MS || !scene.ledger.unsure.is_empty()
@@ -92,8 +98,8 @@ pub(super) fn may_have_expired(scene: &Scene<'_>, from: Nanos, to: Nanos, now: N
     scene.clock.aged(from, to, now) >= kept as i64
 }
 
-/// Whether a partition may have forgotten this producer at `now`: then a batch sent again is taken twice, as with Kafka. That goes by the
-/// times of its batches, which clients say, or the node's clock.
+/// Whether the partition may have expired this producer, by its batches' timestamps or the node's
+/// clock. As in Kafka, a retry is then appended twice.
 pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, id: i64, now: Nanos) -> bool {
     let kept = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
     let latest = scene.clock.latest(now);
@@ -109,14 +115,15 @@ pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, id: i64, now: 
     scene.clock.aged(0, now, now) >= kept || its_own.any(is_old)
 }
 
-/// Since when the log of a group is known to be loaded in this life. Until then a heartbeat is answered blindly, as by Kafka.
+/// Since when each group's coordinator is known to be loaded. Until then, as in Kafka, heartbeats
+/// succeed unchecked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Loaded {
     since: BTreeMap<Arc<str>, Nanos>,
 }
 
 impl Loaded {
-    /// Something happened.
+    /// Records an event.
     pub(super) fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
             seen if is_failover(scene, seen) => self.since.clear(),
@@ -137,12 +144,12 @@ impl Loaded {
         }
     }
 
-    /// When it was known first.
+    /// When a response first showed that the group is loaded.
     pub(super) fn since(&self, group: &Arc<str>) -> Option<Nanos> {
         self.since.get(group).copied()
     }
 
-    /// Whether the answer to this heartbeat says something.
+    /// Whether the coordinator has checked a heartbeat that was sent at `asked`.
     pub(super) fn hears(&self, scene: &Scene<'_>, group: &Arc<str>, asked: Nanos) -> bool {
         let since = self.since(group).filter(|since| *since < asked);
         since.is_some_and(|since| !tenure_ended_since(scene, since))
@@ -153,13 +160,13 @@ fn loading(error: i16) -> bool {
     matches!(error, 14 | 16)
 }
 
-/// Whether an answer shows that the group's log is known.
+/// Whether a response shows that the coordinator has loaded the group.
 fn is_loaded(reply: &GroupReply) -> bool {
     match reply {
         GroupReply::Join { error, .. }
         | GroupReply::Sync { error, .. }
         | GroupReply::Leave { error } => *error == 0,
-        // The oldest versions say it of each partition.
+        // The oldest versions report the error for each partition.
         GroupReply::Fetch { error, parts } => {
             *error == 0 && parts.iter().all(|(.., error)| !loading(*error))
         }
@@ -169,7 +176,7 @@ fn is_loaded(reply: &GroupReply) -> bool {
     }
 }
 
-/// Whether an answer shows that the group's log is not known, or not any more.
+/// Whether a response shows that the coordinator is loading or has resigned.
 fn is_loading(reply: &GroupReply) -> bool {
     match reply {
         GroupReply::Join { error, .. }
@@ -184,7 +191,7 @@ fn is_loading(reply: &GroupReply) -> bool {
     }
 }
 
-/// The longest session of a group, and the longest that one of its members gives the others.
+/// The longest session timeout and the longest rebalance timeout of a group's members.
 pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
     let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
     let times = ops.filter_map(|op| match &op.what {
@@ -202,18 +209,55 @@ pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
     })
 }
 
-/// Something that was said lately may be late by so much.
-pub(super) fn shortly(scene: &Scene<'_>) -> Nanos {
-    100 * MS + super::polls::turns(scene)
+/// The worst-case time of the turns that serve a request. Reduced limits need many more turns.
+pub(super) fn turns(scene: &Scene<'_>) -> Nanos {
+    let many = match scene.script.limits {
+        None => 64,
+        Some(_) => 2_000,
+    };
+    many * scene.script.weather.wake.most()
 }
 
-/// Whether a coordinator's tenure may have ended since then: with the process, or because a full disk undid what it had appended. What no
-/// record says of its groups is gone with it.
+/// Whether `queued.max.request.bytes` is so low that a request may wait until others have arrived.
+pub(super) fn is_cramped(scene: &Scene<'_>) -> bool {
+    let room = scene.script.settings.get("queued.max.request.bytes");
+    let room = room.and_then(|value| value.parse::<u64>().ok());
+    room.is_some_and(|room| room < AMPLE_QUEUE_BYTES || room < 2 * largest_request(scene))
+}
+
+/// The size of the script's largest Produce request.
+fn largest_request(scene: &Scene<'_>) -> u64 {
+    let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
+    let bytes = ops.map(|op| match &op.what {
+        Operation::Produce { places, bytes, .. } => places.len() as u64 * u64::from(*bytes),
+        _ => 0,
+    });
+    bytes.max().unwrap_or(0)
+}
+
+/// Until when any disk operation may stall.
+pub(super) fn stalled(scene: &Scene<'_>) -> Nanos {
+    let chances = &scene.script.chances;
+    if chances.rates.contains_key(&Chance::Stall) {
+        scene.script.horizon + STALL
+    } else {
+        0
+    }
+}
+
+/// A bound for the time that a node takes to act on an event.
+pub(super) fn shortly(scene: &Scene<'_>) -> Nanos {
+    100 * MS + turns(scene)
+}
+
+/// Whether a coordinator may have lost its soft state since then: by a crash, a leader change or a
+/// failed append.
 pub(super) fn tenure_ended_since(scene: &Scene<'_>, since: Nanos) -> bool {
     scene.ledger.died_since(since) || undone_since(scene, since)
 }
 
-/// Whether what a coordinator had appended may have been undone since then, and its log read again. What failed in a life is over with it.
+/// Whether a coordinator may have reloaded after a failed append since then. A disk error counts
+/// only until its process ends.
 pub(super) fn undone_since(scene: &Scene<'_>, since: Nanos) -> bool {
     let undone = |(at, entry): (Nanos, &Entry)| match entry {
         Entry::Full { until } => *until >= since,
@@ -223,7 +267,7 @@ pub(super) fn undone_since(scene: &Scene<'_>, since: Nanos) -> bool {
     scene.atlas.entries().any(undone)
 }
 
-/// Whether a life has ended since then that may have lost what was acknowledged.
+/// Whether a crash since then may have lost acknowledged data.
 pub(super) fn lossy_since(scene: &Scene<'_>, since: Nanos) -> bool {
     !scene.atlas.flush_on_ack && scene.ledger.lossy.is_some_and(|lossy| lossy >= since)
 }
@@ -237,16 +281,16 @@ mod tests {
     use crate::script::{Damage, DamageKind, Target};
 
     #[derive(Default)]
-    struct Nobody;
+    struct NoRules;
 
-    impl Oracle for Nobody {
+    impl Oracle for NoRules {
         fn name(&self) -> &'static str {
-            "nobody"
+            "no-rules"
         }
     }
 
     #[test]
-    fn a_log_is_not_known_while_a_partition_of_an_answer_waits_for_it() {
+    fn partition_error_shows_that_coordinator_is_loading() {
         let fetched = |error| {
             let none = Commit {
                 offset: -1,
@@ -260,9 +304,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_life_in_which_something_failed_loses_by_it() {
-        let mut rig = Rig::<Nobody>::with("log.flush.on.ack", "false");
-        let loses = |rig: &mut Rig<Nobody>, how: Death, wanted: bool| {
+    fn disk_error_excuses_loss_only_in_its_process() {
+        let mut rig = Rig::<NoRules>::with("log.flush.on.ack", "false");
+        let loses = |rig: &mut Rig<NoRules>, how: Death, wanted: bool| {
             rig.die(how.clone());
             passes(rig.judge(None, |_, scene| {
                 assert_eq!(loses(scene, &how), wanted);
@@ -279,9 +323,9 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_that_of_the_groups_of_one_partition_and_of_what_was_said_before() {
-        let mut rig = Rig::<Nobody>::with("offsets.topic.num.partitions", "2");
-        let hurt = |rig: &mut Rig<Nobody>, group: &str, since: Nanos, wanted: bool| {
+    fn corruption_excuses_only_earlier_state_of_its_partition() {
+        let mut rig = Rig::<NoRules>::with("offsets.topic.num.partitions", "2");
+        let hurt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos, wanted: bool| {
             passes(rig.judge(None, |_, scene| {
                 assert_eq!(hurt_since(scene, group, since), wanted, "{group}");
                 Ok(())
@@ -312,14 +356,14 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_in_a_life_is_over_with_it() {
-        let undone = |rig: &mut Rig<Nobody>, since: Nanos, wanted: bool| -> Verdict {
+    fn disk_error_excuses_reload_until_its_process_ends() {
+        let undone = |rig: &mut Rig<NoRules>, since: Nanos, wanted: bool| -> Verdict {
             rig.judge(None, |_, scene| {
                 assert_eq!(undone_since(scene, since), wanted);
                 Ok(())
             })
         };
-        let mut rig = Rig::<Nobody>::new();
+        let mut rig = Rig::<NoRules>::new();
         passes(undone(&mut rig, 0, false));
         let what = "a sync of t0-0".to_owned();
         rig.atlas.note(5 * MS, Entry::Failed { what });

@@ -1,6 +1,8 @@
-//! A client that says which leader epoch it knows is served only when that is the leader's: an older one is told FENCED_LEADER_EPOCH, a
-//! newer one UNKNOWN_LEADER_EPOCH (KIP-320). The epoch of a partition's leader never goes back: what anybody was told before the
-//! question is the least it is, what anybody is told at the end is the most.
+//! Checks leader epoch fencing (KIP-320). A request with an older epoch gets FENCED_LEADER_EPOCH,
+//! and one with a newer epoch gets UNKNOWN_LEADER_EPOCH.
+//!
+//! Epochs never decrease. The leader's epoch is therefore at least the highest that clients saw
+//! before the request, and at most the highest that they see by the end of the run.
 
 use std::collections::BTreeMap;
 
@@ -8,29 +10,28 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Asked, Named, Partition, Reply, Seen};
 use crate::ledger::same;
 
-/// What was said of one partition, and what was known when it left.
+/// The epoch in a request, and the highest epoch that clients had seen when it was sent.
 #[derive(Clone, Debug)]
-struct Said {
+struct RequestedEpoch {
     named: Named,
     partition: Partition,
     epoch: i32,
     known: i32,
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Fencing {
-    /// The largest epoch that anybody was told.
+    /// The highest epoch that clients have seen.
     told: BTreeMap<Partition, i32>,
-    /// What is under way, by number.
-    open: BTreeMap<u64, Vec<Said>>,
-    /// Answers that only the end can judge: what was said, and the error.
+    /// The requests in flight, by number.
+    open: BTreeMap<u64, Vec<RequestedEpoch>>,
+    /// The requested epochs and error codes to check at the end.
     answers: Vec<(Partition, i32, i16)>,
 }
 
 const NAME: &str = "fencing";
-/// Answers that are kept.
-const KEPT: usize = 5_000;
+/// The most responses to keep.
+const MAX_RESPONSES: usize = 5_000;
 
 const FENCED_LEADER_EPOCH: i16 = 74;
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
@@ -43,18 +44,18 @@ impl Oracle for Fencing {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Asked(asked) => {
-                let said = self.said(scene, asked);
-                if !said.is_empty() {
-                    self.open.insert(asked.number, said);
+                let requested = self.requested(scene, asked);
+                if !requested.is_empty() {
+                    self.open.insert(asked.number, requested);
                 }
             }
             Seen::Lost(asked) => {
                 self.open.remove(&asked.number);
             }
             Seen::Answered(asked, reply) => {
-                for said in self.open.remove(&asked.number).unwrap_or_default() {
-                    if scene.is_from_leader(asked, &said.named) {
-                        self.judge(scene, &said, error(reply, &said.named))?;
+                for requested in self.open.remove(&asked.number).unwrap_or_default() {
+                    if scene.is_from_leader(asked, &requested.named) {
+                        self.check(scene, &requested, error(reply, &requested.named))?;
                     }
                 }
                 self.learn(scene, asked, reply);
@@ -67,7 +68,7 @@ impl Oracle for Fencing {
 }
 
 impl Fencing {
-    fn said(&self, scene: &Scene<'_>, asked: &Asked) -> Vec<Said> {
+    fn requested(&self, scene: &Scene<'_>, asked: &Asked) -> Vec<RequestedEpoch> {
         let (parts, epochs): (Vec<&Named>, _) = match &asked.ask {
             Ask::Fetch { wanted, epochs, .. } => (wanted.iter().map(|of| &of.0).collect(), epochs),
             Ask::ListOffsets { parts, epochs, .. } => {
@@ -76,11 +77,12 @@ impl Fencing {
             Ask::EpochEnd { parts, epochs } => (parts.iter().map(|of| &of.0).collect(), epochs),
             _ => return Vec::new(),
         };
-        let said = parts.into_iter().zip(epochs);
-        said.filter(|(_, epoch)| **epoch >= 0)
+        let requested = parts.into_iter().zip(epochs);
+        requested
+            .filter(|(_, epoch)| **epoch >= 0)
             .filter_map(|(named, epoch)| {
                 let partition = scene.ledger.sure(named)?;
-                Some(Said {
+                Some(RequestedEpoch {
                     named: named.clone(),
                     partition,
                     epoch: *epoch,
@@ -90,20 +92,25 @@ impl Fencing {
             .collect()
     }
 
-    fn judge(&mut self, scene: &Scene<'_>, said: &Said, error: Option<i16>) -> Verdict {
+    fn check(
+        &mut self,
+        scene: &Scene<'_>,
+        requested: &RequestedEpoch,
+        error: Option<i16>,
+    ) -> Verdict {
         let Some(error) = error else {
             return Ok(());
         };
-        if scene.ledger.sure(&said.named).is_none() {
+        if scene.ledger.sure(&requested.named).is_none() {
             return Ok(());
         }
-        let (epoch, known) = (said.epoch, said.known);
+        let (epoch, known) = (requested.epoch, requested.known);
         let odd = match error {
             0 if epoch < known => "served",
-            UNKNOWN_LEADER_EPOCH if epoch <= known => "told that it is unknown",
+            UNKNOWN_LEADER_EPOCH if epoch <= known => "rejected as unknown",
             _ => {
-                if self.answers.len() < KEPT {
-                    self.answers.push((said.partition, epoch, error));
+                if self.answers.len() < MAX_RESPONSES {
+                    self.answers.push((requested.partition, epoch, error));
                 }
                 return Ok(());
             }
@@ -111,8 +118,8 @@ impl Fencing {
         fired(
             NAME,
             format!(
-                "{}: who said leader epoch {epoch} was {odd}, and the leader's was {known} before",
-                scene.name(said.partition)
+                "{}: a request with leader epoch {epoch} was {odd}, but the leader's was {known} before",
+                scene.name(requested.partition)
             ),
         )
     }
@@ -166,7 +173,7 @@ impl Fencing {
             return fired(
                 NAME,
                 format!(
-                    "{}: who said leader epoch {epoch} was {odd}, and the leader's is {last} at the end",
+                    "{}: a request with leader epoch {epoch} was {odd}, but the leader's is {last} at the end",
                     scene.name(*partition)
                 ),
             );
@@ -175,7 +182,7 @@ impl Fencing {
     }
 }
 
-/// What a partition was answered with, if it was.
+/// A partition's error code in a response.
 fn error(reply: &Reply, asked: &Named) -> Option<i16> {
     fn find<T>(parts: &[(Named, T)], asked: &Named, error: impl Fn(&T) -> i16) -> Option<i16> {
         let of = parts.iter().find(|(named, _)| same(asked, named));
@@ -195,27 +202,16 @@ fn error(reply: &Reply, asked: &Named) -> Option<i16> {
 mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
-    use crate::history::{EpochEnd, Fetched, Listed, TopicShown};
+    use crate::history::{EpochEnd, Fetched, Listed};
 
-    /// Metadata has shown this leader epoch of partition 0.
+    /// Reports this leader epoch for partition 0 in a Metadata response.
     fn led(rig: &mut Rig<Fencing>, topic: &Named, epoch: i32) {
-        let shown = TopicShown {
-            error: 0,
-            name: topic.topic.clone(),
-            id: topic.id,
-            partitions: vec![(0, 1, epoch, 0)],
-        };
-        let ask = Ask::Metadata {
-            topics: None,
-            creates: false,
-        };
-        let reply = Reply::Metadata {
-            topics: vec![shown],
-        };
-        passes(rig.exchange(ask, &reply));
+        let mut shown = rig::listed(topic);
+        shown.partitions[0].2 = epoch;
+        passes(rig.metadata(vec![shown]));
     }
 
-    /// The same question in three ways, and its answer.
+    /// Fetch, ListOffsets and OffsetForLeaderEpoch with this epoch, and their responses.
     fn ways(topic: &Named, epoch: i32, error: i16) -> [(Ask, Reply); 3] {
         let mut fetch = rig::fetch(topic, 0);
         if let Ask::Fetch { epochs, .. } = &mut fetch {
@@ -270,7 +266,7 @@ mod tests {
         ]
     }
 
-    /// Somebody knows that 3 leads; who says this is told that; and at the end 4 leads.
+    /// Sends each of those in epoch 3, and ends the run in epoch 4.
     fn history(epoch: i32, error: i16) -> Vec<Verdict> {
         let topic = rig::topic("t0", 1);
         let ways = ways(&topic, epoch, error).into_iter();
@@ -286,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_an_old_epoch_is_fenced() {
+    fn older_epoch_is_fenced() {
         history(2, 74).into_iter().for_each(passes);
         for verdict in history(2, 0) {
             fires(verdict, "was served");
@@ -297,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_the_leaders_epoch_is_served() {
+    fn current_epoch_is_served() {
         for (epoch, error) in [(-1, 0), (3, 0), (4, 0), (3, 74), (4, 75)] {
             history(epoch, error).into_iter().for_each(passes);
         }
@@ -307,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_a_future_epoch_is_told_that_it_is_unknown() {
+    fn newer_epoch_is_unknown() {
         history(5, 75).into_iter().for_each(passes);
         for verdict in history(5, 0) {
             fires(verdict, "was served");

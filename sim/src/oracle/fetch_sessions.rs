@@ -1,12 +1,12 @@
-//! An incremental fetch is served only in step (KIP-227): its session was given to somebody and not ended since, and its epoch is the next one;
-//! else it is told FETCH_SESSION_ID_NOT_FOUND or INVALID_FETCH_SESSION_EPOCH. And who is in step is never told that it is not.
+//! Checks fetch session epochs (KIP-227). An incremental fetch is served only if its session exists
+//! and its epoch is the next one. That epoch never gets INVALID_FETCH_SESSION_EPOCH.
 //!
-//! | a session is | on | becomes |
+//! | Next epoch | Event | New next epoch |
 //! |---|---|---|
-//! | not known | a full fetch is answered with its id | at 1 |
-//! | at n | the fetch of epoch n is answered without an error | at n+1, not known when the answer has no session |
-//! | at n | the fetch of epoch n is lost | at n or n+1: perhaps it came |
-//! | any | a full fetch that names it is answered without an error | not known |
+//! | none | a full fetch creates the session | 1 |
+//! | n | fetch n succeeds | n+1, or none if the response has no session |
+//! | n | fetch n is lost | n or n+1 |
+//! | any | a full fetch that names the session succeeds | none |
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,9 @@ use crate::history::Asked;
 use crate::history::{Ask, Reply, Seen};
 use ottla_machine::NodeId;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct FetchSessions {
-    /// The epochs that may be next, by session: more than one after a fetch that was lost.
+    /// The possible next epochs of each session. A lost fetch adds one.
     next: BTreeMap<(NodeId, i32), Vec<i32>>,
 }
 
@@ -40,7 +39,9 @@ impl Oracle for FetchSessions {
                 Ok(())
             }
             Seen::Answered(asked, Reply::Fetch { error, session, .. }) => match &asked.ask {
-                Ask::Fetch { session: said, .. } => self.answered(asked, *said, *error, *session),
+                Ask::Fetch {
+                    session: requested, ..
+                } => self.answered(asked, *requested, *error, *session),
                 _ => Ok(()),
             },
             _ => Ok(()),
@@ -51,7 +52,7 @@ impl Oracle for FetchSessions {
 impl FetchSessions {
     fn lost(&mut self, node: NodeId, (id, epoch): (i32, i32)) {
         if epoch <= 0 {
-            // It may have ended the session, or not.
+            // A full fetch may or may not have closed the session.
             return;
         }
         if let Some(next) = self.next.get_mut(&(node, id))
@@ -70,10 +71,10 @@ impl FetchSessions {
         given: i32,
     ) -> Verdict {
         let (number, node) = (asked.number, asked.node);
-        let said = |what: &str| {
+        let violation = |what: &str| {
             fired(
                 NAME,
-                format!("#{number} said epoch {epoch} of session {id}: {what}"),
+                format!("fetch #{number} with epoch {epoch} of session {id} was {what}"),
             )
         };
         let next = self.next.get(&(node, id)).map_or(&[][..], Vec::as_slice);
@@ -85,8 +86,8 @@ impl FetchSessions {
                 }
                 Ok(())
             }
-            0 if next.is_empty() => said("served, and nobody has such a session"),
-            0 if !next.contains(&epoch) => said(&format!("served, and {next:?} is next")),
+            0 if next.is_empty() => violation("served, but there is no such session"),
+            0 if !next.contains(&epoch) => violation(&format!("served, but {next:?} is next")),
             0 => {
                 self.next.remove(&(node, id));
                 if given == id {
@@ -94,13 +95,13 @@ impl FetchSessions {
                 }
                 Ok(())
             }
-            INVALID_FETCH_SESSION_EPOCH if next == [epoch] => said("refused, and it is next"),
+            INVALID_FETCH_SESSION_EPOCH if next == [epoch] => violation("rejected, but it is next"),
             _ => Ok(()),
         }
     }
 }
 
-/// The epoch after this one: behind the largest comes 1 again.
+/// The next epoch, which wraps to 1.
 fn after(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
@@ -110,15 +111,15 @@ mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
 
-    fn ask(said: (i32, i32)) -> Ask {
+    fn ask(requested: (i32, i32)) -> Ask {
         let mut ask = rig::fetch(&rig::topic("t0", 1), 0);
         if let Ask::Fetch { session, .. } = &mut ask {
-            *session = said;
+            *session = requested;
         }
         ask
     }
 
-    fn told(error: i16, session: i32) -> Reply {
+    fn response(error: i16, session: i32) -> Reply {
         Reply::Fetch {
             error,
             session,
@@ -126,48 +127,57 @@ mod tests {
         }
     }
 
-    /// A session that was given, and used once.
+    /// A session that was created and used once.
     fn used() -> Rig<FetchSessions> {
         let mut rig = Rig::new();
-        passes(rig.exchange(ask((0, 0)), &told(0, 7)));
-        passes(rig.exchange(ask((7, 1)), &told(0, 7)));
+        passes(rig.exchange(ask((0, 0)), &response(0, 7)));
+        passes(rig.exchange(ask((7, 1)), &response(0, 7)));
         rig
     }
 
     #[test]
-    fn who_is_in_step_is_served() {
-        passes(used().exchange(ask((7, 2)), &told(0, 7)));
-        fires(used().exchange(ask((7, 2)), &told(71, 0)), "it is next");
+    fn next_epoch_is_served() {
+        passes(used().exchange(ask((7, 2)), &response(0, 7)));
+        fires(used().exchange(ask((7, 2)), &response(71, 0)), "it is next");
     }
 
     #[test]
-    fn who_is_out_of_step_is_not() {
+    fn other_epochs_are_rejected() {
         for epoch in [1, 3] {
-            passes(used().exchange(ask((7, epoch)), &told(71, 0)));
-            fires(used().exchange(ask((7, epoch)), &told(0, 7)), "[2] is next");
+            passes(used().exchange(ask((7, epoch)), &response(71, 0)));
+            fires(
+                used().exchange(ask((7, epoch)), &response(0, 7)),
+                "[2] is next",
+            );
         }
-        passes(used().exchange(ask((8, 2)), &told(70, 0)));
-        fires(used().exchange(ask((8, 2)), &told(0, 8)), "nobody has");
+        passes(used().exchange(ask((8, 2)), &response(70, 0)));
+        fires(
+            used().exchange(ask((8, 2)), &response(0, 8)),
+            "no such session",
+        );
     }
 
     #[test]
-    fn what_was_lost_may_have_come() {
+    fn lost_fetch_may_have_advanced_the_epoch() {
         for next in [2, 3] {
             let mut rig = used();
             let lost = rig.ask(ask((7, 2)));
             passes(rig.see(&Seen::Lost(&lost)));
-            passes(rig.exchange(ask((7, next)), &told(0, 7)));
+            passes(rig.exchange(ask((7, next)), &response(0, 7)));
         }
         let mut rig = used();
         let lost = rig.ask(ask((7, 2)));
         passes(rig.see(&Seen::Lost(&lost)));
-        fires(rig.exchange(ask((7, 4)), &told(0, 7)), "is next");
+        fires(rig.exchange(ask((7, 4)), &response(0, 7)), "is next");
     }
 
     #[test]
-    fn a_session_that_was_ended_is_no_more() {
+    fn closed_session_is_not_served() {
         let mut rig = used();
-        passes(rig.exchange(ask((7, -1)), &told(0, 0)));
-        fires(rig.exchange(ask((7, 2)), &told(0, 7)), "nobody has");
+        passes(rig.exchange(ask((7, -1)), &response(0, 0)));
+        fires(
+            rig.exchange(ask((7, 2)), &response(0, 7)),
+            "no such session",
+        );
     }
 }

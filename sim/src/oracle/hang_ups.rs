@@ -1,28 +1,29 @@
-//! The node does not close a connection while a request on it is in work, however long that takes: a connection that waits for an answer is
-//! not idle.
+//! A node does not close a connection while a request is in flight, however long that takes.
 //!
-//! Excused is a node that is being stopped or has ended (the atlas says so), a request that may have crossed the end of a connection on which
-//! nothing had happened for as long as it may be idle, a connection that never served (there may be too many), one that carried a request whose refusal is the end of its
-//! connection (acks=0, versions of Produce from before there were answers to them), and one of which nothing was heard for as long as a connection
-//! may be idle while the disk may stall under its answer: the node cannot tell that from a peer that takes nothing.
+//! The exceptions are:
+//! - The node is shutting down, has crashed, or is affected by another fault in the atlas.
+//! - The request may have crossed the close of an idle connection.
+//! - The connection has never been served, so it may exceed `max.connections`.
+//! - It carried a request that is rejected by closing: acks=0, or a Produce version below 3.
+//! - A disk stall may have blocked the response for the idle timeout. The node cannot distinguish
+//!   that from a client that does not read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::excuses::setting;
+use super::excuses::{is_cramped, setting, stalled, turns};
 use super::{Oracle, Scene, Verdict, fired};
 use crate::groups::GroupAsk;
 use crate::history::{Ask, Asked, Seen};
 use crate::script::{MS, Nanos};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct HangUps {
-    /// Connections on which something was answered, and when last.
+    /// The time of each connection's last response.
     served: BTreeMap<u64, Nanos>,
-    /// Connections that the node may end for what they carried.
+    /// The connections that the node may close because of a request.
     ended: BTreeSet<u64>,
 }
 
@@ -30,7 +31,7 @@ const NAME: &str = "hang-ups";
 
 /// The first version of Produce that is served.
 const PRODUCE_SINCE: i16 = 3;
-/// How long a connection may be idle when nobody says otherwise, milliseconds.
+/// The default of `connections.max.idle.ms`.
 const IDLE: u64 = 600_000;
 
 impl Oracle for HangUps {
@@ -53,7 +54,7 @@ impl Oracle for HangUps {
                 Ok(())
             }
             Seen::HungUp { open, .. } => match open.first() {
-                Some(oldest) => self.judge(scene, oldest),
+                Some(oldest) => self.check(scene, oldest),
                 None => Ok(()),
             },
             _ => Ok(()),
@@ -62,17 +63,17 @@ impl Oracle for HangUps {
 }
 
 impl HangUps {
-    fn judge(&self, scene: &Scene<'_>, asked: &Asked) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, asked: &Asked) -> Verdict {
         let Some(served) = self.served.get(&asked.link) else {
             return Ok(());
         };
         let may_end = self.ended.contains(&asked.link);
-        let journey = journey(scene, asked);
-        // Word of an end that was before the request may have crossed it.
+        let journey = round_trip(scene, asked);
+        // The request may have crossed an earlier close.
         let before = asked.at.saturating_sub(journey);
         let disturbed = scene.ledger.died_since(before)
             || scene.atlas.of(asked.node).heard_since(asked.client) > before;
-        let cramped = super::polls::is_cramped(scene);
+        let cramped = is_cramped(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);
         if may_end || disturbed || cramped || stuck(scene, age) || crossed {
@@ -81,7 +82,7 @@ impl HangUps {
         fired(
             NAME,
             format!(
-                "the connection of #{} was closed by the node {} ms after the request left, and before it was answered",
+                "the connection of request #{} was closed by the node {} ms after it was sent, with no response",
                 asked.number,
                 age / MS
             ),
@@ -89,32 +90,32 @@ impl HangUps {
     }
 }
 
-/// How long nothing may happen on a connection before it is closed.
+/// The idle timeout of a connection.
 fn idle(scene: &Scene<'_>) -> Nanos {
     setting(scene, "connections.max.idle.ms", IDLE) * MS
 }
 
-/// Whether an answer may have been on its way for as long as a connection may be idle, because its bytes were not to be had.
+/// Whether a disk stall may have blocked the response for the idle timeout.
 fn stuck(scene: &Scene<'_>, age: Nanos) -> bool {
-    let stalled = super::polls::stalled(scene).max(scene.atlas.stalled_until());
+    let stalled = stalled(scene).max(scene.atlas.stalled_until());
     age >= idle(scene) && scene.at - age < stalled
 }
 
-/// How long a request may be on its way, and word of the end on its way back.
-fn journey(scene: &Scene<'_>, asked: &Asked) -> Nanos {
+/// The worst-case time for the request to arrive and a close to travel back.
+fn round_trip(scene: &Scene<'_>, asked: &Asked) -> Nanos {
     let bytes = match &asked.ask {
         Ask::Produce { parts, .. } => parts.iter().map(|(_, batch)| batch.bytes).sum(),
         Ask::Fetch { wanted, .. } => 100 * wanted.len(),
         Ask::ListOffsets { parts, .. } => 50 * parts.len(),
-        Ask::Group(ask) => told_by_a_member(ask),
+        Ask::Group(ask) => group_request_bytes(ask),
         _ => 0,
     };
     let weather = &scene.script.weather;
-    weather.travel(bytes as u64 + 500) + weather.travel(0) + 100 * MS + super::polls::turns(scene)
+    weather.travel(bytes as u64 + 500) + weather.travel(0) + 100 * MS + turns(scene)
 }
 
-/// What a member says of itself and of others, bytes.
-fn told_by_a_member(ask: &GroupAsk) -> usize {
+/// The approximate size of a group request, in bytes.
+fn group_request_bytes(ask: &GroupAsk) -> usize {
     let words =
         |words: &[(Arc<str>, Bytes)]| words.iter().map(|(_, bytes)| 100 + bytes.len()).sum();
     match ask {
@@ -142,7 +143,7 @@ mod tests {
         ranges: Vec::new(),
     };
 
-    /// A poll on a connection that has served is open for so long when the node closes it, and this happens meanwhile.
+    /// Closes a connection whose fetch is `age` old, after `meanwhile`.
     fn hung_up(age: Nanos, meanwhile: impl FnOnce(&mut Rig<HangUps>)) -> Verdict {
         let mut rig = Rig::new();
         passes(rig.exchange(Ask::ApiVersions, &VERSIONS));
@@ -156,18 +157,18 @@ mod tests {
         })
     }
 
-    /// For so many milliseconds.
-    fn may_be_idle(rig: &mut Rig<HangUps>, ms: &str) {
+    /// Sets `connections.max.idle.ms`.
+    fn set_max_idle(rig: &mut Rig<HangUps>, ms: &str) {
         let idle = ("connections.max.idle.ms".to_owned(), ms.to_owned());
         Arc::make_mut(&mut rig.script).settings.extend([idle]);
     }
 
     #[test]
-    fn a_connection_that_waits_for_an_answer_is_not_idle() {
+    fn connection_with_request_in_flight_is_not_idle() {
         fires(hung_up(SECOND, |_| {}), "closed by the node 1000 ms");
         fires(hung_up(MS, |_| {}), "closed by the node 1 ms");
-        // The request may have crossed the end on its way.
-        passes(hung_up(MS, |rig| may_be_idle(rig, "50")));
+        // The request may have crossed the close.
+        passes(hung_up(MS, |rig| set_max_idle(rig, "50")));
         let mut rig = Rig::<HangUps>::new();
         passes(rig.exchange(Ask::ApiVersions, &VERSIONS));
         rig.at += SECOND;
@@ -179,10 +180,10 @@ mod tests {
     }
 
     #[test]
-    fn a_large_commit_is_long_on_its_way() {
+    fn large_commit_may_cross_an_idle_close() {
         let after = |words: usize| {
             let mut rig = Rig::<HangUps>::new();
-            may_be_idle(&mut rig, "1000");
+            set_max_idle(&mut rig, "1000");
             let weather = &mut Arc::make_mut(&mut rig.script).weather;
             (weather.latency.least, weather.socket) = (MS, 1_000);
             passes(rig.exchange(Ask::ApiVersions, &VERSIONS));
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_excuses_it() {
+    fn faults_excuse_a_close() {
         let slow = |what| {
             hung_up(SECOND, |rig| {
                 let until = rig.at + SECOND;
@@ -217,7 +218,7 @@ mod tests {
         }));
         let stalled = |age| {
             hung_up(age, |rig| {
-                may_be_idle(rig, "900");
+                set_max_idle(rig, "900");
                 let chances = &mut Arc::make_mut(&mut rig.script).chances;
                 chances.rates.insert(Chance::Stall, 300);
             })

@@ -1,5 +1,6 @@
-//! The latest offset is a promise: whoever asks after it was told, or behind the question on the same connection, is told no smaller high
-//! watermark and no smaller latest offset, in this life and, as far as acknowledged means durable, in every later one.
+//! The latest offset never decreases. Once ListOffsets has returned it, no later request gets a
+//! lower high watermark or latest offset, and neither does one pipelined on the same connection.
+//! With `log.flush.on.ack=true`, this also applies across crashes.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +9,18 @@ use crate::history::{Ask, Asked, Named, Partition, Reply, Seen};
 use crate::ledger::same;
 use crate::script::Nanos;
 
-/// What was told of one partition.
+/// The latest offsets that were returned for one partition.
 #[derive(Clone, Debug, Default)]
-struct Told {
-    /// The largest latest offset, each time that it grew.
+struct LatestOffsets {
+    /// Each increase, with its time.
     grew: Vec<(Nanos, i64)>,
-    /// The largest by connection.
+    /// The highest on each connection.
     links: BTreeMap<u64, i64>,
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct HighWatermarks {
-    told: BTreeMap<Partition, Told>,
+    told: BTreeMap<Partition, LatestOffsets>,
 }
 
 const NAME: &str = "high-watermarks";
@@ -33,7 +33,7 @@ impl Oracle for HighWatermarks {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            // What lies above the high watermark of a lossy node may be lost with it, and what was told with that.
+            // Without `log.flush.on.ack`, a crash may lower the high watermark.
             Seen::Died { .. } if !scene.atlas.flush_on_ack => self.told.clear(),
             Seen::Answered(
                 asked,
@@ -42,7 +42,7 @@ impl Oracle for HighWatermarks {
                 },
             ) => {
                 for (named, fetched) in parts.iter().filter(|(_, fetched)| fetched.error == 0) {
-                    self.judge(scene, asked, named, fetched.high_watermark)?;
+                    self.check(scene, asked, named, fetched.high_watermark)?;
                 }
             }
             Seen::Answered(asked, Reply::ListOffsets { parts: answers }) => {
@@ -52,8 +52,8 @@ impl Oracle for HighWatermarks {
                 for (named, listed) in answers.iter().filter(|(_, listed)| listed.error == 0) {
                     let latest = |(of, time): &(Named, i64)| same(of, named) && *time == LATEST;
                     if parts.iter().any(latest) && !scene.is_held_up(asked, named) {
-                        self.judge(scene, asked, named, listed.offset)?;
-                        self.tell(scene, asked, named, listed.offset);
+                        self.check(scene, asked, named, listed.offset)?;
+                        self.record(scene, asked, named, listed.offset);
                     }
                 }
             }
@@ -64,7 +64,7 @@ impl Oracle for HighWatermarks {
 }
 
 impl HighWatermarks {
-    fn judge(&self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) -> Verdict {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
@@ -84,14 +84,14 @@ impl HighWatermarks {
         fired(
             NAME,
             format!(
-                "{}: the latest offset was told to be {least}, and #{} is told {end} later",
+                "{}: the latest offset was {least}, but the later request #{} got {end}",
                 scene.name(partition),
                 asked.number
             ),
         )
     }
 
-    fn tell(&mut self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) {
+    fn record(&mut self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) {
         let Some(partition) = scene.ledger.sure(named) else {
             return;
         };
@@ -129,21 +129,21 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_offset_does_not_go_back() {
+    fn latest_offset_does_not_decrease() {
         let topic = rig::topic("t0", 1);
         passes(told("true").fetch(&topic, 0, rig::fetched(5, Vec::new())));
         passes(told("true").list(&topic, LATEST, latest(6)));
         fires(
             told("true").fetch(&topic, 0, rig::fetched(4, Vec::new())),
-            "told to be 5",
+            "offset was 5",
         );
-        fires(told("true").list(&topic, LATEST, latest(4)), "told to be 5");
-        // Other questions have other answers.
+        fires(told("true").list(&topic, LATEST, latest(4)), "offset was 5");
+        // The earliest offset is not compared.
         passes(told("true").list(&topic, -2, latest(0)));
     }
 
     #[test]
-    fn who_asked_before_it_was_told_may_know_less_unless_behind_the_question() {
+    fn only_a_concurrent_request_on_another_connection_may_lag() {
         let topic = rig::topic("t0", 1);
         for link in [1, 2] {
             let mut rig = Rig::<HighWatermarks>::new();
@@ -165,14 +165,14 @@ mod tests {
                 parts: vec![(topic.clone(), rig::fetched(4, Vec::new()))],
             };
             match link {
-                1 => fires(rig.answer(&fetch, &shown), "told to be 5"),
+                1 => fires(rig.answer(&fetch, &shown), "offset was 5"),
                 _ => passes(rig.answer(&fetch, &shown)),
             }
         }
     }
 
     #[test]
-    fn it_outlives_a_crash_where_acknowledged_means_durable() {
+    fn latest_offset_survives_a_crash_with_flush_on_ack() {
         let topic = rig::topic("t0", 1);
         for (flush, kept) in [("true", true), ("false", false)] {
             let mut rig = told(flush);
@@ -180,7 +180,7 @@ mod tests {
             rig.start();
             let verdict = rig.list(&topic, LATEST, latest(4));
             match kept {
-                true => fires(verdict, "told to be 5"),
+                true => fires(verdict, "offset was 5"),
                 false => passes(verdict),
             }
         }

@@ -1,5 +1,6 @@
-//! Each batch of an idempotent producer is in a partition once, in the order of its sequences and without a gap; a batch sent again is told
-//! its first offsets; of a plain producer's batch there are at most as many copies as were sent.
+//! A partition stores each batch of an idempotent producer once, in sequence order and without
+//! gaps. A retry is acknowledged with the original offset. Any other batch is stored at most as
+//! many times as it was sent.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +8,13 @@ use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::history::{Ask, Batch, Named, Partition, Producer, Reply, Seen, Wrong};
 use crate::ledger::Sent;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Idempotence;
 
 const NAME: &str = "idempotence";
 /// OUT_OF_ORDER_SEQUENCE_NUMBER.
 const OUT_OF_ORDER: i16 = 45;
-/// So many of a producer's newest batches are known again.
+/// How many of a producer's latest batches a broker recognizes as duplicates.
 const REMEMBERED: usize = 5;
 
 impl Oracle for Idempotence {
@@ -35,11 +35,14 @@ impl Oracle for Idempotence {
                     let Some((_, batch)) = batch else {
                         return fired(
                             NAME,
-                            format!("{}-{} was not asked about", named.topic, named.index),
+                            format!(
+                                "{}-{} is in the response but not in the request",
+                                named.topic, named.index
+                            ),
                         );
                     };
                     if produced.error == OUT_OF_ORDER && scene.is_from_leader(asked, named) {
-                        remembered(scene, named, batch)?;
+                        check_rejection(scene, named, batch)?;
                     }
                     if produced.error != 0 {
                         continue;
@@ -49,14 +52,14 @@ impl Oracle for Idempotence {
                         return fired(
                             NAME,
                             format!(
-                                "{}-{} took a batch that was made wrong ({how:?})",
+                                "{}-{} accepted an invalid batch ({how:?})",
                                 named.topic, named.index
                             ),
                         );
                     }
                     // A replaced leader may acknowledge with acks=1 at offsets that its successor has used.
                     if *acks == -1 || !scene.script.is_cluster() {
-                        taken_once(scene, named, batch, produced.base_offset)?;
+                        check_offset(scene, named, batch, produced.base_offset)?;
                     }
                 }
                 Ok(())
@@ -67,8 +70,8 @@ impl Oracle for Idempotence {
     }
 }
 
-/// Whether a producer that wrote there is certainly known: a topic of that name that was made since knows nothing of it, nor does a log
-/// that has lost its batches, or what it knew of those that it has dropped.
+/// Whether the partition certainly has its producers' state. It may not if the topic was recreated,
+/// or the log has lost batches or a producer snapshot.
 fn is_known(scene: &Scene<'_>, named: &Named) -> bool {
     scene.ledger.sure(named).is_some_and(|partition| {
         let book = scene.ledger.books.get(&partition);
@@ -76,8 +79,9 @@ fn is_known(scene: &Scene<'_>, named: &Named) -> bool {
     })
 }
 
-/// One of a producer's five newest batches is known again, as long as the process lives that took it.
-fn remembered(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
+/// Checks that a batch rejected as out of order is not among its producer's five latest. This
+/// applies only while the process that appended it still leads.
+fn check_rejection(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
     let Some(partition) = scene.ledger.sure(named) else {
         return Ok(());
     };
@@ -93,9 +97,9 @@ fn remembered(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
     };
     let newest = book.acked.iter().rev();
     let newest = newest.filter(|(_, acked)| its_own(&acked.batch));
-    // Others of it may have been taken since, and nobody have been told.
+    // Later batches may have been appended without an acknowledgement.
     let there = |sent: &&Sent| sent.topic == named.topic && sent.index == named.index;
-    let untold = |batch: &Batch| {
+    let unacked = |batch: &Batch| {
         let told = book.acked.values();
         batch.wrong.is_none()
             && !told
@@ -103,7 +107,7 @@ fn remembered(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
                 .any(|acked| acked.batch.records == batch.records)
     };
     let sent = scene.ledger.sent.values().filter(there);
-    let silent = sent.filter(|sent| its_own(&sent.batch) && untold(&sent.batch));
+    let silent = sent.filter(|sent| its_own(&sent.batch) && unacked(&sent.batch));
     let known = newest
         .take(REMEMBERED.saturating_sub(silent.count()))
         .find(|(_, acked)| acked.batch.records == batch.records);
@@ -111,7 +115,7 @@ fn remembered(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
         Some((base, acked)) if !scene.ledger.died_since(acked.at) => fired(
             NAME,
             format!(
-                "{}: the batch at {base} is one of its producer's newest, and sent again it was refused as out of order",
+                "{}: the batch at {base} is among its producer's latest, but its retry was rejected as out of order",
                 scene.name(partition)
             ),
         ),
@@ -119,8 +123,8 @@ fn remembered(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
     }
 }
 
-/// A batch that was taken before lies where it lay.
-fn taken_once(
+/// Checks that an offset has one batch, and that a retry has its original offset.
+fn check_offset(
     scene: &Scene<'_>,
     named: &Named,
     batch: &std::sync::Arc<crate::history::Batch>,
@@ -142,7 +146,7 @@ fn taken_once(
         return fired(
             NAME,
             format!(
-                "{}: two batches were told they lie at {base}",
+                "{}: two batches were acknowledged at {base}",
                 scene.name(partition)
             ),
         );
@@ -163,7 +167,7 @@ fn taken_once(
         Some((first, _)) if !forgets(scene, partition, producer.id) => fired(
             NAME,
             format!(
-                "{}: an idempotent batch lies at {first}, and sent again it was told {base}",
+                "{}: an idempotent batch is at {first}, but its retry was acknowledged at {base}",
                 scene.name(partition)
             ),
         ),
@@ -171,13 +175,13 @@ fn taken_once(
     }
 }
 
-/// As [`excuses::forgets`], until now.
+/// As [`excuses::forgets`], at the current time.
 fn forgets(scene: &Scene<'_>, partition: Partition, id: i64) -> bool {
     let topic = scene.ledger.topics.get(&partition.topic);
     topic.is_some_and(|topic| excuses::forgets(scene, &topic.name, partition.index, id, scene.at))
 }
 
-/// When everything was read: each batch as often as it may be, sequences in a row.
+/// Checks the fetched batches for duplicates and sequence gaps at the end of the run.
 fn over(scene: &Scene<'_>) -> Verdict {
     let books = scene.ledger.books.iter();
     for (partition, book) in books.filter(|(of, _)| !scene.atlas.hurt_producers(**of)) {
@@ -193,7 +197,7 @@ fn over(scene: &Scene<'_>) -> Verdict {
                 continue;
             };
             if !follows {
-                // What retention took before anybody read it may have stood between them.
+                // Retention may have deleted batches in between before any consumer fetched them.
                 last.clear();
             }
             next = Some(shown.batch.last_offset + 1);
@@ -211,7 +215,7 @@ fn over(scene: &Scene<'_>) -> Verdict {
                 return fired(
                     NAME,
                     format!(
-                        "{}: {first:?} is there {count} times, at {base} again",
+                        "{}: {first:?} is stored {count} times, again at {base}",
                         scene.name(*partition)
                     ),
                 );
@@ -242,7 +246,7 @@ fn in_sequence(
     } else {
         producer.epoch > before.epoch && producer.sequence == 0
     };
-    // What was struck out may have stood between them.
+    // A fault may have removed batches in between.
     let struck = scene
         .ledger
         .books
@@ -274,7 +278,7 @@ mod tests {
     use crate::history::{Death, Produced};
 
     #[test]
-    fn a_batch_sent_again_is_told_where_it_lies() {
+    fn retry_gets_the_original_offset() {
         let (t, one) = (topic("t", 1), in_sequence(&batch(1, 2), 7, 0));
         let again = |base| {
             let mut rig = Rig::<Idempotence>::new();
@@ -282,11 +286,11 @@ mod tests {
             rig.produce(&t, &one, base)
         };
         passes(again(0));
-        fires(again(2), "sent again it was told 2");
+        fires(again(2), "retry was acknowledged at 2");
     }
 
     #[test]
-    fn who_is_forgotten_with_a_damaged_snapshot_may_write_again() {
+    fn corrupt_snapshot_excuses_a_duplicate() {
         let (t, one) = (topic("t", 1), in_sequence(&batch(1, 2), 7, 0));
         let mut rig = Rig::<Idempotence>::new();
         passes(rig.produce(&t, &one, 0));
@@ -298,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_batches_lie_at_one_place() {
+    fn two_batches_never_share_an_offset() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 2));
         let second = |base| {
             let mut rig = Rig::<Idempotence>::new();
@@ -306,11 +310,11 @@ mod tests {
             rig.produce(&t, &two, base)
         };
         passes(second(2));
-        fires(second(0), "two batches were told they lie at 0");
+        fires(second(0), "two batches were acknowledged at 0");
     }
 
     #[test]
-    fn what_was_made_wrong_is_refused() {
+    fn invalid_batch_is_rejected() {
         let t = topic("t", 1);
         let wrong = |how| {
             let one = Arc::new(Batch {
@@ -320,9 +324,9 @@ mod tests {
             Rig::<Idempotence>::new().produce(&t, &one, 0)
         };
         passes(wrong(None));
-        fires(wrong(Some(Wrong::Corrupt)), "made wrong (Corrupt)");
-        fires(wrong(Some(Wrong::Gap)), "made wrong (Gap)");
-        // What the producer had written there before may have gone with the power.
+        fires(wrong(Some(Wrong::Corrupt)), "invalid batch (Corrupt)");
+        fires(wrong(Some(Wrong::Gap)), "invalid batch (Gap)");
+        // The power loss may have removed the producer's earlier batch.
         let mut rig = Rig::<Idempotence>::with("log.flush.on.ack", "false");
         passes(rig.produce(&t, &in_sequence(&batch(1, 2), 7, 0), 0));
         rig.die(Death::PowerCut);
@@ -334,7 +338,7 @@ mod tests {
         passes(rig.produce(&t, &gap, 2));
     }
 
-    /// What was produced there is refused.
+    /// An OUT_OF_ORDER_SEQUENCE_NUMBER response.
     fn out_of_order(to: &Named) -> Reply {
         let answer = Produced {
             error: OUT_OF_ORDER,
@@ -346,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_the_five_newest_batches_is_known_again() {
+    fn five_latest_batches_are_recognized() {
         let t = topic("t", 1);
         let refused = |since: u16, dies: bool| {
             let mut rig = Rig::<Idempotence>::new();
@@ -362,31 +366,31 @@ mod tests {
             }
             rig.exchange(produce(&t, &one, -1), &out_of_order(&t))
         };
-        fires(refused(0, false), "refused as out of order");
-        fires(refused(4, false), "refused as out of order");
+        fires(refused(0, false), "rejected as out of order");
+        fires(refused(4, false), "rejected as out of order");
         passes(refused(5, false));
         passes(refused(4, true));
     }
 
     #[test]
-    fn what_nobody_was_told_of_may_be_newer() {
+    fn unacknowledged_batches_count_among_the_latest() {
         let t = topic("t", 1);
-        let refused = |untold: u16| {
+        let refused = |unacked: u16| {
             let mut rig = Rig::<Idempotence>::new();
             let one = in_sequence(&batch(1, 1), 7, 0);
             passes(rig.produce(&t, &one, 0));
-            for n in 1..=untold {
+            for n in 1..=unacked {
                 let next = in_sequence(&batch(1 + u32::from(n), 1), 7, n.into());
                 let _unanswered = rig.ask(produce(&t, &next, -1));
             }
             rig.exchange(produce(&t, &one, -1), &out_of_order(&t))
         };
-        fires(refused(4), "refused as out of order");
+        fires(refused(4), "rejected as out of order");
         passes(refused(5));
     }
 
     #[test]
-    fn there_are_as_many_copies_as_may_be() {
+    fn batch_is_not_stored_too_often() {
         let t = topic("t", 1);
         let copies = |one: &Arc<Batch>, sent| {
             let mut rig = Rig::<Idempotence>::new();
@@ -399,13 +403,13 @@ mod tests {
         };
         let plain = batch(1, 2);
         passes(copies(&plain, 2));
-        fires(copies(&plain, 1), "is there 2 times, at 2 again");
+        fires(copies(&plain, 1), "is stored 2 times, again at 2");
         let once = in_sequence(&plain, 7, 0);
-        fires(copies(&once, 2), "is there 2 times, at 2 again");
+        fires(copies(&once, 2), "is stored 2 times, again at 2");
     }
 
     #[test]
-    fn sequences_have_no_gap() {
+    fn sequences_have_no_gaps() {
         let t = topic("t", 1);
         let then = |sequence| {
             let mut rig = Rig::<Idempotence>::new();

@@ -1,5 +1,6 @@
-//! The broker's own invariants: of the replicas that a settle touched after every settle, of all connections now and then, all of them at
-//! every sweep. Where a bug is planted they are not asked: those who look from outside must find it.
+//! Runs the broker's own invariant checks: on the changed replicas after every settle, on all
+//! connections periodically, and on everything at each sweep. They are skipped if a bug is planted,
+//! so that the other oracles have to find it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -8,14 +9,13 @@ use ottla_broker::Broker;
 use super::{Oracle, Scene, Verdict, fired};
 use crate::observer::ReplicaState;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Invariants {
     settles: u64,
 }
 
 const NAME: &str = "invariants";
-/// What is wrong among connections stays wrong, and looking at all of them costs as much as a step.
+/// A broken connection invariant persists, and checking all connections costs as much as a step.
 const CLIENTS_EVERY: u64 = 64;
 
 impl Oracle for Invariants {
@@ -24,7 +24,7 @@ impl Oracle for Invariants {
     }
 
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
-        let Some(broker) = asked(scene) else {
+        let Some(broker) = broker_to_check(scene) else {
             return Ok(());
         };
         self.settles += 1;
@@ -37,14 +37,14 @@ impl Oracle for Invariants {
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         holds(|| scene.media.check())?;
-        match asked(scene) {
+        match broker_to_check(scene) {
             Some(broker) => holds(|| broker.check()),
             None => Ok(()),
         }
     }
 }
 
-fn asked<'a>(scene: &Scene<'a>) -> Option<&'a Broker> {
+fn broker_to_check<'a>(scene: &Scene<'a>) -> Option<&'a Broker> {
     scene.broker.filter(|_| scene.script.planted.is_none())
 }
 
@@ -63,7 +63,7 @@ mod tests {
     use super::{Invariants, holds};
 
     #[test]
-    fn a_real_node_holds_them() {
+    fn real_node_passes() {
         let (broker, media) = node(script(vec![create(1), write()]));
         let mut rig = Rig::<Invariants>::new();
         rig.media = media;
@@ -72,18 +72,18 @@ mod tests {
     }
 
     #[test]
-    fn an_assertion_that_fails_is_a_finding() {
-        passes(holds(|| assert_eq!(1 + 1, 2, "N1: that is not so")));
+    fn failed_assertion_is_a_violation() {
+        passes(holds(|| assert_eq!(1 + 1, 2, "the sum is wrong")));
         fires(
-            holds(|| assert_eq!(1 + 1, 3, "N1: that is not so")),
-            "N1: that is not so",
+            holds(|| assert_eq!(1 + 1, 3, "the sum is wrong")),
+            "the sum is wrong",
         );
     }
 
-    /// Somebody waits for news, and its connection breaks: what it held is not given back.
+    /// A connection is reset during a fetch, and the planted bug leaks its memory budget.
     #[cfg(feature = "planted")]
     #[test]
-    fn a_node_that_counts_wrong_is_found_but_where_that_was_planted() {
+    fn checks_are_skipped_for_a_planted_bug() {
         use crate::script::{BreakHow, Fault, MS, Operation, Place, SECOND, TimedFault};
 
         let place = Place {
@@ -99,13 +99,11 @@ mod tests {
         };
         let mut planted = script(vec![create(1), wait]);
         planted.planted = Some("memory-budget-leak".to_owned());
-        planted.faults = vec![TimedFault {
-            at: 2 * SECOND + 500 * MS,
-            what: Fault::Break {
-                client: None,
-                how: BreakHow::Reset,
-            },
-        }];
+        let reset = Fault::Break {
+            client: None,
+            how: BreakHow::Reset,
+        };
+        planted.faults = vec![TimedFault::new(2 * SECOND + 500 * MS, reset)];
         let (broker, media) = node(planted.clone());
         let mut rig = Rig::<Invariants>::new();
         rig.media = media;

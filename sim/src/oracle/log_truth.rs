@@ -1,9 +1,9 @@
-//! An offset that was once shown holds the same bytes for ever; what a reader is given lies in a row; nothing is shown twice at two offsets.
+//! The data at a fetched offset never changes. A fetch returns consecutive batches and records,
+//! starting at its fetch offset. Compaction may leave gaps.
 
 use super::{Oracle, Scene, Verdict, asked_from, fired};
 use crate::history::{BatchShown, Named, RecordShown, Reply, Seen};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct LogTruth;
 
@@ -21,15 +21,20 @@ impl Oracle for LogTruth {
         for (named, fetched) in parts {
             let batches = scene.sound(asked, named, fetched);
             let compacted = scene.compacted(named);
-            in_a_row(named, batches, asked_from(asked, named), compacted)?;
-            unchanged(scene, named, batches, compacted)?;
+            check_consecutive(named, batches, asked_from(asked, named), compacted)?;
+            check_unchanged(scene, named, batches, compacted)?;
         }
         Ok(())
     }
 }
 
-/// `compacted`: batches and records may be missing.
-fn in_a_row(named: &Named, batches: &[BatchShown], from: Option<i64>, compacted: bool) -> Verdict {
+/// Checks that the batches are consecutive, or only ordered if the log is `compacted`.
+fn check_consecutive(
+    named: &Named,
+    batches: &[BatchShown],
+    from: Option<i64>,
+    compacted: bool,
+) -> Verdict {
     let mut next: Option<i64> = None;
     for batch in batches {
         let holds = |offset: i64| (batch.base_offset..=batch.last_offset).contains(&offset);
@@ -40,7 +45,7 @@ fn in_a_row(named: &Named, batches: &[BatchShown], from: Option<i64>, compacted:
                 return fired(
                     NAME,
                     format!(
-                        "{}-{}: after {next} the reader was given {}",
+                        "{}-{}: expected offset {next}, fetched {}",
                         named.topic, named.index, batch.base_offset
                     ),
                 );
@@ -49,20 +54,20 @@ fn in_a_row(named: &Named, batches: &[BatchShown], from: Option<i64>, compacted:
                 return fired(
                     NAME,
                     format!(
-                        "{}-{}: asked for {from}, given {}..={}",
+                        "{}-{}: a fetch from {from} returned {}..={}",
                         named.topic, named.index, batch.base_offset, batch.last_offset
                     ),
                 );
             }
             _ => {}
         }
-        records_in_a_row(named, batch, compacted)?;
+        check_records_consecutive(named, batch, compacted)?;
         next = Some(batch.last_offset + 1);
     }
     Ok(())
 }
 
-fn records_in_a_row(named: &Named, batch: &BatchShown, compacted: bool) -> Verdict {
+fn check_records_consecutive(named: &Named, batch: &BatchShown, compacted: bool) -> Verdict {
     let mut offsets = batch.records.iter().map(|(offset, ..)| *offset);
     let range = batch.base_offset..=batch.last_offset;
     let fits = match compacted {
@@ -76,7 +81,7 @@ fn records_in_a_row(named: &Named, batch: &BatchShown, compacted: bool) -> Verdi
         return fired(
             NAME,
             format!(
-                "{}-{}: the records of the batch at {} do not lie in a row",
+                "{}-{}: the records of the batch at {} are not consecutive",
                 named.topic, named.index, batch.base_offset
             ),
         );
@@ -84,7 +89,12 @@ fn records_in_a_row(named: &Named, batch: &BatchShown, compacted: bool) -> Verdi
     Ok(())
 }
 
-fn unchanged(scene: &Scene<'_>, named: &Named, batches: &[BatchShown], compacted: bool) -> Verdict {
+fn check_unchanged(
+    scene: &Scene<'_>,
+    named: &Named,
+    batches: &[BatchShown],
+    compacted: bool,
+) -> Verdict {
     let Some(partition) = scene.ledger.sure(named) else {
         return Ok(());
     };
@@ -107,7 +117,7 @@ fn unchanged(scene: &Scene<'_>, named: &Named, batches: &[BatchShown], compacted
         return fired(
             NAME,
             format!(
-                "{}: {base}..={} was shown with other bytes before than {}..={} now",
+                "{}: an earlier fetch of {base}..={} differs from this one of {}..={}",
                 scene.name(partition),
                 shown.batch.last_offset,
                 batch.base_offset,
@@ -118,7 +128,7 @@ fn unchanged(scene: &Scene<'_>, named: &Named, batches: &[BatchShown], compacted
     Ok(())
 }
 
-/// The records that both have are the same, and both reach as far.
+/// Whether two versions of a batch have the same last offset and agree on their common records.
 fn same_records(one: &BatchShown, other: &BatchShown) -> bool {
     let differs = |record: &RecordShown| {
         let twin = other
@@ -136,27 +146,27 @@ mod tests {
     use super::{LogTruth, Verdict};
 
     #[test]
-    fn what_a_reader_is_given_lies_in_a_row() {
+    fn fetched_batches_are_consecutive() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let reading = |base| {
             let both = vec![shown(&one, 0), shown(&two, base)];
             Rig::<LogTruth>::new().fetch(&t, 0, fetched(9, both))
         };
         passes(reading(2));
-        fires(reading(3), "after 2 the reader was given 3");
+        fires(reading(3), "expected offset 2, fetched 3");
     }
 
     #[test]
-    fn what_a_reader_is_given_begins_where_it_asked() {
+    fn fetch_starts_at_its_offset() {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let reading =
             |from| Rig::<LogTruth>::new().fetch(&t, from, fetched(9, vec![shown(&one, 2)]));
         passes(reading(3));
-        fires(reading(1), "asked for 1, given 2..=3");
+        fires(reading(1), "fetch from 1 returned 2..=3");
     }
 
     #[test]
-    fn damage_excuses_what_was_given_for_offsets_behind_it_and_nothing_before() {
+    fn corruption_excuses_only_later_offsets() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let reading = |damage, base| {
             let mut rig = Rig::<LogTruth>::new();
@@ -167,11 +177,11 @@ mod tests {
         for base in [0, 3, 1 << 40] {
             passes(reading(2, base));
         }
-        fires(reading(3, 3), "after 2 the reader was given 3");
+        fires(reading(3, 3), "expected offset 2, fetched 3");
     }
 
     #[test]
-    fn the_records_of_a_batch_lie_in_a_row() {
+    fn records_of_a_batch_are_consecutive() {
         let (t, one) = (topic("t", 1), batch(1, 3));
         let reading = |second| {
             let mut batch = shown(&one, 0);
@@ -179,11 +189,11 @@ mod tests {
             Rig::<LogTruth>::new().fetch(&t, 0, fetched(9, vec![batch]))
         };
         passes(reading(1));
-        fires(reading(2), "do not lie in a row");
+        fires(reading(2), "are not consecutive");
     }
 
     #[test]
-    fn an_offset_keeps_its_bytes() {
+    fn fetched_bytes_never_change() {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let twice = |hash| {
             let mut rig = Rig::<LogTruth>::new();
@@ -194,11 +204,11 @@ mod tests {
             rig.fetch(&t, 0, fetched(2, vec![batch]))
         };
         passes(twice(7));
-        fires(twice(8), "was shown with other bytes before");
+        fires(twice(8), "differs from this one");
     }
 
     #[test]
-    fn what_a_damaged_batch_says_of_itself_proves_nothing() {
+    fn corrupt_batch_header_is_ignored() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let reading = |damaged: bool| {
             let mut rig = Rig::<LogTruth>::new();
@@ -219,7 +229,7 @@ mod tests {
     fn passes_or_fires(verdict: Verdict, damaged: bool) {
         match damaged {
             true => passes(verdict),
-            false => fires(verdict, "with other bytes before"),
+            false => fires(verdict, "differs from this one"),
         }
     }
 }

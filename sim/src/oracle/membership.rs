@@ -15,7 +15,7 @@ mod shown;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Oracle, Scene, Verdict, excuses, fired, polls};
+use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::groups::{GroupAsk, GroupReply, Who};
 use crate::history::{Ask, Asked, Reply, Seen};
 use crate::script::{MS, Nanos};
@@ -63,7 +63,7 @@ struct Told {
 impl Member {
     /// Whether its session was over when a request left, if nothing was heard of it since then.
     fn is_silent(&self, scene: &Scene<'_>, since: Nanos, left: Nanos) -> bool {
-        let quiet = scene.atlas.quiet_since().max(polls::stalled(scene));
+        let quiet = scene.atlas.quiet_since().max(excuses::stalled(scene));
         let over = since + self.session + excuses::shortly(scene);
         self.open == 0 && !self.murky && self.session > 0 && since > quiet && left > over
     }
@@ -74,7 +74,7 @@ impl Member {
         let Some(told) = told.filter(|_| self.asked != Some(who.generation)) else {
             return false;
         };
-        let quiet = scene.atlas.quiet_since().max(polls::stalled(scene));
+        let quiet = scene.atlas.quiet_since().max(excuses::stalled(scene));
         let (session, rebalance) = excuses::longest(scene, &who.group);
         let over = told.at + session.max(rebalance) + excuses::shortly(scene);
         // A static id is passed on with what its bearer had asked for.
@@ -469,6 +469,7 @@ mod tests {
         Plan, fixed, heard, heartbeat, join, joined, joining, leave, left, plan, sync, synced, who,
     };
     use super::*;
+    use crate::history::Death;
 
     fn all() -> Plan {
         plan("1", &[("a", 0)])

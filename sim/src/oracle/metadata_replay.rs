@@ -1,6 +1,6 @@
-//! What the broker holds in memory of the metadata is what lies on its disk: the newest snapshot, and the log behind it; no more than is
-//! committed, and nothing else. The snapshot before it and the log behind that say the same, for should the newest be damaged, a start
-//! takes that one. A snapshot that has its name is whole, and the log begins where one reaches.
+//! The active controller's image equals a replay of its disk: a snapshot plus the committed log
+//! after it. This applies to older snapshots too, because a restart uses them if the newest is
+//! corrupt. Every `.checkpoint` file is complete, and some snapshot reaches the log start offset.
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::{Image, ImageBuilder};
@@ -10,16 +10,15 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::observer;
 use crate::on_disk;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct MetadataReplay;
 
 const NAME: &str = "metadata-replay";
 const DIR: &str = "__cluster_metadata-0";
-/// More than any batch of ours unpacks to.
-const UNPACKED: usize = 64 << 20;
+/// Exceeds the decompressed size of any simulated batch.
+const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 
-/// A snapshot's file: everything below `end`.
+/// A snapshot of everything below `end`.
 struct Snapshot {
     end: i64,
     epoch: LeaderEpoch,
@@ -42,7 +41,7 @@ impl Oracle for MetadataReplay {
         let Some(image) = broker.committed_image() else {
             return Ok(());
         };
-        // Nothing is committed before the log is open; until then the image is on its way.
+        // The image may still be loading until the node leads.
         if !view.leads {
             return Ok(());
         }
@@ -71,12 +70,12 @@ impl Oracle for MetadataReplay {
         if reached {
             return Ok(());
         }
-        let what = format!("the metadata log begins at {begins}, where no snapshot reaches");
+        let what = format!("the metadata log starts at {begins}, where no snapshot reaches");
         fired(NAME, what)
     }
 }
 
-/// All that have their name.
+/// Reads all finished snapshots.
 fn snapshots(scene: &Scene<'_>) -> Result<Vec<Snapshot>, String> {
     let mut snapshots = Vec::new();
     for name in on_disk::names(scene.media, DIR) {
@@ -87,7 +86,7 @@ fn snapshots(scene: &Scene<'_>) -> Result<Vec<Snapshot>, String> {
             continue;
         };
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
-        let values = values(&bytes).map_err(|why| format!("{name} is not whole: {why}"))?;
+        let values = values(&bytes).map_err(|why| format!("{name} is incomplete: {why}"))?;
         snapshots.push(Snapshot {
             end: end.parse().map_err(|_| format!("{name} has no offset"))?,
             epoch: LeaderEpoch(epoch.parse().map_err(|_| format!("{name} has no epoch"))?),
@@ -97,7 +96,7 @@ fn snapshots(scene: &Scene<'_>) -> Result<Vec<Snapshot>, String> {
     Ok(snapshots)
 }
 
-/// The values of a snapshot's records; an error when it has no end.
+/// The values of a snapshot's records. Fails if the file is corrupt or has no footer.
 fn values(file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let (mut values, mut closed) = (Vec::new(), false);
     for batch in Batches::new(file) {
@@ -105,7 +104,9 @@ fn values(file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         if !batch.crc_is_right() {
             return Err("a checksum is wrong".to_owned());
         }
-        let records = batch.records(UNPACKED).map_err(|why| format!("{why:?}"))?;
+        let records = batch
+            .records(MAX_DECOMPRESSED_BYTES)
+            .map_err(|why| format!("{why:?}"))?;
         for record in records.iter() {
             let record = record.map_err(|why| format!("{why:?}"))?;
             if batch.header().is_control() {
@@ -122,7 +123,7 @@ fn values(file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     }
 }
 
-/// The log's segments by their first offset.
+/// The log's segments, by base offset.
 fn segments(scene: &Scene<'_>) -> Vec<(i64, String)> {
     let names = on_disk::names(scene.media, DIR).into_iter();
     names
@@ -130,7 +131,8 @@ fn segments(scene: &Scene<'_>) -> Vec<(i64, String)> {
         .collect()
 }
 
-/// What a snapshot and the log behind it add up to below this offset; `None` when the disk does not have that much yet.
+/// Replays a snapshot and the log up to `to`. Returns `None` if the disk does not reach that far
+/// yet.
 fn replay(
     scene: &Scene<'_>,
     snapshot: &Snapshot,
@@ -147,7 +149,7 @@ fn replay(
         ImageBuilder::new()
     } else {
         ImageBuilder::snapshot(&snapshot.values, Offset(next - 1), snapshot.epoch)
-            .map_err(|why| format!("a snapshot: {why:?}"))?
+            .map_err(|why| format!("cannot replay a snapshot: {why:?}"))?
     };
     for (_, name) in segments {
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
@@ -181,7 +183,7 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
     let features = |image: &Image| format!("{:?}", image.features().collect::<Vec<_>>());
     if features(held) != features(replayed) {
         let (mine, theirs) = (features(held), features(replayed));
-        return fired(NAME, format!("memory says {mine}, the log {theirs}"));
+        return fired(NAME, format!("memory has {mine}, but the log has {theirs}"));
     }
     let brokers = |image: &Image| format!("{:?}", image.brokers().collect::<Vec<_>>());
     let configs = |image: &Image| format!("{:?}", image.configs().collect::<Vec<_>>());
@@ -195,7 +197,7 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
         return fired(
             NAME,
             format!(
-                "memory says {}, the log {}",
+                "memory has {}, but the log has {}",
                 brokers(held),
                 brokers(replayed)
             ),
@@ -205,7 +207,7 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
         return fired(
             NAME,
             format!(
-                "memory says {}, the log {}",
+                "memory has {}, but the log has {}",
                 configs(held),
                 configs(replayed)
             ),
@@ -215,7 +217,7 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
         return fired(
             NAME,
             format!(
-                "memory says that producer id {} is next, the log {}",
+                "the next producer id is {} in memory, but the log has {}",
                 held.next_producer_id(),
                 replayed.next_producer_id()
             ),
@@ -234,7 +236,7 @@ mod tests {
     use crate::script::{Operation, Script};
 
     #[test]
-    fn what_is_in_memory_is_what_the_log_adds_up_to() {
+    fn image_equals_a_replay_of_the_log() {
         let (broker, own) = node(script(vec![create(1)]));
         let mut rig = Rig::<MetadataReplay>::new();
         rig.media = own;
@@ -243,19 +245,20 @@ mod tests {
             broker.committed_image().map(|image| image.topics().count()),
             Some(1)
         );
-        // The same node, to which somebody else's disk is given.
+        // The same node with another run's disk.
         (_, rig.media) = node(script(vec![create(2)]));
         fires(rig.sweep(Some(&broker)), "memory and log differ");
         let (broker, _) = node(script(vec![create(2)]));
         passes(rig.sweep(Some(&broker)));
     }
 
-    /// Which records follow each other is the same in both; what they say is not.
+    /// Both logs have the same sequence of records, with different values.
     #[test]
-    fn settings_and_producer_ids_are_compared_too() {
+    fn configs_and_producer_ids_are_compared() {
         let with = |name: &str, value: &str| Operation::CreateTopic {
             topic: 0,
             partitions: 1,
+            replicas: 0,
             settings: vec![(name.to_owned(), value.to_owned())],
         };
         let (broker, own) = node(script(vec![with("retention.ms", "1000")]));
@@ -271,7 +274,7 @@ mod tests {
         fires(differs(&image(&bare), &image(&leased)), "producer id");
     }
 
-    /// A snapshot for every record, a segment for every batch.
+    /// Configures a snapshot for every record and a segment for every batch.
     fn often(mut script: Script) -> Script {
         for name in [
             "metadata.log.max.record.bytes.between.snapshots",
@@ -283,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_and_the_log_behind_it_are_what_the_log_was() {
+    fn snapshots_must_be_complete_and_reach_the_log() {
         let operations = vec![create(1), Operation::InitProducerId];
         let (broker, own) = node(often(script(operations.clone())));
         let mut rig = Rig::<MetadataReplay>::new();
@@ -298,12 +301,13 @@ mod tests {
         assert_eq!(snapshots.len(), 2, "{files:?}");
         assert!(logs[0] > format!("{:020}.log", 0), "{files:?}");
         let path = |name: &str| format!("{DIR}/{name}");
-        let newest = on_disk::file(&rig.media, &path(&snapshots[1])).expect("it is there");
-        // Another's: it has no topic.
+        let newest = on_disk::file(&rig.media, &path(&snapshots[1])).expect("the snapshot exists");
+        // Another run's snapshot, which has no topic.
         let (_, bare) = node(often(script(Vec::new())));
         let names = on_disk::names(&bare, DIR);
         let other = names.iter().rfind(|name| name.ends_with(".checkpoint"));
-        let other = on_disk::file(&bare, &path(other.expect("one"))).expect("it is there");
+        let other =
+            on_disk::file(&bare, &path(other.expect("a snapshot"))).expect("the snapshot exists");
         put(&mut rig.media, &path(&snapshots[1]), &other);
         fires(rig.sweep(Some(&broker)), "differ in");
         put(
@@ -311,9 +315,9 @@ mod tests {
             &path(&snapshots[1]),
             &newest[..newest.len() - 1],
         );
-        fires(rig.sweep(Some(&broker)), "is not whole");
+        fires(rig.sweep(Some(&broker)), "is incomplete");
         for name in &snapshots {
-            rig.media.unlink(&path(name)).expect("it is there");
+            rig.media.unlink(&path(name)).expect("the snapshot exists");
         }
         fires(rig.sweep(Some(&broker)), "where no snapshot reaches");
     }

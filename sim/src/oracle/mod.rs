@@ -1,8 +1,8 @@
-//! Who judges a run. Each oracle is a noun in a file of its own with a test that makes it fire; it is told what happened ([`Seen`]),
-//! may look at the broker through its read-only probes, and answers with a [`Violation`] when something cannot be.
+//! The oracles that check a run. An oracle receives each event ([`Seen`]), may inspect the nodes,
+//! and returns a [`Violation`] if a rule is broken.
 //!
-//! J1: an oracle changes nothing and draws nothing: a run is the same with and without it.
-//! J2: what is excused is excused by an entry of the [`Atlas`].
+//! Oracles change nothing and use no randomness, so a run is the same with and without them. Every
+//! excuse needs an entry in the [`Atlas`].
 
 mod acked_durability;
 mod acks_zero;
@@ -74,56 +74,57 @@ pub use periodic_work::Rest;
 pub(crate) use tests::{rig, rig_groups};
 pub(crate) use transactions::read as read_committed;
 
-/// Something that cannot be.
+/// A broken rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The oracle's name: kebab-case, stable; two failures are the same failure when this is the same.
+    /// The oracle's stable name, in kebab-case. Failures with the same name count as the same.
     pub oracle: &'static str,
-    /// What was seen and what should have been, in a sentence or two.
+    /// The observed and the expected behavior.
     pub what: String,
 }
 
-/// What an oracle answers.
+/// The result of a check.
 pub type Verdict = Result<(), Violation>;
 
-/// A violation.
+/// Reports a violation.
 fn fired(oracle: &'static str, what: String) -> Verdict {
     Err(Violation { oracle, what })
 }
 
-/// A broker that was started on a copy of the disk, without clients and without faults: the scene's broker and media are its own.
+/// A trial restart on a copy of the disk, without clients or faults. The scene's broker and media
+/// belong to the restarted node.
 #[derive(Clone, Copy)]
 pub struct Rehearsal<'a> {
-    /// What it was started on.
+    /// The disk before the restart.
     pub left: &'a Media,
-    /// How long it lived.
+    /// How long the process ran.
     pub lasted: Nanos,
 }
 
-/// Where an oracle may look.
+/// The state that an oracle may inspect.
 #[derive(Clone, Copy)]
 pub struct Scene<'a> {
-    /// Now.
+    /// The current time.
     pub at: Nanos,
     /// The run's script.
     pub script: &'a Arc<Script>,
-    /// What the node's clocks show, and showed.
+    /// The wall clocks and their history.
     pub clock: &'a Clock,
-    /// What was done to the node.
+    /// The injected faults.
     pub atlas: &'a Atlas,
-    /// The process, when one lives.
+    /// The process, if one is running.
     pub broker: Option<&'a Broker>,
     /// The disk.
     pub media: &'a Media,
-    /// Which life this is, from 1.
+    /// The id of that process.
     pub life: u32,
-    /// The node that the event concerns. The process, the disk and the life above are its own.
+    /// The node that the event concerns. `broker`, `media` and `life` belong to it.
     pub node: NodeId,
     /// All nodes.
     pub nodes: &'a [NodeView<'a>],
     /// The ground truth.
     pub observer: &'a Observer,
-    /// What is known to be true, without what is being judged now.
+    /// The results that clients have seen before the current event.
     pub ledger: &'a Ledger,
 }
 
@@ -176,7 +177,7 @@ impl Scene<'_> {
         }
     }
 
-    /// The first offset whose loss is excused by damage, of the partition that is named, however it is named.
+    /// The first offset whose loss a fault excuses, in any partition that `named` may refer to.
     pub fn damaged(&self, named: &Named) -> Option<i64> {
         let meant = |id: &TopicId| {
             let topic = self.ledger.topics.get(id);
@@ -187,7 +188,7 @@ impl Scene<'_> {
         of.map(|(_, from)| from).min()
     }
 
-    /// Whether the node serves nothing of this partition, because a segment of it was damaged: its operator has to look at it.
+    /// Whether the node has taken this partition offline because a segment was corrupted.
     pub fn is_refused(&self, partition: Partition) -> bool {
         let damaged = self.atlas.damaged_from(partition).is_some();
         let refused = |broker: &Broker| {
@@ -199,8 +200,8 @@ impl Scene<'_> {
         damaged && self.broker.is_some_and(refused)
     }
 
-    /// The batches of an answer that prove something: those that were given for offsets before any damage. What is given for an offset behind it
-    /// may be nonsense, all of it and the offsets that it says it has, which no checksum covers.
+    /// The fetched batches that precede any corruption. Later ones may be arbitrary, including
+    /// their offsets, which no checksum covers.
     pub fn sound<'f>(
         &self,
         asked: &Asked,
@@ -220,12 +221,13 @@ impl Scene<'_> {
         &fetched.batches[..end.unwrap_or(fetched.batches.len())]
     }
 
-    /// Whether the log of the partition that is named may be compacted.
+    /// Whether the partition may be compacted.
     pub fn compacted(&self, named: &Named) -> bool {
         self.ledger.compacted.contains(&named.topic)
     }
 
-    /// Whether this asks for committed records where a transaction is open: how far those reach is the transactions' oracle's to say.
+    /// Whether this is a `read_committed` request that an open transaction may hold back. The
+    /// `transactions` oracle checks how far those may read.
     pub fn is_held_up(&self, asked: &Asked, named: &Named) -> bool {
         let committed = match asked.ask {
             Ask::Fetch { committed, .. } | Ask::ListOffsets { committed, .. } => committed,
@@ -236,7 +238,7 @@ impl Scene<'_> {
         if committed && self.ledger.is_written_in_transactions(named) {
             return true;
         }
-        // An answer may be of a life before they ended.
+        // The response may come from an earlier process, in which they were still open.
         known.is_some_and(|of| of.open().next().is_some() || self.ledger.died_since(asked.at))
     }
 
@@ -245,7 +247,7 @@ impl Scene<'_> {
         on_disk::logs(media, &self.ledger.compacted)
     }
 
-    /// A partition's name, for people.
+    /// A partition's name for messages.
     pub fn name(&self, partition: Partition) -> String {
         let topic = self.ledger.topics.get(&partition.topic);
         let topic = topic.map_or("(unknown)", |topic| &topic.name);
@@ -253,7 +255,7 @@ impl Scene<'_> {
     }
 }
 
-/// From which offset a fetch has asked for a partition.
+/// The fetch offset of a partition in a request.
 fn asked_from(asked: &Asked, named: &Named) -> Option<i64> {
     let Ask::Fetch { wanted, .. } = &asked.ask else {
         return None;
@@ -262,12 +264,12 @@ fn asked_from(asked: &Asked, named: &Named) -> Option<i64> {
     of.map(|(_, from, _)| *from)
 }
 
-/// Who judges.
+/// A set of rules that a run must follow.
 pub trait Oracle {
-    /// Its name.
+    /// The name that its violations carry.
     fn name(&self) -> &'static str;
 
-    /// Something happened.
+    /// Checks an event.
     fn see(&mut self, _scene: &Scene<'_>, _seen: &Seen<'_>) -> Verdict {
         Ok(())
     }
@@ -277,17 +279,17 @@ pub trait Oracle {
         Ok(())
     }
 
-    /// Everything is looked at: every 5,000 events, and at the end.
+    /// Checks all state of a node, every 5,000 events and at the end.
     fn sweep(&mut self, _scene: &Scene<'_>) -> Verdict {
         Ok(())
     }
 
-    /// Nobody has asked for anything for a while.
+    /// Checks a node after clients have been idle.
     fn rested(&mut self, _scene: &Scene<'_>, _rest: Rest) -> Verdict {
         Ok(())
     }
 
-    /// A life has ended, and a copy was started on what it left.
+    /// Checks a node that was started on a copy of its disk.
     fn rehearsed(&mut self, _scene: &Scene<'_>, _rehearsal: &Rehearsal<'_>) -> Verdict {
         Ok(())
     }
@@ -295,7 +297,7 @@ pub trait Oracle {
 
 /// All oracles of a run, and the ledger that they share.
 pub struct Oracles {
-    /// What clients were told.
+    /// The results that clients have seen.
     pub ledger: Ledger,
     /// Rules that hold after any fault.
     unconditional: Vec<Box<dyn Oracle>>,
@@ -447,7 +449,7 @@ fn rules_in_force(stage: &Stage<'_>) -> (bool, bool) {
     (full, full || !stage.script.is_cluster())
 }
 
-/// A [`Scene`] without the books, which are the oracles' own.
+/// A [`Scene`] without the ledger, which [`Oracles`] owns.
 #[derive(Clone, Copy)]
 #[allow(missing_docs, reason = "the fields are those of `Scene`")]
 pub struct Stage<'a> {

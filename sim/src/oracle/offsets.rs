@@ -1,5 +1,6 @@
-//! What ListOffsets says is true of the log: the latest offset is a high watermark, a time leads to the first record that is not older, the
-//! newest timestamp is the newest. Judged at the end, when all that is left of the log is known.
+//! ListOffsets responses match the log. The latest offset is a high watermark, a timestamp yields
+//! the first record that is not older, and MAX_TIMESTAMP yields the newest record. They are checked
+//! at the end of the run, when the remaining log is known.
 
 use std::ops::Range;
 
@@ -9,34 +10,33 @@ use crate::ledger::Book;
 use crate::on_disk;
 use crate::script::Nanos;
 
-/// One answer.
+/// One partition's response.
 #[derive(Clone, Copy, Debug)]
-struct Answer {
+struct Lookup {
     asked: Nanos,
     partition: Partition,
     timestamp: i64,
     listed: Listed,
-    /// The largest high watermark that anybody had been told when it was asked.
+    /// The highest high watermark that clients had seen when the request was sent.
     told: i64,
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Offsets {
-    answers: Vec<Answer>,
-    /// The largest high watermarks when a question left, by the question's number.
+    lookups: Vec<Lookup>,
+    /// The known high watermarks when each request in flight was sent.
     open: std::collections::BTreeMap<u64, Vec<(Partition, i64)>>,
-    /// When a life ended last that did not close its logs: what retention took may be there again.
+    /// When a process last ended uncleanly. Records that retention had deleted may then reappear.
     crashed: Nanos,
 }
 
 const NAME: &str = "offsets";
-/// Answers that are kept.
-const KEPT: usize = 2_000;
+/// The most responses to keep.
+const MAX_RESPONSES: usize = 2_000;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-const NEWEST: i64 = -3;
+const MAX_TIMESTAMP: i64 = -3;
 
 impl Oracle for Offsets {
     fn name(&self) -> &'static str {
@@ -61,12 +61,12 @@ impl Oracle for Offsets {
             Seen::Lost(asked) => {
                 self.open.remove(&asked.number);
             }
-            Seen::Answered(asked, Reply::ListOffsets { parts: answers }) => {
+            Seen::Answered(asked, Reply::ListOffsets { parts: results }) => {
                 let told = self.open.remove(&asked.number).unwrap_or_default();
                 let Ask::ListOffsets { parts, .. } = &asked.ask else {
                     return Ok(());
                 };
-                for (named, listed) in answers {
+                for (named, listed) in results {
                     let wanted = parts
                         .iter()
                         .find(|(asked, _)| crate::ledger::same(asked, named));
@@ -76,25 +76,25 @@ impl Oracle for Offsets {
                         continue;
                     };
                     let told = told.iter().find(|(of, _)| *of == partition);
-                    let answer = Answer {
+                    let answer = Lookup {
                         asked: asked.at,
                         partition,
                         timestamp: *timestamp,
                         listed: *listed,
                         told: told.map_or(0, |(_, told)| *told),
                     };
-                    let judged = listed.error == 0
+                    let is_checked = listed.error == 0
                         && !scene.is_held_up(asked, named)
                         && scene.is_from_leader(asked, named);
-                    if judged && self.answers.len() < KEPT {
-                        self.answers.push(answer);
+                    if is_checked && self.lookups.len() < MAX_RESPONSES {
+                        self.lookups.push(answer);
                     }
                 }
             }
             Seen::Over => {
-                for answer in &self.answers {
+                for answer in &self.lookups {
                     let crashed = answer.asked <= self.crashed;
-                    judge(scene, answer, crashed)?;
+                    check(scene, answer, crashed)?;
                 }
             }
             _ => {}
@@ -103,11 +103,11 @@ impl Oracle for Offsets {
     }
 }
 
-fn judge(scene: &Scene<'_>, answer: &Answer, crashed: bool) -> Verdict {
+fn check(scene: &Scene<'_>, answer: &Lookup, crashed: bool) -> Verdict {
     let Some(book) = scene.ledger.books.get(&answer.partition) else {
         return Ok(());
     };
-    // A partition may have lost all of it before anybody was told of it a second time.
+    // A crash may have lost records of a partition that the ledger did not have yet.
     let lost = scene.ledger.lossy.filter(|_| !scene.atlas.flush_on_ack);
     let struck = book.struck.max(lost) >= Some(answer.asked);
     let gone = scene.ledger.may_be_gone(&answer.partition.topic);
@@ -118,7 +118,7 @@ fn judge(scene: &Scene<'_>, answer: &Answer, crashed: bool) -> Verdict {
         fired(
             NAME,
             format!(
-                "{}: asked for {}, told offset {} of time {}: {what}",
+                "{}: ListOffsets for {} returned offset {} with timestamp {}, but {what}",
                 scene.name(answer.partition),
                 answer.timestamp,
                 answer.listed.offset,
@@ -127,12 +127,12 @@ fn judge(scene: &Scene<'_>, answer: &Answer, crashed: bool) -> Verdict {
         )
     };
     let offset = answer.listed.offset;
-    // Of what a compaction has left out since, only the node knew.
+    // Compaction may since have removed the record, before any client fetched it.
     let compacted = scene.ledger.is_compacted(answer.partition);
     if compacted && !matches!(answer.timestamp, LATEST | EARLIEST) {
         return Ok(());
     }
-    // Records may have been on their way out that a crash has brought back.
+    // A crash may have restored records that were being deleted.
     let given_up = if crashed {
         scene.ledger.given_up(answer.partition)
     } else {
@@ -155,9 +155,9 @@ fn judge(scene: &Scene<'_>, answer: &Answer, crashed: bool) -> Verdict {
             wrong(format!("the log starts at {} at the end", book.log_start))
         }
         // The segments of each replica differ.
-        NEWEST if truth.is_some() && scene.ledger.given_up(answer.partition) > 0 => Ok(()),
-        NEWEST => {
-            let unknown = cut_segment(scene, answer.partition);
+        MAX_TIMESTAMP if truth.is_some() && scene.ledger.given_up(answer.partition) > 0 => Ok(()),
+        MAX_TIMESTAMP => {
+            let unknown = partly_deleted_segment(scene, answer.partition);
             newest(book, from, answer, unknown, wrong)
         }
         0.. => by_time(book, from, answer, wrong),
@@ -165,7 +165,7 @@ fn judge(scene: &Scene<'_>, answer: &Answer, crashed: bool) -> Verdict {
     }
 }
 
-/// The records that are known from `from` on: offset and time.
+/// The offsets and timestamps of the fetched records from `from` on.
 fn records(book: &Book, from: i64) -> impl Iterator<Item = (i64, i64)> {
     let shown = book.shown.values();
     shown
@@ -174,8 +174,8 @@ fn records(book: &Book, from: i64) -> impl Iterator<Item = (i64, i64)> {
         .filter(move |(offset, _)| *offset >= from)
 }
 
-/// What lies below `from` cannot be judged: retention has taken it since, or it was about to go.
-fn by_time(book: &Book, from: i64, answer: &Answer, wrong: impl Fn(String) -> Verdict) -> Verdict {
+/// Checks a lookup by timestamp. Records below `from` may have been deleted, and are ignored.
+fn by_time(book: &Book, from: i64, answer: &Lookup, wrong: impl Fn(String) -> Verdict) -> Verdict {
     let Listed {
         offset, timestamp, ..
     } = answer.listed;
@@ -183,24 +183,25 @@ fn by_time(book: &Book, from: i64, answer: &Answer, wrong: impl Fn(String) -> Ve
         let fits =
             records(book, from).find(|(at, time)| *at < answer.told && *time >= answer.timestamp);
         return match fits {
-            Some((at, time)) => wrong(format!("there was {at} of time {time}")),
+            Some((at, time)) => wrong(format!("offset {at} with timestamp {time} matches")),
             None => Ok(()),
         };
     }
     if let Some((_, time)) = records(book, from).find(|(at, _)| *at == offset)
         && (time != timestamp || time < answer.timestamp)
     {
-        return wrong(format!("the record there is of time {time}"));
+        return wrong(format!("that record has timestamp {time}"));
     }
     let earlier = records(book, from).find(|(at, time)| *at < offset && *time >= answer.timestamp);
     match earlier {
-        Some((at, time)) => wrong(format!("{at} of time {time} lies before it")),
+        Some((at, time)) => wrong(format!("offset {at} with timestamp {time} is earlier")),
         None => Ok(()),
     }
 }
 
-/// The segment in which the log begins, if records of it were deleted: which is its next newest record only a look at all of it would tell.
-fn cut_segment(scene: &Scene<'_>, partition: Partition) -> Range<i64> {
+/// The offsets of the first segment, if some of its records were deleted. The broker would have to
+/// scan it to find the newest remaining one.
+fn partly_deleted_segment(scene: &Scene<'_>, partition: Partition) -> Range<i64> {
     let start = scene.ledger.books[&partition].log_start;
     let segments = on_disk::segments(scene.media, &scene.name(partition));
     let first = segments.range(..start).next_back();
@@ -215,7 +216,7 @@ fn cut_segment(scene: &Scene<'_>, partition: Partition) -> Range<i64> {
 fn newest(
     book: &Book,
     from: i64,
-    answer: &Answer,
+    answer: &Lookup,
     unknown: Range<i64>,
     wrong: impl Fn(String) -> Verdict,
 ) -> Verdict {
@@ -223,18 +224,16 @@ fn newest(
         offset, timestamp, ..
     } = answer.listed;
     if offset < 0 {
-        // The newest record may not be shown yet: then nothing is told, as by Kafka.
+        // As in Kafka, there is no result while the newest record is above the high watermark.
         return Ok(());
     }
     let mut known = records(book, from).filter(|(at, _)| !unknown.contains(at));
     let newer = known.find(|(at, time)| *at < answer.told && *time > timestamp);
     if let Some((at, time)) = newer {
-        return wrong(format!("{at} of time {time} is newer"));
+        return wrong(format!("offset {at} with timestamp {time} is newer"));
     }
     match records(book, from).find(|(at, _)| *at == offset) {
-        Some((_, time)) if time != timestamp => {
-            wrong(format!("the record there is of time {time}"))
-        }
+        Some((_, time)) if time != timestamp => wrong(format!("that record has timestamp {time}")),
         _ => Ok(()),
     }
 }
@@ -242,10 +241,10 @@ fn newest(
 #[cfg(test)]
 mod tests {
     use super::super::rig::{Rig, TIME, batch, fetched, fires, offset, passes, shown, topic};
-    use super::{EARLIEST, LATEST, Listed, NEWEST, Offsets};
+    use super::{EARLIEST, LATEST, Listed, MAX_TIMESTAMP, Offsets};
 
-    /// Two batches of two records with times in a row lie at 0; ListOffsets is told this, and at the end everything was read.
-    fn told(timestamp: i64, listed: Listed) -> super::Verdict {
+    /// Checks a response against a log of four records with consecutive timestamps.
+    fn lookup(timestamp: i64, listed: Listed) -> super::Verdict {
         let t = topic("t", 1);
         let mut rig = Rig::<Offsets>::new();
         rig.know(&t);
@@ -260,44 +259,44 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_offset_is_a_high_watermark() {
-        passes(told(LATEST, offset(4, -1)));
+    fn latest_offset_is_a_high_watermark() {
+        passes(lookup(LATEST, offset(4, -1)));
         fires(
-            told(LATEST, offset(3, -1)),
+            lookup(LATEST, offset(3, -1)),
             "the high watermark was 4 before",
         );
-        fires(told(LATEST, offset(5, -1)), "and is 4 at the end");
+        fires(lookup(LATEST, offset(5, -1)), "and is 4 at the end");
     }
 
     #[test]
-    fn the_earliest_offset_is_not_above_the_log_s_start() {
-        passes(told(EARLIEST, offset(0, -1)));
-        fires(told(EARLIEST, offset(1, -1)), "the log starts at 0");
+    fn earliest_offset_is_not_above_the_log_start() {
+        passes(lookup(EARLIEST, offset(0, -1)));
+        fires(lookup(EARLIEST, offset(1, -1)), "the log starts at 0");
     }
 
     #[test]
-    fn a_time_leads_to_the_first_record_that_is_not_older() {
-        passes(told(TIME + 1, offset(1, TIME + 1)));
-        fires(told(TIME + 1, offset(2, TIME + 2)), "1 of time");
+    fn timestamp_yields_the_first_record_that_is_not_older() {
+        passes(lookup(TIME + 1, offset(1, TIME + 1)));
+        fires(lookup(TIME + 1, offset(2, TIME + 2)), "but offset 1");
         fires(
-            told(TIME + 1, offset(0, TIME)),
-            "the record there is of time",
+            lookup(TIME + 1, offset(0, TIME)),
+            "that record has timestamp",
         );
         fires(
-            told(TIME + 1, offset(1, TIME + 2)),
-            "the record there is of time",
+            lookup(TIME + 1, offset(1, TIME + 2)),
+            "that record has timestamp",
         );
-        fires(told(TIME + 3, offset(-1, -1)), "there was 3");
-        passes(told(TIME + 4, offset(-1, -1)));
+        fires(lookup(TIME + 3, offset(-1, -1)), "but offset 3");
+        passes(lookup(TIME + 4, offset(-1, -1)));
     }
 
     #[test]
-    fn the_newest_timestamp_is_the_newest() {
-        passes(told(NEWEST, offset(3, TIME + 3)));
-        fires(told(NEWEST, offset(2, TIME + 2)), "is newer");
+    fn max_timestamp_yields_the_newest_record() {
+        passes(lookup(MAX_TIMESTAMP, offset(3, TIME + 3)));
+        fires(lookup(MAX_TIMESTAMP, offset(2, TIME + 2)), "is newer");
         fires(
-            told(NEWEST, offset(2, TIME + 3)),
-            "the record there is of time",
+            lookup(MAX_TIMESTAMP, offset(2, TIME + 3)),
+            "that record has timestamp",
         );
     }
 }

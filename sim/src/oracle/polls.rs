@@ -1,46 +1,41 @@
-//! When a fetch is answered: at the latest when `max_wait_ms` is over, as soon as there is what it waits for, and never with nothing while
-//! there is something to read.
+//! Checks when a fetch completes.
 //!
-//! P1: a fetch that was alone on its connection is answered within its `max_wait_ms`, plus what the weather takes at worst. Time counts
-//! from the end of whatever the atlas says was done to the node.
-//! P2: a fetch that any batch would have satisfied and that was answered with none found none: what somebody knew to be readable shortly
-//! before its time was up would have been found. A node that was asked to stop answers early.
-//! P3: where there is room for every partition that is wanted, the answer has records of each that could be read when the fetch left.
+//! - A fetch that is alone on its connection completes within `max_wait_ms` plus the worst-case
+//!   latencies, counted from the end of the last fault.
+//! - A fetch that any batch would satisfy does not time out empty if records were known to be
+//!   readable shortly before. A node that is shutting down responds early.
+//! - If the size limits allow it, the response has records of every partition that was readable
+//!   when the fetch was sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::excuses::{setting, shortly};
+use super::excuses::{is_cramped, setting, shortly, stalled, turns};
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Asked, Fetched, Named, Reply, Seen};
 use crate::ledger::same;
 use crate::on_disk;
-use crate::script::{Chance, MS, Nanos, Operation, SECOND};
+use crate::script::{MS, Nanos, Operation, SECOND};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Polls {
-    /// When this life began to serve.
+    /// When a process last became ready.
     ready: Nanos,
-    /// How many requests are under way, by connection.
+    /// The number of requests in flight, by connection.
     links: BTreeMap<u64, u32>,
-    /// Fetches that were alone when they left.
+    /// The fetches that were sent on an idle connection.
     alone: BTreeSet<u64>,
-    /// The largest batch of the script, bytes.
+    /// The script's largest batch, in bytes.
     largest: Option<u64>,
 }
 
 const NAME: &str = "long-polls";
 
-/// No batch is smaller.
-const SMALLEST: i32 = 61;
-/// The longest that an operation of the disk takes when it stalls.
-const STALL: Nanos = 21 * SECOND;
-/// Operations of the disk that opening a segment takes, at most.
+/// The size of a batch header.
+const MIN_BATCH_BYTES: i32 = 61;
+/// The most disk operations needed to open a segment.
 const OPENING: u64 = 12;
-/// The most bytes of an answer when nobody says otherwise.
+/// The default of `fetch.max.bytes`.
 const MAX_BYTES: u64 = 57_671_680;
-/// Room for requests that is never all taken.
-const ROOMY: u64 = 1 << 20;
 
 impl Oracle for Polls {
     fn name(&self) -> &'static str {
@@ -57,15 +52,15 @@ impl Oracle for Polls {
                     self.alone.insert(asked.number);
                 }
             }
-            Seen::Lost(asked) => return self.ended(scene, asked, "not answered"),
+            Seen::Lost(asked) => return self.ended(scene, asked, "was lost"),
             Seen::Answered(asked, reply) => {
-                self.ended(scene, asked, "answered")?;
+                self.ended(scene, asked, "completed")?;
                 if let Reply::Fetch {
                     error: 0, parts, ..
                 } = reply
                 {
-                    nothing(scene, asked, parts)?;
-                    return passed_over(scene, asked, parts);
+                    check_empty(scene, asked, parts)?;
+                    return check_omitted(scene, asked, parts);
                 }
             }
             _ => {}
@@ -75,7 +70,7 @@ impl Oracle for Polls {
 }
 
 impl Polls {
-    /// P1.
+    /// Checks that a fetch has completed in time.
     fn ended(&mut self, scene: &Scene<'_>, asked: &Asked, how: &str) -> Verdict {
         if let Some(open) = self.links.get_mut(&asked.link) {
             *open -= 1;
@@ -100,14 +95,14 @@ impl Polls {
         fired(
             NAME,
             format!(
-                "#{} would wait {max_wait_ms} ms, and is {how} {} ms after it left",
+                "fetch #{} with max_wait_ms={max_wait_ms} {how} after {} ms",
                 asked.number,
                 (scene.at - asked.at) / MS
             ),
         )
     }
 
-    /// What a fetch takes at worst, besides waiting.
+    /// The worst-case duration of a fetch, apart from its wait.
     fn slack(&mut self, scene: &Scene<'_>, asked: &Asked) -> Nanos {
         let Ask::Fetch {
             wanted, max_bytes, ..
@@ -129,13 +124,13 @@ impl Polls {
             + weather.travel(bytes + 200 * (many + 1))
             + (8 + 4 * many) * weather.disk.most()
             + 8 * (weather.sync.most() + weather.job.most())
-            // A log may have to be opened, behind all others: each syncs its directory a few times.
+            // The log may be opened after all others, and each syncs its directory a few times.
             + 4 * logs * weather.sync.most()
             + turns(scene)
     }
 }
 
-/// What it takes at worst to open the logs that are asked for: a few operations for each segment, one after the other.
+/// The worst-case time to open the fetched logs, one segment after another.
 fn opening(scene: &Scene<'_>, asked: &Asked) -> Nanos {
     let Ask::Fetch { wanted, .. } = &asked.ask else {
         return 0;
@@ -147,42 +142,6 @@ fn opening(scene: &Scene<'_>, asked: &Asked) -> Nanos {
     OPENING * segments.sum::<u64>() * scene.script.weather.disk.most()
 }
 
-/// What the turns take in which a request is read, worked on and answered: a few, and many where the core's own limits are drawn.
-pub(super) fn turns(scene: &Scene<'_>) -> Nanos {
-    let many = match scene.script.limits {
-        None => 64,
-        Some(_) => 2_000,
-    };
-    many * scene.script.weather.wake.most()
-}
-
-/// Whether so few bytes of requests may be held that one may have to wait for others: for a large one as long as it takes to come.
-pub(super) fn is_cramped(scene: &Scene<'_>) -> bool {
-    let room = scene.script.settings.get("queued.max.request.bytes");
-    let room = room.and_then(|value| value.parse::<u64>().ok());
-    room.is_some_and(|room| room < ROOMY || room < 2 * largest_request(scene))
-}
-
-/// The most bytes that a client sends at once.
-fn largest_request(scene: &Scene<'_>) -> u64 {
-    let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
-    let bytes = ops.map(|op| match &op.what {
-        Operation::Produce { places, bytes, .. } => places.len() as u64 * u64::from(*bytes),
-        _ => 0,
-    });
-    bytes.max().unwrap_or(0)
-}
-
-/// Until when operations of the disk may stall at any call.
-pub(super) fn stalled(scene: &Scene<'_>) -> Nanos {
-    let chances = &scene.script.chances;
-    if chances.rates.contains_key(&Chance::Stall) {
-        scene.script.horizon + STALL
-    } else {
-        0
-    }
-}
-
 fn largest(scene: &Scene<'_>) -> u64 {
     let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
     let bytes = ops.map(|op| match &op.what {
@@ -192,8 +151,8 @@ fn largest(scene: &Scene<'_>) -> u64 {
     bytes.max().unwrap_or(0) + 1_000
 }
 
-/// P2.
-fn nothing(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verdict {
+/// Checks a fetch that timed out empty.
+fn check_empty(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verdict {
     let Ask::Fetch {
         max_wait_ms,
         min_bytes,
@@ -205,17 +164,20 @@ fn nothing(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verd
     };
     let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;
     let waited = scene.at >= asked.at + wait && !scene.atlas.stops_since(asked.at);
-    if !waited || !(1..=SMALLEST).contains(min_bytes) || !parts.iter().all(|(_, f)| is_empty(f)) {
+    if !waited
+        || !(1..=MIN_BATCH_BYTES).contains(min_bytes)
+        || !parts.iter().all(|(_, f)| is_empty(f))
+    {
         return Ok(());
     }
-    // What was told in a turn of the node is known to its readers at the end of that turn.
+    // An offset that one turn reports is visible to fetches by the end of that turn.
     let known = asked.at + wait.saturating_sub(shortly(scene));
     let mut wanted = wanted.iter();
     match wanted.find_map(|(named, from, _)| readable(scene, asked, named, *from, known)) {
         Some(what) => fired(
             NAME,
             format!(
-                "#{} waited {max_wait_ms} ms and was given nothing, and {what}",
+                "fetch #{} returned nothing after {max_wait_ms} ms, but {what}",
                 asked.number
             ),
         ),
@@ -223,8 +185,8 @@ fn nothing(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verd
     }
 }
 
-/// P3.
-fn passed_over(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verdict {
+/// Checks that a response omits no readable partition.
+fn check_omitted(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verdict {
     let Ask::Fetch {
         max_bytes, wanted, ..
     } = &asked.ask
@@ -234,7 +196,7 @@ fn passed_over(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> 
     let room = |bytes: &i32| u64::from(bytes.unsigned_abs());
     let most = room(max_bytes).min(setting(scene, "fetch.max.bytes", MAX_BYTES));
     let largest = largest(scene);
-    // The first batch of an answer comes whole, however little was asked for.
+    // The first batch of a response is complete even if it exceeds the limit.
     let takes = |bytes: &i32| room(bytes).max(largest);
     let all = wanted.iter().map(|(.., bytes)| takes(bytes)).sum::<u64>();
     if all > most || scene.atlas.stops_since(asked.at) {
@@ -250,7 +212,7 @@ fn passed_over(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> 
             && room(bytes) >= largest
         {
             let number = asked.number;
-            return fired(NAME, format!("#{number} was given nothing of it: {what}"));
+            return fired(NAME, format!("fetch #{number} is empty, but {what}"));
         }
     }
     Ok(())
@@ -260,7 +222,7 @@ fn is_empty(fetched: &Fetched) -> bool {
     fetched.error == 0 && fetched.diverging.is_none() && fetched.batches.is_empty()
 }
 
-/// What somebody knew at this time to be readable there, in words.
+/// Describes the records from `from` on that were known to be readable at `known`, if any.
 fn readable(
     scene: &Scene<'_>,
     asked: &Asked,
@@ -284,9 +246,9 @@ fn readable(
     if high <= from && taken.is_none() {
         return None;
     }
-    let taken = taken.map(|(base, _)| format!(", a batch was taken at {base}"));
+    let taken = taken.map(|(base, _)| format!(", batch acknowledged at {base}"));
     Some(format!(
-        "{} could be read from {from} on: high watermark {high}{}",
+        "{} was readable from {from}: high watermark {high}{}",
         scene.name(partition),
         taken.unwrap_or_default()
     ))
@@ -299,10 +261,10 @@ mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
     use crate::atlas::{Entry, Slow};
-    use crate::history::{Death, TopicShown};
-    use crate::script::Place;
+    use crate::history::Death;
+    use crate::script::{Chance, Place};
 
-    /// A node that serves.
+    /// A node that is ready.
     fn serving() -> Rig<Polls> {
         let mut rig = Rig::new();
         passes(rig.see(&Seen::Ready { life: 1 }));
@@ -318,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_is_answered_when_its_time_is_up() {
+    fn fetch_completes_within_max_wait() {
         let topic = rig::topic("t0", 1);
         let ended = |after: Nanos, answered: bool| {
             let mut rig = serving();
@@ -331,12 +293,12 @@ mod tests {
         };
         passes(ended(500 * MS, true));
         passes(ended(500 * MS, false));
-        fires(ended(3 * SECOND, true), "is answered 3001 ms");
-        fires(ended(3 * SECOND, false), "is not answered 3000 ms");
+        fires(ended(3 * SECOND, true), "completed after 3001 ms");
+        fires(ended(3 * SECOND, false), "was lost after 3000 ms");
     }
 
     #[test]
-    fn a_poll_may_wait_for_a_request_that_takes_all_the_room() {
+    fn fetch_may_wait_for_a_full_request_queue() {
         let topic = rig::topic("t0", 1);
         let of = |room: u64| {
             let mut rig = serving();
@@ -363,7 +325,7 @@ mod tests {
             rig.answer(&asked, &empty(&topic))
         };
         passes(of(10 << 20));
-        fires(of(64 << 20), "is answered 30001 ms");
+        fires(of(64 << 20), "completed after 30001 ms");
     }
 
     fn slow(until: Nanos) -> Entry {
@@ -372,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_done_to_the_node_excuses_it() {
+    fn fault_excuses_a_late_fetch() {
         let topic = rig::topic("t0", 1);
         let late = |change: fn(&mut Rig<Polls>)| {
             let mut rig = serving();
@@ -381,7 +343,7 @@ mod tests {
             rig.at += 3 * SECOND;
             rig.see(&Seen::Lost(&asked))
         };
-        fires(late(|_| {}), "is not answered");
+        fires(late(|_| {}), "was lost");
         passes(late(|rig| {
             let until = rig.at + 2 * SECOND;
             rig.atlas.note(rig.at, slow(until));
@@ -391,7 +353,7 @@ mod tests {
                 let until = rig.at + SECOND;
                 rig.atlas.note(rig.at, slow(until));
             }),
-            "is not answered",
+            "was lost",
         );
         passes(late(|rig| {
             rig.die(Death::Kill);
@@ -404,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_behind_another_waits_for_it() {
+    fn pipelined_fetch_waits_for_the_previous_one() {
         let topic = rig::topic("t0", 1);
         let mut rig = serving();
         let first = rig.ask(rig::fetch(&topic, 0));
@@ -416,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_that_ends_with_nothing_found_nothing() {
+    fn empty_fetch_must_not_miss_an_acknowledged_batch() {
         let topic = rig::topic("t0", 1);
         let poll = |from: i64, min: i32, taken: Nanos| {
             let mut ask = rig::fetch(&topic, from);
@@ -431,15 +393,15 @@ mod tests {
             rig.at = began + 500 * MS;
             rig.answer(&asked, &empty(&topic))
         };
-        fires(poll(0, 1, 100 * MS), "a batch was taken at 0");
-        // It came too late, it lies before, it is not enough.
+        fires(poll(0, 1, 100 * MS), "batch acknowledged at 0");
+        // The batch is too late, below the fetch offset, or smaller than `min_bytes`.
         passes(poll(0, 1, 450 * MS));
         passes(poll(3, 1, 100 * MS));
         passes(poll(0, 5_000, 100 * MS));
     }
 
     #[test]
-    fn no_partition_is_passed_over_where_there_is_room_for_all() {
+    fn fetch_omits_no_partition_that_fits() {
         let (one, two) = (rig::topic("t0", 1), rig::topic("t1", 2));
         let given = |room: i32, written: bool, first: i32| {
             let mut rig = serving();
@@ -466,30 +428,19 @@ mod tests {
             rig.exchange(ask, &reply)
         };
         let (all, most) = (2 << 20, 1 << 20);
-        fires(given(all, true, most), "t1-0 could be read from 0 on");
+        fires(given(all, true, most), "t1-0 was readable from 0");
         passes(given(most, true, most));
         passes(given(all, false, most));
-        // The first batch may take what it was not given.
+        // The first batch may exceed its partition's limit.
         passes(given(most, true, 0));
     }
 
     #[test]
-    fn a_poll_that_ends_with_nothing_found_what_another_reader_was_told_of() {
+    fn empty_fetch_must_not_miss_a_reported_high_watermark() {
         let topic = rig::topic("t0", 1);
         for (high, odd) in [(3, true), (0, false)] {
             let mut rig = serving();
-            let shown = TopicShown {
-                error: 0,
-                name: topic.topic.clone(),
-                id: topic.id,
-                partitions: vec![(0, 1, 0, 0)],
-            };
-            let all = Ask::Metadata {
-                topics: None,
-                creates: false,
-            };
-            let topics = vec![shown];
-            passes(rig.exchange(all, &Reply::Metadata { topics }));
+            rig.know(&topic);
             passes(rig.fetch(&topic, 0, rig::fetched(high, Vec::new())));
             let asked = rig.ask(rig::fetch(&topic, 0));
             rig.at += 500 * MS;

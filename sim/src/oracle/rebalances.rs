@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::polls::{is_cramped, stalled, turns};
+use super::excuses::{is_cramped, stalled, turns};
 use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::groups::{GroupAsk, GroupReply, MemberShown};
 use crate::history::{Ask, Asked, Reply, Seen};

@@ -1,9 +1,8 @@
-//! A producer that is told of no error is told where its batch lies.
+//! A successful Produce response has the batch's base offset.
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Reply, Seen};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Receipts;
 
@@ -18,15 +17,15 @@ impl Oracle for Receipts {
         let Seen::Answered(asked, Reply::Produce { parts }) = seen else {
             return Ok(());
         };
-        let nowhere = |error, offset| error == 0 && offset < 0;
+        let lacks_offset = |error, offset| error == 0 && offset < 0;
         let odd = parts
             .iter()
-            .find(|(_, produced)| nowhere(produced.error, produced.base_offset));
+            .find(|(_, produced)| lacks_offset(produced.error, produced.base_offset));
         match odd {
             Some((named, produced)) => fired(
                 NAME,
                 format!(
-                    "#{}: {}-{} has taken a batch, it says, at offset {}",
+                    "request #{}: {}-{} acknowledged a batch at offset {}",
                     asked.number, named.topic, named.index, produced.base_offset
                 ),
             ),
@@ -42,7 +41,7 @@ mod tests {
     use crate::history::Produced;
 
     #[test]
-    fn a_batch_that_was_taken_lies_somewhere() {
+    fn acknowledged_batch_has_an_offset() {
         let topic = rig::topic("t0", 1);
         let batch = rig::batch(1, 3);
         let told = |error, base_offset| Reply::Produce {

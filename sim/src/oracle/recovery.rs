@@ -1,7 +1,8 @@
-//! What a restart shows is what was there: a node that is started on what a life left has every whole batch up to the first that is not,
-//! the same bytes, and remembers of each producer the last sequence that is in its log or was acknowledged, and of nobody else anything.
+//! Checks log recovery. A restarted node has every batch up to the first incomplete one, unchanged.
+//! It knows each producer's last logged or acknowledged sequence, and no other producers.
 //!
-//! A power cut may take a batch's length or magic and nothing else of it. Its checksum tells both: the node may have it, or end there.
+//! A power loss may destroy only a batch's length or magic byte. The checksum can restore both, so
+//! the node may keep that batch or truncate the log there.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,7 +14,6 @@ use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired};
 use crate::history::{Partition, Producer};
 use crate::on_disk::{self, BatchOnDisk, LogOnDisk};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Recovery;
 
@@ -48,14 +48,17 @@ impl Oracle for Recovery {
             };
             let found = found.get(&partition);
             let left = &*with_restored(left, found, rehearsal.left, scene.media);
-            // What was deleted is not given again, though nothing of the log may be left to say so.
+            // Deleted offsets are not reused, even if only the checkpoint records them.
             let end = left.end.max(starts.get(&left.dir).copied().unwrap_or(0));
-            // A coordinator goes on by itself: members that do not come again are written down, and transactions end.
+            // Coordinators append by themselves when members expire and transactions end.
             let goes_on = held.assigned.0 > end && scene.ledger.goes_on(held.topic, held.id.index);
             if held.assigned.0 != end && !goes_on {
                 return fired(
                     NAME,
-                    format!("{name}: {end} was left, {} is there", held.assigned.0),
+                    format!(
+                        "{name}: the log ended at {end} before the restart, and at {} after it",
+                        held.assigned.0
+                    ),
                 );
             }
             let compacted = scene.ledger.compacted.contains(held.topic);
@@ -75,7 +78,7 @@ impl Oracle for Recovery {
     }
 }
 
-/// What was left, with the batches behind it of which everything was left that their checksums cover.
+/// The log before the restart, plus the batches whose headers recovery has restored.
 fn with_restored<'a>(
     left: &'a LogOnDisk,
     found: Option<&LogOnDisk>,
@@ -98,7 +101,8 @@ fn with_restored<'a>(
     Cow::Owned(left)
 }
 
-/// What is there now was there; retention may have taken the oldest, and a compaction records of batches, or all of them.
+/// Checks that the batches are unchanged. Retention may have deleted the oldest, and compaction may
+/// have removed records or batches.
 fn same_batches(
     name: &str,
     left: &LogOnDisk,
@@ -106,7 +110,7 @@ fn same_batches(
     compacted: bool,
 ) -> Verdict {
     let Some(found) = found else {
-        return fired(NAME, format!("{name}: its directory is gone"));
+        return fired(NAME, format!("{name}: its directory is missing"));
     };
     let kept = |batch: &&BatchOnDisk| {
         batch.base >= found.first && (!compacted || found.has_batch_at(batch.base))
@@ -126,7 +130,7 @@ fn same_batches(
     match differs {
         Some((before, after)) => fired(
             NAME,
-            format!("{name}: {before:?} was left, {after:?} is there"),
+            format!("{name}: recovery changed {before:?} to {after:?}"),
         ),
         None => Ok(()),
     }
@@ -145,7 +149,7 @@ fn producers(
             continue;
         };
         let known = last.entry(of.id).or_insert((of.epoch, NO_SEQUENCE));
-        // A marker may begin an epoch, and has no sequence; neither have a coordinator's own batches.
+        // A marker may start an epoch. Markers and a coordinator's batches have no sequence.
         if known.0 != of.epoch {
             *known = (of.epoch, NO_SEQUENCE);
         }
@@ -154,21 +158,22 @@ fn producers(
             known.1 = ottla_record::sequence_after(of.sequence, records - 1);
         }
     }
-    // Of what retention has taken, producers are remembered longer than their batches.
-    let stranger = known.keys().find(|id| !last.contains_key(id));
-    if let Some(id) = stranger.filter(|_| left.first == 0) {
+    // Producer state outlives the batches that retention deletes.
+    let unlogged = known.keys().find(|id| !last.contains_key(id));
+    if let Some(id) = unlogged.filter(|_| left.first == 0) {
         return fired(
             NAME,
-            format!("{name}: producer {id} is remembered, and the log has nothing of it"),
+            format!("{name}: producer {id} has state but no batch in the log"),
         );
     }
     for (id, last) in last {
-        // A compaction has taken a batch away for one of the producer's next epoch, and a cut took that: a snapshot still knows.
+        // Compaction may have removed a batch in favor of a later one that was then truncated. A
+        // snapshot still has the later state.
         let later = |known: &(i16, i32)| {
             known.0 > last.0 || known.0 == last.0 && known.1.wrapping_sub(last.1) > 0
         };
         let later = compacted && known.get(&id).is_some_and(later);
-        // Its transaction was open, and the node that has just started has aborted it meanwhile.
+        // The restarted node may already have aborted the producer's open transaction.
         let mut newest = left.batches.iter().rev();
         let newest = newest.find(|it| it.producer.is_some_and(|of| of.id == id));
         let aborted = newest.is_some_and(|batch| !batch.control)
@@ -178,7 +183,7 @@ fn producers(
             return fired(
                 NAME,
                 format!(
-                    "{name}: the log ends for producer {id} with epoch and sequence {last:?}, remembered is {:?}",
+                    "{name}: the log ends for producer {id} with epoch and sequence {last:?}, but its state is {:?}",
                     known.get(&id)
                 ),
             );
@@ -187,7 +192,7 @@ fn producers(
     Ok(())
 }
 
-/// Whoever was told that a batch is taken is known by it after a restart, also where retention has taken the batch since.
+/// Checks that the state of each producer covers its acknowledged batches, even deleted ones.
 fn acknowledged(
     scene: &Scene<'_>,
     partition: Partition,
@@ -216,7 +221,7 @@ fn acknowledged(
             return fired(
                 NAME,
                 format!(
-                    "{}: producer {id} was told that its batch up to sequence {last} lies at {base}, remembered is {:?}",
+                    "{}: sequence {last} of producer {id} was acknowledged at {base}, but its state is {:?}",
                     scene.name(partition),
                     known.get(&id)
                 ),
@@ -254,25 +259,27 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_is_there() {
+    fn recovery_keeps_the_log() {
         let once = || vec![create(1), write()];
         passes(restarted(once(), once()));
         let more = restarted(once(), vec![create(1), write(), write()]);
-        fires(more, "20 was left, 10 is there");
+        fires(more, "at 20 before the restart, and at 10");
         let less = restarted(vec![create(1), write(), write()], once());
-        fires(less, "10 was left, 20 is there");
+        fires(less, "at 10 before the restart, and at 20");
         let other = restarted(once(), vec![create(1), larger()]);
-        fires(other, "was left, BatchOnDisk");
+        fires(other, "recovery changed BatchOnDisk");
     }
 
     #[test]
-    fn a_batch_may_be_there_of_which_only_the_length_was_lost() {
+    fn batch_that_lost_only_its_length_may_be_restored() {
         let (broker, media) = node(script(vec![create(1), write(), write()]));
         let restarted = |torn: &[usize]| {
             let mut left = media.clone();
             let path = format!("t0-0/{:020}.log", 0);
-            let mut bytes = on_disk::file(&left, &path).expect("there").to_vec();
-            let first = ottla_record::Batch::parse(&bytes).expect("whole");
+            let mut bytes = on_disk::file(&left, &path)
+                .expect("the segment exists")
+                .to_vec();
+            let first = ottla_record::Batch::parse(&bytes).expect("a complete batch");
             let second = first.header().size();
             torn.iter().for_each(|at| bytes[second + at] ^= 1);
             on_disk::made::put(&mut left, &path, &bytes);
@@ -281,11 +288,11 @@ mod tests {
             rig.rehearsed(&broker, &left)
         };
         passes(restarted(&[8, 16]));
-        fires(restarted(&[8, 100]), "10 was left, 20 is there");
+        fires(restarted(&[8, 100]), "at 10 before the restart, and at 20");
     }
 
     #[test]
-    fn each_producer_is_remembered_as_its_last_batch_has_it() {
+    fn producer_state_matches_the_last_batch() {
         let (_, media) = node(script(vec![create(1), write(), write()]));
         let log = &on_disk::log(&media, "t0-0", false);
         let id = log.batches[0].producer.expect("an idempotent producer").id;
@@ -299,17 +306,17 @@ mod tests {
             )
         };
         passes(remembered((0, 19), false));
-        fires(remembered((0, 9), true), "remembered is Some((0, 9))");
-        fires(remembered((0, 21), false), "remembered is Some((0, 21))");
+        fires(remembered((0, 9), true), "its state is Some((0, 9))");
+        fires(remembered((0, 21), false), "its state is Some((0, 21))");
         passes(remembered((0, 21), true));
         fires(
             producers("t0-0", log, &BTreeMap::new(), false, |_| false),
-            "remembered is None",
+            "its state is None",
         );
     }
 
     #[test]
-    fn who_was_told_is_known_although_nothing_is_left_of_it() {
+    fn producer_state_covers_deleted_batches() {
         let (t, mut one) = (topic("t", 1), (*batch(1, 3)).clone());
         let producer = Producer {
             id: 7,
@@ -331,18 +338,18 @@ mod tests {
         };
         passes(known(Some((1, 6))));
         passes(known(Some((2, 0))));
-        fires(known(Some((1, 3))), "remembered is Some((1, 3))");
-        fires(known(None), "remembered is None");
+        fires(known(Some((1, 3))), "its state is Some((1, 3))");
+        fires(known(None), "its state is None");
     }
 
     #[test]
-    fn nobody_else_is_remembered_but_of_what_retention_has_taken() {
+    fn producer_without_batches_needs_retention() {
         let (_, media) = node(script(vec![create(1), write()]));
         let mut log = on_disk::log(&media, "t0-0", false);
         let id = log.batches[0].producer.expect("an idempotent producer").id;
         let known = BTreeMap::from([(id, (0, 9)), (id + 1, (0, 0))]);
-        let stranger = producers("t0-0", &log, &known, false, |_| false);
-        fires(stranger, "is remembered, and the log has nothing of it");
+        let unlogged = producers("t0-0", &log, &known, false, |_| false);
+        fires(unlogged, "has state but no batch in the log");
         log.first = 5;
         passes(producers("t0-0", &log, &known, false, |_| false));
     }

@@ -1,8 +1,7 @@
-//! What was durable and is damaged is refused, never cut off in silence: a node that serves a partition after such damage says no lower end
-//! of it than what had been durable. Judged by what clients are told; what had been durable is what the recovery point on the disk
-//! said when the damage was done.
+//! A node never silently truncates durable data that is corrupt. If it still serves the partition,
+//! it reports an end offset of at least the recovery point that was on the disk at the corruption.
 //!
-//! It is about bytes that became others. A file that lost its end or its name holds nothing that could be refused.
+//! This covers changed bytes only. A node cannot detect a truncated or deleted file.
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
@@ -10,29 +9,28 @@ use crate::history::{Ask, Asked, Death, Named, Partition, Reply, Seen};
 use crate::on_disk;
 use crate::script::{DamageKind, Nanos, Target};
 
-/// A partition whose durable part was damaged.
+/// A partition with corruption below its recovery point.
 #[derive(Clone, Debug)]
-struct Hurt {
+struct Corruption {
     partition: Partition,
     dir: String,
-    /// When that was known.
+    /// When the next process started.
     at: Nanos,
     /// The first offset that may be lost.
     from: i64,
-    /// The offset up to which everything had been durable.
+    /// The recovery point.
     durable: i64,
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Refusal {
-    /// As many entries of the atlas have been looked at.
-    looked: usize,
-    hurt: Vec<Hurt>,
-    /// Of these a file lost its end or its name; or the leader epochs were damaged as well, so that what is durable must be read anew and
-    /// is taken for what was not.
+    /// The number of atlas entries already processed.
+    processed: usize,
+    corrupt: Vec<Corruption>,
+    /// The partitions with a truncated or deleted file. Also those with a corrupt leader epoch
+    /// checkpoint: the node rescans them, and treats durable data as unsynced.
     excused: Vec<Partition>,
-    /// The power has gone since the last life began.
+    /// Whether there was a power loss since the last start.
     power: bool,
 }
 
@@ -50,14 +48,14 @@ impl Oracle for Refusal {
                 how: Death::PowerCut,
                 ..
             } => self.power = true,
-            Seen::Started { .. } => self.look(scene),
+            Seen::Started { .. } => self.on_start(scene),
             Seen::Answered(asked, Reply::Fetch { parts, .. }) => {
                 for (named, fetched) in parts.iter().filter(|(_, part)| part.error == 0) {
-                    self.judge(scene, asked, named, fetched.high_watermark)?;
+                    self.check(scene, asked, named, fetched.high_watermark)?;
                 }
             }
             Seen::Answered(asked, Reply::ListOffsets { parts: answers }) => {
-                // Who reads only committed records is told where a transaction is open.
+                // A `read_committed` request gets the last stable offset.
                 let Ask::ListOffsets {
                     parts,
                     committed: false,
@@ -69,7 +67,7 @@ impl Oracle for Refusal {
                 for (named, listed) in answers.iter().filter(|(_, part)| part.error == 0) {
                     let wanted = parts.iter().find(|(of, _)| crate::ledger::same(of, named));
                     if wanted.is_some_and(|(_, timestamp)| *timestamp == LATEST) {
-                        self.judge(scene, asked, named, listed.offset)?;
+                        self.check(scene, asked, named, listed.offset)?;
                     }
                 }
             }
@@ -80,27 +78,28 @@ impl Oracle for Refusal {
 }
 
 impl Refusal {
-    /// What was damaged since the last life.
-    fn look(&mut self, scene: &Scene<'_>) {
+    /// Records the corruption since the last start.
+    fn on_start(&mut self, scene: &Scene<'_>) {
         let new: Vec<&Entry> = scene
             .atlas
             .entries()
-            .skip(self.looked)
+            .skip(self.processed)
             .map(|(_, entry)| entry)
             .collect();
-        self.looked += new.len();
+        self.processed += new.len();
         let durable = on_disk::checkpoint(scene.media, "recovery-point-offset-checkpoint");
         if std::mem::take(&mut self.power) {
-            // What the checkpoint said may not have been durable itself.
-            for hurt in &mut self.hurt {
-                let said = durable.get(&hurt.dir).copied().unwrap_or(0);
-                hurt.durable = hurt.durable.min(said);
+            // The checkpoint itself may not have been durable.
+            for corrupt in &mut self.corrupt {
+                let recovery_point = durable.get(&corrupt.dir).copied().unwrap_or(0);
+                corrupt.durable = corrupt.durable.min(recovery_point);
             }
-            self.hurt.retain(|hurt| hurt.from < hurt.durable);
+            self.corrupt
+                .retain(|corrupt| corrupt.from < corrupt.durable);
         }
         for entry in new {
             if *entry == Entry::Wiped {
-                self.hurt.clear();
+                self.corrupt.clear();
             }
             if let Entry::Damaged {
                 damage,
@@ -128,7 +127,7 @@ impl Refusal {
             let dir = path.split('/').next().unwrap_or_default();
             let durable = durable.get(dir).copied().unwrap_or(0);
             if *from < durable {
-                self.hurt.push(Hurt {
+                self.corrupt.push(Corruption {
                     partition: *partition,
                     dir: dir.to_owned(),
                     at: scene.at,
@@ -139,19 +138,20 @@ impl Refusal {
         }
     }
 
-    fn judge(&self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) -> Verdict {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
-        let lower =
-            |hurt: &&Hurt| hurt.partition == partition && hurt.at <= asked.at && end < hurt.durable;
+        let lower = |corrupt: &&Corruption| {
+            corrupt.partition == partition && corrupt.at <= asked.at && end < corrupt.durable
+        };
         let excused =
             self.excused.contains(&partition) || scene.ledger.may_be_gone(&partition.topic);
-        match self.hurt.iter().find(lower).filter(|_| !excused) {
-            Some(Hurt { from, durable, .. }) => fired(
+        match self.corrupt.iter().find(lower).filter(|_| !excused) {
+            Some(Corruption { from, durable, .. }) => fired(
                 NAME,
                 format!(
-                    "{}: everything below {durable} was durable and was damaged at {from}; now it is served, and ends at {end}",
+                    "{}: everything below {durable} was durable, but after corruption at {from} the log is served and ends at {end}",
                     scene.name(partition)
                 ),
             ),
@@ -169,7 +169,7 @@ mod tests {
     use crate::on_disk::made::put;
     use crate::script::{Damage, DamageKind, Target};
 
-    /// Damage of this kind where offset `from` lies, in a log that is durable up to 20; then the next life begins.
+    /// Corrupts a log with recovery point 20 at offset `from`, and restarts the node.
     fn damaged(kind: DamageKind, from: i64) -> Rig<Refusal> {
         let mut rig = Rig::<Refusal>::new();
         rig.die(Death::Kill);
@@ -193,7 +193,7 @@ mod tests {
             offset: Some(from),
         };
         rig.atlas.note(rig.at, entry);
-        // The topic is known since before.
+        // Add the topic to the ledger before the restart.
         let t = topic("t1", 1);
         passes(rig.produce(&t, &super::super::rig::batch(1, 2), 0));
         rig.start();
@@ -207,16 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_durable_is_there_or_refused() {
+    fn corrupt_durable_data_is_kept_or_rejected() {
         let rig = || damaged(DamageKind::Rot, 10);
         passes(read(rig(), 20, 0));
         // KAFKA_STORAGE_ERROR.
         passes(read(rig(), -1, 56));
-        fires(read(rig(), 19, 0), "it is served, and ends at 19");
+        fires(read(rig(), 19, 0), "is served and ends at 19");
     }
 
     #[test]
-    fn so_say_offsets() {
+    fn list_offsets_is_checked_too() {
         let listed = |offset| Listed {
             error: 0,
             timestamp: -1,
@@ -236,13 +236,13 @@ mod tests {
         };
         passes(ask(LATEST, 20, false));
         passes(ask(-2, 0, false));
-        fires(ask(LATEST, 10, false), "was damaged at 10");
+        fires(ask(LATEST, 10, false), "corruption at 10");
         // A transaction may be open there.
         passes(ask(LATEST, 10, true));
     }
 
     #[test]
-    fn what_a_power_cut_leaves_of_the_checkpoint_is_what_was_durable() {
+    fn power_loss_may_lower_the_recovery_point() {
         let left = |durable: &[u8]| {
             let mut rig = damaged(DamageKind::Rot, 10);
             rig.die(Death::PowerCut);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_durable_or_is_not_there_is_cut_off() {
+    fn unsynced_or_missing_data_may_be_truncated() {
         passes(read(damaged(DamageKind::Rot, 20), 20, 0));
         passes(read(damaged(DamageKind::Cut, 10), 10, 0));
     }

@@ -1,8 +1,8 @@
-//! One life of the broker: the machine, what it stands on, and its turns.
+//! One broker process: its state machine, its host and its turns.
 //!
-//! L1: a turn is stepped, settled and performed as a driver does (CONTRACT.md, Turns); how many events a turn steps is drawn.
-//! L2: a life may end between any two effects of a turn.
-//! L3: what panics is dropped and never touched again.
+//! A turn steps, settles and performs effects as a driver does (see CONTRACT.md), with a random
+//! limit on its events. The process may crash between any two effects. A broker that has panicked
+//! is dropped and never called again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,47 +25,47 @@ use crate::node_config::ROOT;
 use crate::planted::plant;
 use crate::script::{Arm, Nanos, Script};
 
-/// What the broker stands on.
+/// The host that performs the broker's effects.
 #[derive(Clone)]
-pub(crate) enum Ground {
+pub(crate) enum ProcessHost {
     Contract(Box<Contract>),
     DriverCore(Box<DriverHost>),
 }
 
-impl Ground {
-    fn new(arm: Arm, switch: Switch) -> Ground {
+impl ProcessHost {
+    fn new(arm: Arm, switch: Switch) -> ProcessHost {
         match arm {
-            Arm::Contract => Ground::Contract(Box::new(Contract::new(ROOT))),
-            Arm::DriverCore => Ground::DriverCore(Box::new(DriverHost::new(ROOT, switch))),
+            Arm::Contract => ProcessHost::Contract(Box::new(Contract::new(ROOT))),
+            Arm::DriverCore => ProcessHost::DriverCore(Box::new(DriverHost::new(ROOT, switch))),
         }
     }
 
-    pub(crate) fn host(&mut self) -> &mut dyn Host {
+    fn get_mut(&mut self) -> &mut dyn Host {
         match self {
-            Ground::Contract(host) => &mut **host,
-            Ground::DriverCore(host) => &mut **host,
+            ProcessHost::Contract(host) => &mut **host,
+            ProcessHost::DriverCore(host) => &mut **host,
         }
     }
 
-    fn look(&self) -> &dyn Host {
+    fn get(&self) -> &dyn Host {
         match self {
-            Ground::Contract(host) => &**host,
-            Ground::DriverCore(host) => &**host,
+            ProcessHost::Contract(host) => &**host,
+            ProcessHost::DriverCore(host) => &**host,
         }
     }
 }
 
-/// How a life ends that is made to end.
+/// The kind of an injected crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Crash {
-    /// The page cache stays.
+    /// The page cache survives.
     Kill,
-    /// The page cache goes.
+    /// The page cache is lost.
     PowerCut,
 }
 
 impl Crash {
-    /// With or without the power.
+    /// A power loss if `power` is set, and otherwise a kill.
     pub(crate) fn of(power: bool) -> Crash {
         if power { Crash::PowerCut } else { Crash::Kill }
     }
@@ -80,50 +80,50 @@ impl From<Crash> for Death {
     }
 }
 
-/// What a turn came to.
+/// The outcome of a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Turned {
-    /// What the broker told.
+    /// The broker's replies to commands.
     pub tells: Vec<BrokerReply>,
-    /// What it said to the operator.
+    /// Its log messages.
     pub notes: Vec<Note>,
-    /// The life ended after an effect: L2.
+    /// The crash that interrupted the effects.
     pub crashed: Option<Crash>,
-    /// What the machine said when it panicked.
+    /// The panic message.
     pub panicked: Option<String>,
-    /// Jobs to be done later.
+    /// The jobs to complete later.
     pub jobs: Vec<u64>,
-    /// It is to be asked to stop, with this patience.
+    /// The timeout of a shutdown to request now.
     pub stops: Option<Nanos>,
-    /// Nothing came in, nothing was asked for, and the broker wants another turn at once.
+    /// Whether the turn did nothing although the broker's deadline is still due.
     pub idle: bool,
 }
 
-/// Who watches every step.
+/// Observes every step of a turn.
 pub(crate) trait Watch {
     /// An event is about to be stepped.
     fn event(&mut self, event: &Event<Broker>);
-    /// A step is done. Answers whether the run may go on.
+    /// A step has finished. Returns whether the run may continue.
     fn stepped(&mut self, spent: Spent) -> bool;
-    /// A settle is done: what was touched since the last one is in order again. Answers whether the run may go on.
+    /// A settle has finished, so the invariants apply again. Returns whether the run may continue.
     fn settled(&mut self, broker: &Broker, spent: Spent) -> bool;
     /// An effect is about to be performed.
     fn effect(&mut self, effect: &Effect<Broker>);
 }
 
-/// When a life is asked to stop that still opens what the one before has left.
+/// A shutdown to request while the process is still opening its logs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StopOpening {
-    /// After so many further segments of topics.
+    /// How many more segments it opens first.
     pub files: u32,
-    /// Not before it serves.
+    /// Whether to wait until the node serves.
     pub serving: bool,
-    /// How long it may take.
+    /// The shutdown timeout.
     pub patience: Nanos,
 }
 
 impl StopOpening {
-    /// Whether it is time, with this effect.
+    /// Whether this effect triggers the shutdown.
     fn is_due(&mut self, effect: &Effect<Broker>) -> bool {
         self.serving &= !matches!(effect, Effect::Reply(BrokerReply::Ready));
         let due = opens_segment(effect) && self.files == 0 && !self.serving;
@@ -132,12 +132,12 @@ impl StopOpening {
     }
 }
 
-/// One life of the broker.
+/// One broker process.
 #[derive(Clone)]
 pub(crate) struct Process {
     pub broker: Broker,
     fx: Effects<Broker>,
-    ground: Ground,
+    host: ProcessHost,
     asks: VecDeque<BrokerCommand>,
     jobs: BTreeMap<u64, (Op, <Broker as Machine>::Job)>,
     products: VecDeque<(Op, <<Broker as Machine>::Job as Job>::Product)>,
@@ -145,31 +145,31 @@ pub(crate) struct Process {
     /// The number of turns so far.
     pub turns: u64,
     performed: u64,
-    /// When the broker wants a turn without an event. Only turns change it.
+    /// When the broker needs a turn without an event. Only turns change it.
     deadline: Option<Time>,
-    /// The monotonic clock when the run began.
+    /// The monotonic clock at the start of the run.
     pub origin: Nanos,
     /// When the next turn is due on the agenda.
     pub turn_at: Option<Nanos>,
-    /// The life ends after so many further effects.
+    /// Crashes after this many more effects.
     pub crash_after: Option<(u32, Crash)>,
-    /// The power goes when this life has ended, however it does.
+    /// Whether a power loss follows the end of this process, however it ends.
     pub unplugged: bool,
-    /// It is asked to stop before it has opened everything.
+    /// Shuts down while logs are being opened.
     pub stop_opening: Option<StopOpening>,
-    /// The life ends when records that producers may wait for are about to be synced.
+    /// Crashes before a sync of records that producers may be waiting for.
     pub crash_syncing: Option<Crash>,
-    /// The life ends when it is about to remove a file of a segment, after so many others of that partition.
+    /// Crashes before removing a segment's file, after this many removals in one partition.
     pub crash_removing: Option<(u32, Crash)>,
-    /// The life ends when it is about to write a transaction's marker, after so many others.
+    /// Crashes before writing a transaction marker, after this many others.
     pub crash_ending: Option<(u32, Crash)>,
-    /// The life ends when a compacted segment takes the place of others, after so many further changes of names in that directory.
+    /// Crashes during the swap of a compacted segment, after this many more renames or removals.
     pub crash_swapping: Option<(u32, Crash)>,
-    /// Where that is.
+    /// The directory of that swap.
     swapping: Option<Dir>,
-    /// Bytes and records that were looked at in this turn.
-    looked_at: u64,
-    /// How many it has removed since that was wanted, by partition.
+    /// The bytes and records that this turn has processed.
+    processed: u64,
+    /// The removals since `crash_removing` was set, by partition.
     removed: BTreeMap<Dir, u32>,
 }
 
@@ -181,7 +181,7 @@ impl Process {
         Process {
             broker: Broker::new(),
             fx,
-            ground: Ground::new(arm, switch),
+            host: ProcessHost::new(arm, switch),
             asks: VecDeque::new(),
             jobs: BTreeMap::new(),
             products: VecDeque::new(),
@@ -200,7 +200,7 @@ impl Process {
             crash_ending: None,
             crash_swapping: None,
             swapping: None,
-            looked_at: 0,
+            processed: 0,
             removed: BTreeMap::new(),
         }
     }
@@ -217,24 +217,24 @@ impl Process {
     }
 
     pub(crate) fn net(&mut self, tell: NodeTell, outside: &mut Outside<'_>) {
-        self.ground.host().net(tell, outside);
+        self.host.get_mut().net(tell, outside);
     }
 
     pub(crate) fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
-        self.ground.host().happen(event, outside);
+        self.host.get_mut().happen(event, outside);
     }
 
-    /// A job is done.
+    /// Completes a job.
     pub(crate) fn job_done(&mut self, number: u64) {
         if let Some((op, job)) = self.jobs.remove(&number) {
             self.products.push_back((op, job.run()));
         }
     }
 
-    /// When the next turn is wanted: now when something is ready, else at the broker's deadline.
+    /// When the next turn is due: now if an event is ready, and otherwise at the broker's deadline.
     pub(crate) fn wants_turn(&self, now: Nanos) -> Option<Nanos> {
         let ready =
-            self.ground.look().is_ready() || !self.asks.is_empty() || !self.products.is_empty();
+            self.host.get().is_ready() || !self.asks.is_empty() || !self.products.is_empty();
         if ready {
             return Some(now);
         }
@@ -242,12 +242,12 @@ impl Process {
         Some(deadline.0.saturating_sub(self.origin).max(now))
     }
 
-    /// Operations and connections that are open.
+    /// The numbers of open operations and connections.
     pub(crate) fn open(&self) -> (usize, usize) {
-        self.ground.look().open()
+        self.host.get().open()
     }
 
-    /// L1.
+    /// Runs one turn.
     pub(crate) fn turn(
         &mut self,
         now: Now,
@@ -260,9 +260,9 @@ impl Process {
         let most = 1 + outside
             .draw
             .below(Domain::TurnSize, 0, n, outside.weather.turn);
-        self.ground.host().turn(outside);
+        self.host.get_mut().turn(outside);
         let (mut events, performed) = (0, self.performed);
-        self.looked_at = 0;
+        self.processed = 0;
         for round in 0..TURN_ROUNDS {
             let before = events;
             while events < most
@@ -297,13 +297,13 @@ impl Process {
         }
         self.deadline = self.broker.deadline();
         let due = self.deadline.is_some_and(|at| at <= now.mono);
-        let nothing = events == 0 && self.performed == performed && self.looked_at == 0;
+        let nothing = events == 0 && self.performed == performed && self.processed == 0;
         turned.idle = nothing && due;
         turned
     }
 
     fn event(&mut self, outside: &mut Outside<'_>) -> Option<Event<Broker>> {
-        if let Some(event) = self.ground.host().event(outside) {
+        if let Some(event) = self.host.get_mut().event(outside) {
             return Some(event);
         }
         if let Some((op, product)) = self.products.pop_front() {
@@ -312,7 +312,7 @@ impl Process {
         self.asks.pop_front().map(Event::Command)
     }
 
-    /// L3. Whether it went well.
+    /// Calls the broker, and returns false if it panics.
     fn guarded(&mut self, turned: &mut Turned, act: impl FnOnce(&mut Process)) -> bool {
         match catch_unwind(AssertUnwindSafe(|| act(self))) {
             Ok(()) => true,
@@ -323,15 +323,15 @@ impl Process {
         }
     }
 
-    /// What was spent since this was asked last.
+    /// The work done since the last call.
     fn spent(&mut self) -> Spent {
         let spent = self.fx.spent();
         self.fx.reset_spent();
-        self.looked_at += spent.bytes + spent.records;
+        self.processed += spent.bytes + spent.records;
         spent
     }
 
-    /// Performs what a turn has asked for; false when the life ended on the way.
+    /// Performs the emitted effects. Returns false if the process crashes in between.
     fn perform(
         &mut self,
         turned: &mut Turned,
@@ -360,13 +360,13 @@ impl Process {
                     self.jobs.insert(self.next_job, (op, job));
                     turned.jobs.push(self.next_job);
                 }
-                effect => self.ground.host().take(effect, outside),
+                effect => self.host.get_mut().take(effect, outside),
             }
         }
         true
     }
 
-    /// L2. How the life ends, if it does before this effect is performed.
+    /// The crash to inject before this effect, if any.
     fn crashes_before(&mut self, effect: &Effect<Broker>) -> Option<Crash> {
         if let Some((left, crash)) = &mut self.crash_after {
             match left.checked_sub(1) {
@@ -401,8 +401,8 @@ impl Process {
 
     fn crashes_swapping(&mut self, effect: &Effect<Broker>) -> Option<Crash> {
         let (left, crash) = self.crash_swapping.as_mut()?;
-        let dir = changes_names(effect)?;
-        if self.swapping.is_none() && offers_compacted(effect) {
+        let dir = changed_directory(effect)?;
+        if self.swapping.is_none() && starts_swap(effect) {
             self.swapping = Some(dir);
         } else if self.swapping == Some(dir) {
             let Some(less) = left.checked_sub(1) else {
@@ -415,18 +415,18 @@ impl Process {
         None
     }
 
-    /// How often each rare situation was met since this was asked last.
+    /// How often each coverage site was reached since the last call.
     pub(crate) fn take_sites(&mut self) -> BTreeMap<&'static str, u64> {
         take_sites(&mut self.fx)
     }
 }
 
-/// Whether a topic's records are about to be synced. The shard does that; what a log syncs itself are the files beside them.
+/// Whether the effect syncs a segment. The shard does that; a log syncs only its other files.
 fn syncs_records(effect: &Effect<Broker>) -> bool {
     matches!(effect, Effect::Disk(op, DiskOp::Sync(file)) if file.part() == LOGS && op.owner.part != LOGS)
 }
 
-/// Whether a marker is to be written.
+/// Whether the effect writes a transaction marker.
 fn ends_transaction(effect: &Effect<Broker>) -> bool {
     let Effect::Disk(_, DiskOp::Write { bytes, .. }) = effect else {
         return false;
@@ -443,7 +443,7 @@ fn ends_transaction(effect: &Effect<Broker>) -> bool {
     bytes.iter().any(|batches| ends(batches))
 }
 
-/// The directory of the segment of which a file is to be removed.
+/// The directory from which the effect removes a segment's file.
 fn removes_of_segment(effect: &Effect<Broker>) -> Option<Dir> {
     let Effect::Disk(_, DiskOp::Remove { dir, name }) = effect else {
         return None;
@@ -453,8 +453,8 @@ fn removes_of_segment(effect: &Effect<Broker>) -> Option<Dir> {
     of_segment.then_some(*dir)
 }
 
-/// Where a file is renamed or removed, other than an index that was written anew.
-fn changes_names(effect: &Effect<Broker>) -> Option<Dir> {
+/// The directory in which the effect renames or removes a file, unless it installs a rebuilt index.
+fn changed_directory(effect: &Effect<Broker>) -> Option<Dir> {
     match effect {
         Effect::Disk(_, DiskOp::Remove { dir, .. }) => Some(*dir),
         Effect::Disk(_, DiskOp::Rename { from, .. }) if !from.1.as_str().ends_with(".tmp") => {
@@ -464,8 +464,8 @@ fn changes_names(effect: &Effect<Broker>) -> Option<Dir> {
     }
 }
 
-/// Whether a compacted segment is given the name under which it is ready to take the place of others.
-fn offers_compacted(effect: &Effect<Broker>) -> bool {
+/// Whether the effect renames a compacted segment to `.swap`.
+fn starts_swap(effect: &Effect<Broker>) -> bool {
     matches!(effect, Effect::Disk(_, DiskOp::Rename { to: (_, name), .. }) if name.as_str().ends_with(".log.swap"))
 }
 
@@ -485,7 +485,7 @@ fn take_sites(_fx: &mut Effects<Broker>) -> BTreeMap<&'static str, u64> {
 
 #[cfg(test)]
 impl Process {
-    /// The next turn asks for this as well, whatever the broker says.
+    /// Adds an effect to those of the next turn.
     pub(super) fn asks_for(&mut self, effect: Effect<Broker>) {
         self.fx.push(effect);
     }

@@ -1,8 +1,9 @@
-//! What oracles are tried on: a history made by hand, with the ledger written as in a run, and a disk and an atlas that a test fills in as it
-//! likes. A good history [`passes`], and its bad twin, one thing different, [`fires`].
+//! A test rig that feeds a scripted history to one oracle on a single node. It updates the ledger
+//! as a run does, and a test fills in the disk and the atlas. A valid history [`passes`], and the
+//! same history with one change [`fires`].
 //!
-//! Times are made up: [`Rig::ask`] is a millisecond after what was before, an answer another; what is asked after [`Rig::last_reading`]
-//! belongs to the last client, which reads everything. Where an oracle looks at a broker, [`node`] is the smallest real one.
+//! Each request and response takes a millisecond. Requests after [`Rig::last_reading`] belong to
+//! the final client. [`node`] provides a real broker for oracles that inspect one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +28,12 @@ use crate::script::{
 use crate::topology::Topology;
 use crate::world::World;
 
-/// When the last client begins.
+/// When the final client starts.
 const HORIZON: Nanos = 100 * SECOND;
-/// When a batch's first record was made.
+/// The timestamp of each batch's first record.
 pub(crate) const TIME: i64 = 1_700_000_000_000;
 
-/// An oracle and what it looks at.
+/// An oracle and the state that it inspects.
 pub(crate) struct Rig<O> {
     pub oracle: O,
     pub script: Arc<Script>,
@@ -42,13 +43,13 @@ pub(crate) struct Rig<O> {
     pub ledger: Ledger,
     pub life: u32,
     pub at: Nanos,
-    /// The version of what is asked next.
+    /// The API version of the next request.
     pub version: i16,
     asked: u64,
 }
 
 impl<O: Oracle + Default> Rig<O> {
-    /// A world in which nothing has happened, and acknowledged means durable.
+    /// An empty history with `log.flush.on.ack=true`.
     pub fn new() -> Rig<O> {
         Rig {
             oracle: O::default(),
@@ -64,7 +65,7 @@ impl<O: Oracle + Default> Rig<O> {
         }
     }
 
-    /// A world with such a setting of the broker.
+    /// An empty history with this broker setting.
     pub fn with(name: &str, value: &str) -> Rig<O> {
         let mut rig = Rig::new();
         let settings = &mut Arc::make_mut(&mut rig.script).settings;
@@ -73,19 +74,19 @@ impl<O: Oracle + Default> Rig<O> {
         rig
     }
 
-    /// The topic may be compacted.
+    /// Marks the topic as compacted.
     pub fn compact(&mut self, named: &Named) {
         self.ledger.compacted.insert(Arc::clone(&named.topic));
     }
 
-    /// Something happened: it is judged, then written down.
+    /// Checks an event, then records it in the ledger.
     pub fn see(&mut self, seen: &Seen<'_>) -> Verdict {
         self.judge(None, |oracle, scene| oracle.see(scene, seen))?;
         self.ledger.take(self.at, seen, &self.atlas, &self.media);
         Ok(())
     }
 
-    /// A request leaves, and nobody minds.
+    /// Sends a request, which the oracle must accept.
     pub fn ask(&mut self, ask: Ask) -> Asked {
         self.at += MS;
         self.asked += 1;
@@ -102,24 +103,24 @@ impl<O: Oracle + Default> Rig<O> {
         asked
     }
 
-    /// It is answered.
+    /// Delivers the response to a request.
     pub fn answer(&mut self, asked: &Asked, reply: &Reply) -> Verdict {
         self.at += MS;
         self.see(&Seen::Answered(asked, reply))
     }
 
-    /// It is asked, and answered at once.
+    /// Sends a request and delivers its response.
     pub fn exchange(&mut self, ask: Ask, reply: &Reply) -> Verdict {
         let asked = self.ask(ask);
         self.answer(&asked, reply)
     }
 
-    /// Metadata names the topic: from now on the ledger knows it.
+    /// Adds the topic to the ledger with a Metadata response.
     pub fn know(&mut self, named: &Named) {
         passes(self.metadata(vec![listed(named)]));
     }
 
-    /// Metadata is asked for all topics, and these are there.
+    /// Requests the metadata of all topics, and receives these.
     pub fn metadata(&mut self, topics: Vec<TopicShown>) -> Verdict {
         let ask = Ask::Metadata {
             topics: None,
@@ -128,7 +129,7 @@ impl<O: Oracle + Default> Rig<O> {
         self.exchange(ask, &Reply::Metadata { topics })
     }
 
-    /// A batch is sent with acks=all, and is told that it lies at `base`.
+    /// Produces a batch with acks=all, which is acknowledged at `base`.
     pub fn produce(&mut self, to: &Named, batch: &Arc<Batch>, base: i64) -> Verdict {
         let reply = Reply::Produce {
             parts: vec![(to.clone(), taken(base))],
@@ -136,7 +137,7 @@ impl<O: Oracle + Default> Rig<O> {
         self.exchange(produce(to, batch, -1), &reply)
     }
 
-    /// A reader asks for `offset` and is given this.
+    /// Fetches from `offset`, and receives `fetched`.
     pub fn fetch(&mut self, of: &Named, offset: i64, fetched: Fetched) -> Verdict {
         let reply = Reply::Fetch {
             error: 0,
@@ -146,7 +147,7 @@ impl<O: Oracle + Default> Rig<O> {
         self.exchange(fetch(of, offset), &reply)
     }
 
-    /// ListOffsets for this timestamp is told this.
+    /// Sends ListOffsets for this timestamp, and receives `listed`.
     pub fn list(&mut self, of: &Named, timestamp: i64, listed: Listed) -> Verdict {
         let ask = Ask::ListOffsets {
             committed: false,
@@ -159,17 +160,17 @@ impl<O: Oracle + Default> Rig<O> {
         self.exchange(ask, &reply)
     }
 
-    /// A segment of partition 0 rots from this offset on.
+    /// Records that partition 0 is corrupt from this offset on.
     pub fn damage(&mut self, of: &Named, offset: i64) {
-        self.hurt(of, Target::Segment, Some(offset));
+        self.corrupt(of, Target::Segment, Some(offset));
     }
 
-    /// A producer snapshot of partition 0 rots.
+    /// Records that a producer snapshot of partition 0 is corrupt.
     pub fn damage_snapshot(&mut self, of: &Named) {
-        self.hurt(of, Target::ProducerSnapshot, None);
+        self.corrupt(of, Target::ProducerSnapshot, None);
     }
 
-    fn hurt(&mut self, of: &Named, target: Target, offset: Option<i64>) {
+    fn corrupt(&mut self, of: &Named, target: Target, offset: Option<i64>) {
         let damage = Damage {
             target,
             place: 0,
@@ -189,7 +190,7 @@ impl<O: Oracle + Default> Rig<O> {
         self.atlas.note(self.at, entry);
     }
 
-    /// The process ends, and that is on the map.
+    /// Ends the process.
     pub fn die(&mut self, how: Death) {
         self.at += MS;
         let life = self.life;
@@ -201,7 +202,7 @@ impl<O: Oracle + Default> Rig<O> {
         passes(self.see(&Seen::Died { life, how: &how }));
     }
 
-    /// Another begins.
+    /// Starts the next process.
     pub fn start(&mut self) {
         self.at += MS;
         self.life += 1;
@@ -210,35 +211,35 @@ impl<O: Oracle + Default> Rig<O> {
         passes(self.see(&Seen::Ready { life }));
     }
 
-    /// From now on the last client reads.
+    /// Advances to the start of the final client.
     pub fn last_reading(&mut self) {
         self.at = self.at.max(HORIZON);
     }
 
-    /// Everything was read.
+    /// Ends the run.
     pub fn over(&mut self) -> Verdict {
         self.at += MS;
         self.see(&Seen::Over)
     }
 
-    /// The broker settled.
+    /// Runs the checks that follow a turn.
     pub fn settled(&mut self, broker: Option<&Broker>) -> Verdict {
         self.judge(broker, |oracle, scene| oracle.settled(scene, &[]))
     }
 
-    /// Everything is looked at.
+    /// Runs the checks of all state.
     pub fn sweep(&mut self, broker: Option<&Broker>) -> Verdict {
         self.judge(broker, |oracle, scene| oracle.sweep(scene))
     }
 
-    /// `broker` was started on what was left, and this is its disk now.
+    /// Checks `broker`, which was started on `left` and now has the rig's disk.
     pub fn rehearsed(&mut self, broker: &Broker, left: &Media) -> Verdict {
         let rehearsal = Rehearsal { left, lasted: 0 };
         let judge = |oracle: &mut O, scene: &Scene<'_>| oracle.rehearsed(scene, &rehearsal);
         self.judge(Some(broker), judge)
     }
 
-    /// The oracle is asked something, with all that it may look at.
+    /// Calls the oracle with the rig's scene.
     pub fn judge(
         &mut self,
         broker: Option<&Broker>,
@@ -273,20 +274,20 @@ impl<O: Oracle + Default> Rig<O> {
     }
 }
 
-/// Nothing is wrong.
+/// Asserts that there is no violation.
 #[track_caller]
 pub(crate) fn passes(verdict: Verdict) {
     assert_eq!(verdict, Ok(()));
 }
 
-/// It cannot be, for a reason that has these words.
+/// Asserts that there is a violation whose message contains `words`.
 #[track_caller]
 pub(crate) fn fires(verdict: Verdict, words: &str) {
-    let violation = verdict.expect_err("no oracle minds");
+    let violation = verdict.expect_err("the oracle must fire");
     assert!(violation.what.contains(words), "{}", violation.what);
 }
 
-/// Partition 0 of the topic of this name and id, named by its id.
+/// Partition 0 of a topic, addressed by topic id.
 pub(crate) fn topic(name: &str, id: u8) -> Named {
     Named {
         topic: Arc::from(name),
@@ -307,7 +308,7 @@ pub(crate) fn listed(named: &Named) -> TopicShown {
     }
 }
 
-/// The same, named by its name.
+/// The same partition, addressed by topic name.
 pub(crate) fn by_name(named: &Named) -> Named {
     Named {
         by_id: false,
@@ -315,7 +316,7 @@ pub(crate) fn by_name(named: &Named) -> Named {
     }
 }
 
-/// What a client sends in this operation: so many records, a millisecond apart.
+/// The batch of operation `op`, with records a millisecond apart.
 pub(crate) fn batch(op: u32, records: u16) -> Arc<Batch> {
     let id = |record| RecordId {
         client: 1,
@@ -344,7 +345,7 @@ pub(crate) fn key(hash: Option<u64>, tombstone: bool) -> Key {
     Key { hash, tombstone }
 }
 
-/// The same with these keys; where there is none, the record is a tombstone of key 9.
+/// The batch with these keys. `None` is a tombstone for key 9.
 pub(crate) fn keyed(batch: &Batch, keys: &[Option<u64>]) -> Arc<Batch> {
     let keys = keys
         .iter()
@@ -355,7 +356,7 @@ pub(crate) fn keyed(batch: &Batch, keys: &[Option<u64>]) -> Arc<Batch> {
     })
 }
 
-/// The same of an idempotent producer, beginning with this sequence.
+/// The batch with this producer id and base sequence.
 pub(crate) fn in_sequence(batch: &Batch, id: i64, sequence: i32) -> Arc<Batch> {
     let epoch = 0;
     Arc::new(Batch {
@@ -368,7 +369,7 @@ pub(crate) fn in_sequence(batch: &Batch, id: i64, sequence: i32) -> Arc<Batch> {
     })
 }
 
-/// A batch as a reader is shown it at `base`, unchanged.
+/// The batch as a consumer fetches it at `base`.
 pub(crate) fn shown(batch: &Batch, base: i64) -> BatchShown {
     let offsets = base..;
     let records = offsets
@@ -388,7 +389,7 @@ pub(crate) fn shown(batch: &Batch, base: i64) -> BatchShown {
     }
 }
 
-/// These batches, of a log that starts at 0 and is readable up to `high_watermark`.
+/// A fetch result from a log that starts at 0.
 pub(crate) fn fetched(high_watermark: i64, batches: Vec<BatchShown>) -> Fetched {
     Fetched {
         error: 0,
@@ -403,7 +404,7 @@ pub(crate) fn fetched(high_watermark: i64, batches: Vec<BatchShown>) -> Fetched 
     }
 }
 
-/// It lies at `base`.
+/// An acknowledgement at `base`.
 pub(crate) fn taken(base: i64) -> Produced {
     Produced {
         error: 0,
@@ -413,7 +414,7 @@ pub(crate) fn taken(base: i64) -> Produced {
     }
 }
 
-/// ListOffsets names this record.
+/// A ListOffsets result.
 pub(crate) fn offset(offset: i64, timestamp: i64) -> Listed {
     Listed {
         error: 0,
@@ -423,7 +424,7 @@ pub(crate) fn offset(offset: i64, timestamp: i64) -> Listed {
     }
 }
 
-/// A request to take one batch.
+/// A Produce request with one batch.
 pub(crate) fn produce(to: &Named, batch: &Arc<Batch>, acks: i16) -> Ask {
     Ask::Produce {
         acks,
@@ -432,7 +433,7 @@ pub(crate) fn produce(to: &Named, batch: &Arc<Batch>, acks: i16) -> Ask {
     }
 }
 
-/// A request to read from `offset` on.
+/// A Fetch request for one partition.
 pub(crate) fn fetch(of: &Named, offset: i64) -> Ask {
     Ask::Fetch {
         max_wait_ms: 500,
@@ -445,7 +446,7 @@ pub(crate) fn fetch(of: &Named, offset: i64) -> Ask {
     }
 }
 
-/// A script in which nothing goes wrong: one client, which does this, one thing after the other.
+/// A script without faults, in which one client performs one operation per second.
 pub(crate) fn script(operations: Vec<Operation>) -> Script {
     let quick = Span {
         least: 10 * US,
@@ -498,7 +499,7 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
     }
 }
 
-/// What makes topic `t0` with so many partitions.
+/// Creates topic `t0`.
 pub(crate) fn create(partitions: i32) -> Operation {
     Operation::CreateTopic {
         topic: 0,
@@ -508,7 +509,7 @@ pub(crate) fn create(partitions: i32) -> Operation {
     }
 }
 
-/// What writes one batch of ten records to its first partition.
+/// Writes a batch of ten records to `t0-0`.
 pub(crate) fn write() -> Operation {
     Operation::Produce {
         places: vec![Place {
@@ -523,7 +524,7 @@ pub(crate) fn write() -> Operation {
     }
 }
 
-/// A node that has lived through a script until shortly before faults would stop, and its disk.
+/// Runs a script until shortly before its horizon, and returns the node and its disk.
 pub(crate) fn node(script: Script) -> (Broker, Media) {
     World::new(Arc::new(script), false).node_at(HORIZON - SECOND)
 }

@@ -1,4 +1,4 @@
-//! Words about groups for [`super::rig`]: group `g1`, whose members want topic `t1`.
+//! Group requests and responses for [`super::rig`]. Members of group `g1` subscribe to topic `t1`.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::groups::{Assignment, Commit, GroupAsk, GroupReply, MemberShown, Who};
 use crate::history::{Ask, Named, Reply};
 use crate::script::{Assignor, Operation};
 
-/// A division: what each is given.
+/// The assignment of each member.
 pub(crate) type Plan = Vec<(Arc<str>, Bytes)>;
 
-/// What a client does that is a member of `g1`: its session is a second, a rebalance two.
+/// Joins `g1` with a session timeout of one second and a rebalance timeout of two.
 pub(crate) fn joining() -> Operation {
     Operation::JoinGroup {
         group: 1,
@@ -35,7 +35,7 @@ pub(crate) fn who(member: &str, generation: i32) -> Who {
     }
 }
 
-/// The same with a static id.
+/// The member with a `group.instance.id`.
 pub(crate) fn fixed(who: Who, instance: &str) -> Who {
     Who {
         instance: Some(Arc::from(instance)),
@@ -69,7 +69,7 @@ pub(crate) fn join(who: &Who) -> Ask {
     })
 }
 
-/// It is in, as one of so many.
+/// A successful JoinGroup response that lists these members.
 pub(crate) fn joined(who: &Who, members: &[&str]) -> Reply {
     let members = members.iter().map(|member| MemberShown {
         member: Arc::from(*member),
@@ -87,7 +87,7 @@ pub(crate) fn joined(who: &Who, members: &[&str]) -> Reply {
     })
 }
 
-/// It is given an id to join with.
+/// A MEMBER_ID_REQUIRED response.
 pub(crate) fn required(member: &str) -> Reply {
     Reply::Group(GroupReply::Join {
         error: 79,
@@ -107,7 +107,7 @@ pub(crate) fn sync(who: &Who, plan: &[(Arc<str>, Bytes)]) -> Ask {
     })
 }
 
-/// It is given what this plan has for that member.
+/// A SyncGroup response with this member's part of the plan.
 pub(crate) fn synced(plan: &Plan, member: &str) -> Reply {
     let given = plan.iter().find(|(of, _)| **of == *member);
     Reply::Group(GroupReply::Sync {
@@ -156,7 +156,7 @@ pub(crate) fn committed(error: i16) -> Reply {
     })
 }
 
-/// What was committed to [`part`] is asked for, by this member or by nobody.
+/// An OffsetFetch request for [`part`], optionally from a member.
 pub(crate) fn look(who: Option<&Who>) -> Ask {
     Ask::Group(GroupAsk::Fetch {
         group: Arc::from("g1"),
