@@ -1,6 +1,7 @@
-//! What the logs of `__consumer_offsets` add up to, read by nothing that the broker reads them with but the codecs: each group's last
-//! record, and the last commit of each partition. What a transaction has committed counts from its marker on, unless something was committed
-//! behind it.
+//! Replays `__consumer_offsets` from disk into each group's last metadata and committed offsets.
+//!
+//! The replay shares only the codecs with the broker. A transactional commit takes effect at its
+//! marker, unless a later record has committed the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,35 +14,35 @@ use ottla_record::{Batches, COMMIT, HEADER_LEN, control_kind};
 use crate::groups::Commit;
 use crate::on_disk;
 
-/// The topic.
+/// The group coordinator's internal topic.
 pub const TOPIC: &str = "__consumer_offsets";
 
-/// More than any batch of ours unpacks to.
-const UNPACKED: usize = 64 << 20;
+/// Exceeds the decompressed size of any simulated batch.
+const MAX_DECOMPRESSED: usize = 64 << 20;
 
-/// A group as the log has it.
+/// A group's state according to the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Its generation and members, if it has a record of its own.
+    /// Its last GroupMetadata record, if any.
     pub formed: Option<Formed>,
-    /// What was committed, by topic and partition.
+    /// Its committed offsets, by topic and partition.
     pub commits: BTreeMap<(Arc<str>, i32), Commit>,
 }
 
-/// What a group's own record says.
+/// The content of a GroupMetadata record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Formed {
     /// Its generation.
     pub generation: i32,
-    /// How it divides.
+    /// Its assignor.
     pub protocol: Option<Arc<str>>,
-    /// Who leads it.
+    /// Its leader's member id.
     pub leader: Option<Arc<str>>,
-    /// Its members: id, static id, what each was given.
+    /// Each member's id, `group.instance.id` and assignment.
     pub members: Vec<(Arc<str>, Option<Arc<str>>, Bytes)>,
 }
 
-/// What lies on a disk, of all partitions.
+/// Replays all partitions on a disk.
 pub fn groups(media: &Media) -> Result<BTreeMap<Arc<str>, Group>, String> {
     let mut groups = BTreeMap::new();
     for dir in on_disk::names(media, "") {
@@ -56,7 +57,7 @@ pub fn groups(media: &Media) -> Result<BTreeMap<Arc<str>, Group>, String> {
     Ok(groups)
 }
 
-/// Adds up one partition's records below this offset; answers the offset behind the last one.
+/// Replays one partition's batches below `to`, and returns the offset after the last one.
 pub fn fold(
     media: &Media,
     dir: &str,
@@ -66,7 +67,7 @@ pub fn fold(
     let mut end = 0;
     let mut offsets = Offsets::default();
     for (base, name) in on_disk::segments(media, dir) {
-        // What a compaction is putting in place is there twice.
+        // While compaction swaps a segment in, its offsets exist twice.
         if base < end {
             continue;
         }
@@ -86,24 +87,24 @@ pub fn fold(
             }
             at += header.size();
             end = header.next_offset();
-            let records = batch.records(UNPACKED).map_err(|why| format!("{why:?}"))?;
+            let records = batch
+                .records(MAX_DECOMPRESSED)
+                .map_err(|error| format!("{error:?}"))?;
             for record in records.iter() {
-                let record = record.map_err(|why| format!("{why:?}"))?;
-                let key = record.key.ok_or("a record without a key")?;
+                let record = record.map_err(|error| format!("{error:?}"))?;
+                let key = record.key.ok_or("a record has no key")?;
                 if header.is_control() {
-                    let holds = control_kind(record.key) == Ok(COMMIT);
-                    offsets.end(header.producer_id, holds, groups);
+                    let commits = control_kind(record.key) == Ok(COMMIT);
+                    offsets.end(header.producer_id, commits, groups);
                     continue;
                 }
-                let said = GroupRecord::decode(key, record.value);
-                let said = said.map_err(|why| {
-                    format!(
-                        "{dir}: a record in the batch at {} is none: {why}",
-                        header.base_offset
-                    )
+                let decoded = GroupRecord::decode(key, record.value);
+                let decoded = decoded.map_err(|error| {
+                    let base = header.base_offset;
+                    format!("{dir}: invalid record in the batch at offset {base}: {error}")
                 })?;
                 let producer = header.is_transactional().then_some(header.producer_id);
-                offsets.take(header.offset_of(&record), producer, said, groups);
+                offsets.apply(header.offset_of(&record), producer, decoded, groups);
             }
         }
     }
@@ -113,7 +114,7 @@ pub fn fold(
 /// Group, topic and partition.
 type Key = (Arc<str>, Arc<str>, i32);
 
-/// Where commits lie, and those of open transactions.
+/// The log offset of each commit, and the pending commits of open transactions.
 #[derive(Default)]
 struct Offsets {
     at: BTreeMap<Key, i64>,
@@ -121,14 +122,14 @@ struct Offsets {
 }
 
 impl Offsets {
-    fn take(
+    fn apply(
         &mut self,
         at: i64,
         producer: Option<i64>,
-        said: GroupRecord<'_>,
+        decoded: GroupRecord<'_>,
         groups: &mut BTreeMap<Arc<str>, Group>,
     ) {
-        match said {
+        match decoded {
             GroupRecord::OffsetCommit(key, value) => {
                 let topic: Arc<str> = Arc::from(&*key.topic);
                 let key = (Arc::from(&*key.group), topic, key.partition);
@@ -192,10 +193,10 @@ impl Offsets {
         }
     }
 
-    /// A transaction ends.
-    fn end(&mut self, producer: i64, holds: bool, groups: &mut BTreeMap<Arc<str>, Group>) {
+    /// Applies a transaction marker.
+    fn end(&mut self, producer: i64, commits: bool, groups: &mut BTreeMap<Arc<str>, Group>) {
         let pending = self.pending.remove(&producer).unwrap_or_default();
-        for (key, (at, commit)) in pending.into_iter().filter(|_| holds) {
+        for (key, (at, commit)) in pending.into_iter().filter(|_| commits) {
             if self.at.get(&key).is_none_or(|newer| *newer < at) {
                 self.put(at, key, Some(commit), groups);
             }
@@ -203,7 +204,7 @@ impl Offsets {
     }
 }
 
-/// Which partitions' directories there are.
+/// The directories of the topic's partitions.
 pub fn dirs(media: &Media) -> BTreeSet<String> {
     let names = on_disk::names(media, "").into_iter();
     names.filter(|name| name.starts_with(TOPIC)).collect()
@@ -218,7 +219,7 @@ pub(crate) mod made {
 
     use crate::on_disk::made::put;
 
-    /// Partition 0 holds these commits of group `g1` for `t1-0`, one after the other; none: forgotten.
+    /// Writes these commits of group `g1` for `t1-0` to partition 0. `None` is a tombstone.
     pub(crate) fn commits(media: &mut Media, commits: &[Option<(i64, &str)>]) {
         let mut file = Vec::new();
         for (base, commit) in (0..).zip(commits) {
@@ -233,7 +234,7 @@ pub(crate) mod made {
                 ..OffsetCommitValue::default()
             });
             let record = GroupRecord::OffsetCommit(key, value);
-            let (key, value) = record.encode(3).expect("a commit can be said");
+            let (key, value) = record.encode(3).expect("the commit is encodable");
             let mut builder = Builder::new(BuilderSettings {
                 base_offset: base,
                 ..BuilderSettings::default()
@@ -242,7 +243,7 @@ pub(crate) mod made {
             file.extend_from_slice(&builder.finish());
         }
         let dir = format!("{}-0", super::TOPIC);
-        media.make_dir(&dir).expect("room");
+        media.make_dir(&dir).expect("the disk has space");
         put(media, &format!("{dir}/{:020}.log", 0), &file);
     }
 }
@@ -252,10 +253,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_word_of_each_key_counts() {
+    fn last_record_of_each_key_wins() {
         let mut media = Media::new(1 << 30);
         made::commits(&mut media, &[Some((3, "a")), Some((7, "b"))]);
-        let groups = groups(&media).expect("whole records");
+        let groups = groups(&media).expect("the records are valid");
         let of = (Arc::from("t1"), 0);
         let commit = groups["g1"].commits[&of].clone();
         assert_eq!((commit.offset, &*commit.metadata), (7, "b"));
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_not_there() {
+    fn tombstone_removes_the_commit() {
         let mut media = Media::new(1 << 30);
         made::commits(&mut media, &[Some((3, "a")), None]);
         assert_eq!(groups(&media), Ok(BTreeMap::new()));

@@ -1,5 +1,5 @@
-//! What clients asked of groups and what they were answered, as values: the words of [`crate::history`] for consumer groups; and what lies
-//! in the bytes that members hand each other through the coordinator.
+//! Decoded consumer group requests and responses, for [`crate::history`], and the subscriptions and
+//! assignments that members exchange through the coordinator.
 
 use std::sync::Arc;
 
@@ -12,38 +12,38 @@ use ottla_protocol::{DecodeError, Reader, data};
 
 use crate::places::Named;
 
-/// The version of what members hand each other.
+/// The version of the consumer protocol.
 const VERSION: i16 = 1;
 
-/// No generation: the request is of somebody who is no member.
+/// The generation in a non-member's request.
 pub const NO_GENERATION: i32 = -1;
 
-/// Who asks, as a request says it.
+/// The member identity in a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Who {
     /// The group.
     pub group: Arc<str>,
     /// The generation, or -1.
     pub generation: i32,
-    /// The member id, or nothing.
+    /// The member id, or an empty string.
     pub member: Arc<str>,
-    /// The static id, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<Arc<str>>,
 }
 
-/// An offset that is committed, or was.
+/// An offset commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
     /// The offset.
     pub offset: i64,
-    /// What was written beside it: no two requests of a run write the same.
+    /// The commit metadata, which is unique to the request.
     pub metadata: Arc<str>,
 }
 
 /// A partition of a topic, by name.
 pub type Owned = (Arc<str>, i32);
 
-/// What was asked of groups.
+/// The body of a consumer group request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
 pub enum GroupAsk {
@@ -71,13 +71,13 @@ pub enum GroupAsk {
         who: Who,
         parts: Vec<(Named, Commit)>,
     },
-    /// `parts`: none for all that the group has.
+    /// OffsetFetch. `parts` is `None` to fetch all the group's offsets.
     Fetch {
         group: Arc<str>,
         parts: Option<Vec<Named>>,
-        /// As which member; the request does not say it.
+        /// The member that sent it. This is not on the wire.
         who: Option<Who>,
-        /// Not while a transaction has committed an offset of them and is open.
+        /// Whether to require offsets that no open transaction can change.
         stable: bool,
     },
     DeleteOffsets {
@@ -94,7 +94,7 @@ pub enum GroupAsk {
 }
 
 impl GroupAsk {
-    /// The group it is about.
+    /// The group that the request addresses.
     pub fn group(&self) -> Option<&Arc<str>> {
         match self {
             GroupAsk::FindCoordinator { group }
@@ -112,18 +112,18 @@ impl GroupAsk {
     }
 }
 
-/// A member as the leader is shown it.
+/// A member in a JoinGroup or DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberShown {
     /// Its id.
     pub member: Arc<str>,
-    /// Its static id.
+    /// Its `group.instance.id`.
     pub instance: Option<Arc<str>>,
-    /// What it wants (JoinGroup), or what it has (DescribeGroups).
+    /// Its subscription (JoinGroup) or its assignment (DescribeGroups).
     pub bytes: Bytes,
 }
 
-/// What was answered. Errors are Kafka's codes.
+/// The body of a consumer group response. Errors are Kafka's error codes.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the responses")]
 pub enum GroupReply {
@@ -148,7 +148,7 @@ pub enum GroupReply {
         error: i16,
     },
     Leave {
-        /// The request's, or its only member's.
+        /// The top-level error, or else that of the only member.
         error: i16,
     },
     Commit {
@@ -156,7 +156,7 @@ pub enum GroupReply {
     },
     Fetch {
         error: i16,
-        /// Offset -1: none.
+        /// The offset is -1 if none is committed.
         parts: Vec<(Named, Commit, i16)>,
     },
     DeleteOffsets {
@@ -177,31 +177,31 @@ pub enum GroupReply {
     },
 }
 
-/// What a member says that it wants.
+/// A member's subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
     /// Topics.
     pub topics: Vec<Arc<str>>,
-    /// What it still has.
+    /// The partitions that it still owns.
     pub owned: Vec<Owned>,
 }
 
-/// What a member is given.
+/// A member's assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Assignment {
     /// Partitions.
     pub owned: Vec<Owned>,
-    /// Who made it, and when: no two assignments of a run say the same.
+    /// Identifies the leader and its SyncGroup request, so that each assignment is unique.
     pub mark: Bytes,
 }
 
 impl Subscription {
-    /// Its encoding.
+    /// Encodes the subscription.
     pub fn bytes(&self) -> Bytes {
         self.padded(0)
     }
 
-    /// Its encoding, with so many bytes of user data.
+    /// Encodes the subscription with `padding` bytes of user data.
     pub fn padded(&self, padding: usize) -> Bytes {
         let mut owned: Vec<consumer_protocol_subscription::TopicPartition<'_>> = Vec::new();
         for (topic, index) in &self.owned {
@@ -223,21 +223,21 @@ impl Subscription {
             w.i16(VERSION);
             subscription.encode(w, VERSION)
         });
-        bytes.expect("a subscription can be said")
+        bytes.expect("the subscription is encodable")
     }
 
-    /// From bytes.
+    /// Decodes a subscription.
     pub fn read(bytes: &[u8]) -> Result<Subscription, DecodeError> {
         let mut reader = Reader::new(bytes);
         let version = reader.i16()?;
-        let said = ConsumerProtocolSubscription::decode(&mut reader, version)?;
+        let decoded = ConsumerProtocolSubscription::decode(&mut reader, version)?;
         let mut owned = Vec::new();
-        for of in &said.owned_partitions {
+        for of in &decoded.owned_partitions {
             let topic: Arc<str> = Arc::from(&*of.topic);
             owned.extend(of.partitions.iter().map(|at| (Arc::clone(&topic), *at)));
         }
         Ok(Subscription {
-            topics: said
+            topics: decoded
                 .topics
                 .iter()
                 .map(|topic| Arc::from(&**topic))
@@ -248,7 +248,7 @@ impl Subscription {
 }
 
 impl Assignment {
-    /// As bytes.
+    /// Encodes the assignment.
     pub fn bytes(&self) -> Bytes {
         let mut owned: Vec<consumer_protocol_assignment::TopicPartition<'_>> = Vec::new();
         for (topic, index) in &self.owned {
@@ -268,23 +268,23 @@ impl Assignment {
             w.i16(VERSION);
             assignment.encode(w, VERSION)
         });
-        bytes.expect("an assignment can be said")
+        bytes.expect("the assignment is encodable")
     }
 
-    /// From bytes; of none, nothing.
+    /// Decodes an assignment. Empty input is an empty assignment.
     pub fn read(bytes: &[u8]) -> Result<Assignment, DecodeError> {
         if bytes.is_empty() {
             return Ok(Assignment::default());
         }
         let mut reader = Reader::new(bytes);
         let version = reader.i16()?;
-        let said = ConsumerProtocolAssignment::decode(&mut reader, version)?;
+        let decoded = ConsumerProtocolAssignment::decode(&mut reader, version)?;
         let mut owned = Vec::new();
-        for of in &said.assigned_partitions {
+        for of in &decoded.assigned_partitions {
             let topic: Arc<str> = Arc::from(&*of.topic);
             owned.extend(of.partitions.iter().map(|at| (Arc::clone(&topic), *at)));
         }
-        let mark = said.user_data.as_deref().unwrap_or_default();
+        let mark = decoded.user_data.as_deref().unwrap_or_default();
         Ok(Assignment {
             owned,
             mark: Bytes::copy_from_slice(mark),
@@ -297,20 +297,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_members_say_comes_back_from_its_bytes() {
+    fn subscription_and_assignment_round_trip() {
         let owned: Vec<Owned> = [("t1", 0), ("t1", 2), ("t2", 1)]
             .map(|(topic, index)| (Arc::from(topic), index))
             .into();
-        let wants = Subscription {
+        let subscription = Subscription {
             topics: vec![Arc::from("t1"), Arc::from("t2")],
             owned: owned.clone(),
         };
-        assert_eq!(Subscription::read(&wants.bytes()), Ok(wants));
-        let has = Assignment {
+        assert_eq!(Subscription::read(&subscription.bytes()), Ok(subscription));
+        let assignment = Assignment {
             owned,
             mark: Bytes::from_static(b"3 by 4"),
         };
-        assert_eq!(Assignment::read(&has.bytes()), Ok(has));
+        assert_eq!(Assignment::read(&assignment.bytes()), Ok(assignment));
         assert_eq!(Assignment::read(b""), Ok(Assignment::default()));
         assert!(Assignment::read(b"\0").is_err());
     }

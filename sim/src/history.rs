@@ -1,4 +1,6 @@
-//! What clients asked and what they were answered, as values: the only thing that oracles of what a user sees may look at.
+//! Decoded client requests and responses, and the other events that oracles receive.
+//!
+//! Oracles that check client-visible behavior may use only these values.
 
 use std::sync::Arc;
 
@@ -7,32 +9,21 @@ use ottla_machine::NodeId;
 use crate::groups::{GroupAsk, GroupReply};
 use crate::net::Rpc;
 use crate::observer::ClusterEvent;
-pub use crate::places::{Named, Partition, TopicId};
+pub use crate::places::{Named, Partition, Producer, TopicId};
 use crate::script::{Nanos, Operation};
 use crate::transactions::{TransactionAsk, TransactionReply};
 
-/// A record's value says who made it: no two records of a run are alike.
+/// Identifies a record within a run. It is encoded in the record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordId {
     /// The client.
     pub client: u32,
     /// Its operation's number.
     pub op: u32,
-    /// Which batch of the operation.
+    /// The index of the batch in the operation.
     pub batch: u16,
-    /// Which record of the batch.
+    /// The index of the record in the batch.
     pub record: u16,
-}
-
-/// The producer of an idempotent batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Producer {
-    /// Producer id.
-    pub id: i64,
-    /// Producer epoch.
-    pub epoch: i16,
-    /// The batch's first sequence.
-    pub sequence: i32,
 }
 
 /// A batch as it was sent.
@@ -44,19 +35,19 @@ pub struct Batch {
     pub transactional: bool,
     /// Its records with their timestamps.
     pub records: Vec<(RecordId, i64)>,
-    /// The codec's number.
+    /// The id of its compression codec.
     pub codec: u8,
-    /// Whether it was made wrong: it must not be taken.
+    /// Its deliberate defect, if any. The broker must reject such a batch.
     pub wrong: Option<Wrong>,
     /// The hash of key, value and headers of each record, in order.
     pub contents: Vec<u64>,
-    /// What a compaction looks at of each record, in order.
+    /// The key of each record, in order.
     pub keys: Vec<Key>,
     /// Its length in bytes.
     pub bytes: usize,
 }
 
-/// What a compaction looks at of a record.
+/// The properties of a record that matter to compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key {
     /// The hash of its key, if it has one.
@@ -65,49 +56,49 @@ pub struct Key {
     pub tombstone: bool,
 }
 
-/// How a batch was made wrong.
+/// A deliberate defect of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrong {
-    /// Its bytes do not fit its checksum.
+    /// Its CRC does not match.
     Corrupt,
     /// Its sequence leaves a gap.
     Gap,
 }
 
-/// A request that left a client.
+/// A request that a client has sent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Asked {
-    /// Unlike any other of the run: the client's number (upper half) and its count of requests.
+    /// A unique id: the client's id in the upper half, and the correlation id in the lower half.
     pub number: u64,
-    /// Who asked.
+    /// The client.
     pub client: u32,
     /// The node that it was sent to.
     pub node: NodeId,
-    /// Over which connection, counted over the whole run.
+    /// The connection's id, which is unique in the run.
     pub link: u64,
-    /// When.
+    /// When it was sent.
     pub at: Nanos,
     /// The request's version.
     pub version: i16,
-    /// What.
+    /// The request's body.
     pub ask: Ask,
 }
 
-/// What was asked.
+/// The body of a request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
 pub enum Ask {
     ApiVersions,
     Metadata {
         topics: Option<Vec<Arc<str>>>,
-        /// Whether the topics may be created by being asked for.
+        /// Whether the broker may auto-create the topics.
         creates: bool,
     },
     InitProducerId,
     Produce {
         acks: i16,
         parts: Vec<(Named, Arc<Batch>)>,
-        /// Whether it is a copy of an earlier request of the client: its number.
+        /// For a retry or a duplicate, the number of the original request.
         again: Option<u64>,
     },
     Fetch {
@@ -117,20 +108,20 @@ pub enum Ask {
         committed: bool,
         /// Session id and epoch.
         session: (i32, i32),
-        /// All partitions the client expects to be served, those the session remembers included: where from, and the most bytes.
+        /// Partition, fetch offset and byte limit, including partitions cached in the session.
         wanted: Vec<(Named, i64, i32)>,
-        /// The leader epoch that the client said for each of them, -1 where it said none.
+        /// The current leader epoch sent for each partition, or -1.
         epochs: Vec<i32>,
     },
     ListOffsets {
         committed: bool,
         parts: Vec<(Named, i64)>,
-        /// The leader epoch that the client said for each of them, -1 where it said none.
+        /// The current leader epoch sent for each partition, or -1.
         epochs: Vec<i32>,
     },
     EpochEnd {
         parts: Vec<(Named, i32)>,
-        /// The leader epoch that the client said for each of them, -1 where it said none.
+        /// The current leader epoch sent for each partition, or -1.
         epochs: Vec<i32>,
     },
     CreateTopic {
@@ -151,13 +142,13 @@ pub enum Ask {
     },
     /// A reassignment, an election or a config change.
     Admin(Operation),
-    /// Of consumer groups.
+    /// A consumer group request.
     Group(GroupAsk),
-    /// Of transactions.
+    /// A transaction request.
     Transaction(TransactionAsk),
 }
 
-/// What was answered. Errors are Kafka's codes.
+/// The body of a response. Errors are Kafka's error codes.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the responses")]
 pub enum Reply {
@@ -189,7 +180,7 @@ pub enum Reply {
     },
     CreateTopic {
         error: i16,
-        /// Where the version has it.
+        /// `None` if the version lacks it.
         id: Option<TopicId>,
     },
     DeleteTopic {
@@ -203,12 +194,12 @@ pub enum Reply {
         settings: Vec<(String, Option<String>)>,
     },
     DeleteRecords {
-        /// Where each log starts, and the error.
+        /// Partition, low watermark and error.
         parts: Vec<(Named, i64, i16)>,
     },
-    /// Of consumer groups.
+    /// A consumer group response.
     Group(GroupReply),
-    /// Of transactions.
+    /// A transaction response.
     Transaction(TransactionReply),
 }
 
@@ -218,9 +209,9 @@ pub enum Reply {
 pub struct TopicShown {
     pub error: i16,
     pub name: Arc<str>,
-    /// Zeros where the version has none.
+    /// Zeros if the version lacks it.
     pub id: TopicId,
-    /// Partition, leader, leader epoch (-1 where the version has none), error.
+    /// Partition, leader, leader epoch (-1 if the version lacks it) and error.
     pub partitions: Vec<(i32, i32, i32, i16)>,
     /// The offline replicas: partition and node.
     pub offline: Vec<(i32, i32)>,
@@ -233,7 +224,7 @@ pub struct Produced {
     pub error: i16,
     pub base_offset: i64,
     pub log_append_time: i64,
-    /// -1 where the version has none.
+    /// -1 if the version lacks it.
     pub log_start: i64,
 }
 
@@ -245,35 +236,35 @@ pub struct Fetched {
     pub high_watermark: i64,
     pub last_stable: i64,
     pub log_start: i64,
-    /// An epoch and where it ends, when the client's last epoch goes on elsewhere.
+    /// The diverging epoch and its end offset.
     pub diverging: Option<(i32, i64)>,
     pub batches: Vec<BatchShown>,
-    /// Producer and first offset of each aborted transaction that reaches into them, for who reads committed records.
+    /// The producer id and first offset of each aborted transaction, for `read_committed`.
     pub aborted: Vec<(i64, i64)>,
-    /// Bytes of the answer's records that are no whole batch: only a torn last one is allowed.
+    /// The number of bytes outside complete batches. Only the last batch may be partial.
     pub torn: usize,
-    /// What could not be read of it, if anything.
+    /// The error, if the records could not be decoded.
     pub garbled: Option<String>,
 }
 
-/// A batch that a reader was given.
+/// A fetched batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchShown {
     /// The offset of its first record.
     pub base_offset: i64,
     /// The offset of its last record.
     pub last_offset: i64,
-    /// The leader epoch it was taken in.
+    /// The leader epoch in which it was appended.
     pub leader_epoch: i32,
     /// Its producer, if it is idempotent.
     pub producer: Option<Producer>,
     /// Its attributes: codec, timestamp type, control.
     pub attributes: i16,
-    /// Whether its checksum fits.
+    /// Whether its CRC matches.
     pub crc_fits: bool,
     /// The hash of all of its bytes.
     pub hash: u64,
-    /// Whether the transaction holds whose end it is; none: it is no end.
+    /// For a transaction marker, whether it commits.
     pub ends: Option<bool>,
     /// Its records.
     pub records: Vec<RecordShown>,
@@ -285,13 +276,13 @@ impl BatchShown {
         self.attributes & 1 << 4 != 0
     }
 
-    /// Whether it holds what brokers tell each other, and no application is shown.
+    /// Whether it is a control batch, which applications never see.
     pub fn is_control(&self) -> bool {
         self.attributes & 1 << 5 != 0
     }
 }
 
-/// Offset, timestamp, who made it (if the value says so), and the hash of key, value and headers.
+/// Offset, timestamp, the id in the value (if any), and the hash of key, value and headers.
 pub type RecordShown = (i64, i64, Option<RecordId>, u64);
 
 /// A partition in a ListOffsets response.
@@ -301,7 +292,7 @@ pub struct Listed {
     pub error: i16,
     pub timestamp: i64,
     pub offset: i64,
-    /// -1 where the version has none.
+    /// -1 if the version lacks it.
     pub leader_epoch: i32,
 }
 
@@ -317,27 +308,27 @@ pub struct EpochEnd {
 /// How a process ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Death {
-    /// Killed; the page cache stays.
+    /// It crashed. The page cache survives.
     Kill,
-    /// The power went.
+    /// Its node lost power.
     PowerCut,
-    /// It stopped when it was asked to; whether it says that its files may be believed.
+    /// It stopped on request.
     Stopped {
-        /// As the broker told it.
+        /// Whether the broker reported a clean shutdown, so that its files can be trusted.
         clean: bool,
     },
     /// It refused to run.
     Refused(String),
-    /// It does not believe its disk any more.
+    /// Its log directory went offline.
     Offline(String),
     /// It panicked.
     Panicked(String),
 }
 
-/// What another broker has appended to a log.
+/// A batch that the simulated Apache Kafka broker has appended to a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// To which.
+    /// The partition.
     pub partition: Partition,
     /// Its topic's name.
     pub topic: Arc<str>,
@@ -345,65 +336,66 @@ pub struct Appended {
     pub base: i64,
     /// The producer whose transaction it belongs to.
     pub producer: i64,
-    /// What it is.
+    /// The batch's content.
     pub what: What,
 }
 
-/// See above.
+/// The content of an [`Appended`] batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
     /// Records.
     Batch(Arc<Batch>),
     /// The transaction's marker.
     End {
-        /// Whether it holds.
+        /// Whether it commits.
         committed: bool,
     },
 }
 
-/// One thing that happened, as oracles are told of it.
+/// An event that oracles receive.
 #[derive(Clone)]
 pub enum Seen<'a> {
-    /// A request left a client.
+    /// A client has sent a request.
     Asked(&'a Asked),
-    /// It was answered.
+    /// A client has received a response.
     Answered(&'a Asked, &'a Reply),
-    /// It will never be answered: the connection is gone, or the client has given up. It may have been executed, or may yet be.
+    /// No response will arrive: the connection broke, or the client timed out. The broker may have
+    /// executed the request, or may still do so.
     Lost(&'a Asked),
-    /// The node has closed a connection while these requests, the oldest first, were not answered; each is told as lost right after.
+    /// The node has closed a connection with requests in flight. A `Lost` event follows for each.
     HungUp {
         /// The client.
         client: u32,
-        /// The requests.
+        /// The requests, oldest first.
         open: &'a [Arc<Asked>],
     },
-    /// The node sent a client what is no answer to its oldest open request: who, and what was wrong.
+    /// The node has sent something other than a valid response to the oldest in-flight request.
     Garbled {
         /// The client.
         client: u32,
-        /// A sentence.
+        /// The error message.
         what: &'a str,
     },
-    /// The process of this life begins.
+    /// A process has started.
     Started {
-        /// Its number, from 1.
+        /// Its id ([`crate::topology::life`]).
         life: u32,
     },
-    /// It serves.
+    /// A process has started to serve.
     Ready {
-        /// Its number.
+        /// Its id.
         life: u32,
     },
-    /// It ended.
+    /// A process has ended.
     Died {
-        /// Its number.
+        /// Its id.
         life: u32,
         /// How.
         how: &'a Death,
     },
-    /// Another broker has written into the logs while no process lived.
+    /// The simulated Apache Kafka broker has written to the logs while the node was down.
     Visited {
-        /// What, in order.
+        /// Its batches, in order.
         left: &'a [Appended],
     },
     /// The node has made a decision.
@@ -414,6 +406,6 @@ pub enum Seen<'a> {
     Tick,
     /// The node's disk has lost data, or was replaced.
     DiskLost,
-    /// All clients have read all partitions from the start to the end after the last fault: nothing more will be shown.
+    /// The clients have read every partition in full after the last fault. No more reads follow.
     Over,
 }

@@ -1,11 +1,11 @@
-//! What requests are about, as clients name it: topics and partitions.
+//! The identifiers of topics, partitions and producers in requests and logs.
 
 use std::sync::Arc;
 
 /// A topic's id.
 pub type TopicId = [u8; 16];
 
-/// A partition, by the identity that survives recreation under the same name.
+/// A partition, identified by topic id so that a recreated topic has different partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partition {
     /// The topic's id.
@@ -14,15 +14,26 @@ pub struct Partition {
     pub index: i32,
 }
 
-/// A partition as a client speaks of it.
+/// A partition as a request names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Named {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The topic's id as the client knew it when it asked.
+    /// The topic id that the client knew when it sent the request.
     pub id: TopicId,
-    /// Whether the request named the topic by its id; else by its name.
+    /// Whether the request identified the topic by id rather than by name.
     pub by_id: bool,
     /// The partition's index.
     pub index: i32,
+}
+
+/// The producer of an idempotent batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Producer {
+    /// Producer id.
+    pub id: i64,
+    /// Producer epoch.
+    pub epoch: i16,
+    /// The batch's first sequence.
+    pub sequence: i32,
 }

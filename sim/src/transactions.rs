@@ -1,35 +1,35 @@
-//! What clients asked of transactions and what they were answered, as values: the words of [`crate::history`] for them.
+//! Decoded transaction requests and responses, for [`crate::history`].
 
 use std::sync::Arc;
 
 use crate::groups::Commit;
 use crate::places::Named;
 
-/// Where a node keeps what it knows of transactions.
+/// The transaction coordinator's internal topic.
 pub const TOPIC: &str = "__transaction_state";
 
-/// A client's transaction: the client, and its operation's number. Its records say the same ([`crate::history::RecordId`]).
+/// Identifies a transaction by client and operation number, as [`crate::history::RecordId`] does.
 pub type Name = (u32, u32);
 
 /// A producer id and its epoch.
 pub type Epoch = (i64, i16);
 
-/// Of which transaction a request is.
+/// The transaction that a request belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Of {
     /// The transactional id.
     pub id: Arc<str>,
-    /// As whom its producer writes.
+    /// The producer id and epoch in the request.
     pub producer: Epoch,
-    /// Which.
+    /// The client and operation that started it.
     pub name: Name,
 }
 
-/// What was asked.
+/// The body of a transaction request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
 pub enum TransactionAsk {
-    /// InitProducerId. `known`: as whom the producer has gone on until now.
+    /// InitProducerId. `known` is the producer's previous id and epoch.
     Init {
         id: Arc<str>,
         known: Option<Epoch>,
@@ -54,7 +54,7 @@ pub enum TransactionAsk {
     },
 }
 
-/// What was answered. Errors are Kafka's codes.
+/// The body of a transaction response. Errors are Kafka's error codes.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the responses")]
 pub enum TransactionReply {
@@ -71,7 +71,7 @@ pub enum TransactionReply {
     Commit {
         parts: Vec<(Named, i16)>,
     },
-    /// `next`: as whom the producer goes on, where the version says it.
+    /// `next` is the producer's next id and epoch, if the version has them.
     End {
         error: i16,
         next: Option<Epoch>,

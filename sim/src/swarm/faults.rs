@@ -1,4 +1,4 @@
-//! What goes wrong in a seed: at any call with a drawn chance, and at drawn times.
+//! Generates the per-call and scheduled faults that apply to any node.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::script::{
     TimedFault,
 };
 
-/// What may go wrong at any call.
+/// Generates the rates of per-call faults.
 pub fn chances(stream: &mut Stream, profile: Profile) -> Chances {
     let mut rates = BTreeMap::new();
     for (chance, ..) in Chance::ALL {
-        let (wanted, many) = (stream.coin(), stream.size(least(chance), 20_000));
+        let (enabled, many) = (stream.coin(), stream.size(least(chance), 20_000));
         let fits = match profile {
             Profile::Calm => matches!(
                 chance,
@@ -23,14 +23,14 @@ pub fn chances(stream: &mut Stream, profile: Profile) -> Chances {
             Profile::Idle => !of_the_disk(chance) || stream.one_in(4),
             _ => true,
         };
-        if wanted && fits {
+        if enabled && fits {
             rates.insert(chance, many);
         }
     }
     Chances { rates, only: None }
 }
 
-/// How often it may happen at most: what takes a log directory offline must leave time to do something.
+/// The minimum mean distance in calls. Faults that take a log directory offline must be rare.
 fn least(chance: Chance) -> u64 {
     match chance {
         Chance::ShortWrite | Chance::ShortRead | Chance::Interrupted => 3,
@@ -50,7 +50,7 @@ pub(super) fn of_the_disk(chance: Chance) -> bool {
     )
 }
 
-/// Classes of faults; each is off in half of the seeds.
+/// A class of faults. Half of the seeds disable each class.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
     Kill,
@@ -86,15 +86,15 @@ const CLASSES: [Class; 14] = [
     Class::Wipe,
 ];
 
-/// What goes wrong at drawn times.
+/// Generates scheduled faults at random times.
 pub fn faults(stream: &mut Stream, profile: Profile, script: &Script) -> Vec<TimedFault> {
     let mut faults = Vec::new();
     for class in CLASSES {
-        let (wanted, many) = (stream.coin(), stream.size(1, 8));
-        // Producer ids begin anew on an empty disk: producers of before would be taken for those of after.
+        let (enabled, many) = (stream.coin(), stream.size(1, 8));
+        // Producer ids restart on an empty disk, so old producers would collide with new ones.
         let fits_clients =
             class != Class::Wipe || script.clients.iter().all(|client| !client.idempotent);
-        if !wanted || !fits(class, profile, stream) || !fits_clients {
+        if !enabled || !fits(class, profile, stream) || !fits_clients {
             continue;
         }
         let many = match class {
@@ -163,15 +163,15 @@ fn fault(class: Class, stream: &mut Stream, script: &Script) -> Fault {
             lasts: lasts(stream),
         },
         Class::Break => Fault::Break {
-            client: somebody(stream, script),
+            client: some_client(stream, script),
             how: break_how(stream),
         },
         Class::Cut => Fault::Cut {
-            client: somebody(stream, script),
+            client: some_client(stream, script),
             lasts: lasts(stream),
         },
         Class::SlowReader => Fault::SlowReader {
-            client: somebody(stream, script).unwrap_or(1),
+            client: some_client(stream, script).unwrap_or(1),
             lasts: lasts(stream),
         },
         Class::Damage => Fault::Damage(damage(stream)),
@@ -179,7 +179,7 @@ fn fault(class: Class, stream: &mut Stream, script: &Script) -> Fault {
     }
 }
 
-fn somebody(stream: &mut Stream, script: &Script) -> Option<u32> {
+fn some_client(stream: &mut Stream, script: &Script) -> Option<u32> {
     let ids: Vec<u32> = script.clients.iter().map(|client| client.id).collect();
     (!ids.is_empty() && !stream.one_in(3)).then(|| *stream.pick(&ids))
 }

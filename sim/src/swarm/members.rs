@@ -1,26 +1,23 @@
-//! Who belongs to consumer groups in a seed: a third of the seeds have members, beside all others, who join, commit, leave, freeze and come
-//! back; and somebody who asks about groups. In: the script so far, whose weather says which timeouts are long enough. Out: more clients,
-//! and the settings of groups. Each feature is off with probability one half.
+//! Adds consumer groups to a third of the single-node scripts and half of the cluster scripts.
 //!
-//! M1: what is drawn here comes behind everything else and moves nothing of it: a seed without groups is what it was.
-//! M2: a session lasts several times as long as a heartbeat takes when nothing is wrong, and longer than the log of a group takes to roll:
-//! members that are alive come together in the end.
+//! Members join, commit, leave, freeze and return, while other clients query the groups. The
+//! generator has its own random stream and only appends clients, so it changes no other client.
 
 use crate::draw::Stream;
 use crate::script::{
     Assignor, ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp, Versions,
 };
 
-/// More than any topic of a seed has of these matter to nobody.
+/// Non-members use only this many partitions of a topic.
 const PARTITIONS: u64 = 6;
 
-/// A heartbeat, said and answered, with all that is around it, bytes.
+/// The size of a heartbeat request and its response, including framing, in bytes.
 const HEARTBEAT: u64 = 600;
 
-/// So often somebody looks at the offsets of a group who does nothing else.
-const LOOKS: u64 = 60;
+/// The number of OffsetFetch requests that a polling client sends.
+const POLLS: u64 = 60;
 
-/// What members may do.
+/// The optional features of a group workload. Each seed enables a random subset.
 #[derive(Clone, Copy, Debug)]
 struct Features {
     statics: bool,
@@ -30,20 +27,20 @@ struct Features {
     leaves: bool,
     vanishes: bool,
     late: bool,
-    dawdles: bool,
+    slow_sync: bool,
     reads: bool,
-    alone: bool,
-    asks: bool,
-    /// It takes away what oracles could look at.
+    standalone: bool,
+    queries: bool,
+    /// Rare, because it removes state that oracles could check.
     deletes: bool,
-    drawn_versions: bool,
-    impatient: bool,
-    /// Ids are given out that nobody uses.
-    knocks: bool,
-    /// Somebody looks at the offsets of a group all the time.
-    watches: bool,
-    /// Much more time for a rebalance than for a session, as Kafka's clients give.
-    unhurried: bool,
+    random_versions: bool,
+    short_timeout: bool,
+    /// A client obtains member ids and never uses them.
+    unused_ids: bool,
+    /// A client polls a group's committed offsets.
+    polls: bool,
+    /// The rebalance timeout far exceeds the session timeout, as in Kafka's clients.
+    long_rebalance: bool,
 }
 
 impl Features {
@@ -56,21 +53,21 @@ impl Features {
             leaves: stream.coin(),
             vanishes: stream.coin(),
             late: stream.coin(),
-            dawdles: stream.coin(),
+            slow_sync: stream.coin(),
             reads: stream.coin(),
-            alone: stream.coin(),
-            asks: stream.coin(),
+            standalone: stream.coin(),
+            queries: stream.coin(),
             deletes: stream.one_in(4),
-            drawn_versions: stream.one_in(3),
-            impatient: stream.one_in(3),
-            knocks: stream.coin(),
-            unhurried: stream.one_in(3),
-            watches: stream.coin(),
+            random_versions: stream.one_in(3),
+            short_timeout: stream.one_in(3),
+            unused_ids: stream.coin(),
+            long_rebalance: stream.one_in(3),
+            polls: stream.coin(),
         }
     }
 }
 
-/// A group of a seed.
+/// The configuration that a group's members share.
 #[derive(Clone, Debug)]
 struct Group {
     number: u32,
@@ -79,7 +76,7 @@ struct Group {
     assignors: Vec<Assignor>,
 }
 
-/// Adds members to a script, or nothing.
+/// May add members, other group clients and group settings to a script.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     if !stream.one_in(if script.is_cluster() { 2 } else { 3 }) {
         return;
@@ -97,24 +94,24 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     for group in &groups {
         for nth in 0..stream.within(1, 4) as u32 {
             let mut member = client(stream, &features, next());
-            member.ops = numbered(life(stream, &features, group, nth, script.horizon));
+            member.ops = numbered(member_ops(stream, &features, group, nth, script.horizon));
             script.clients.push(member);
         }
     }
-    if features.knocks {
+    if features.unused_ids {
         let mut other = client(stream, &features, next());
-        other.ops = numbered(knocks(stream, &groups, script.horizon));
+        other.ops = numbered(unused_ids(stream, &groups, script.horizon));
         script.clients.push(other);
     }
-    if features.watches {
+    if features.polls {
         let mut other = client(stream, &features, next());
         let group = stream.pick(&groups).number;
-        other.ops = numbered(looks(group, script.horizon));
+        other.ops = numbered(polls(group, script.horizon));
         script.clients.push(other);
     }
-    if features.asks || features.alone || features.deletes {
+    if features.queries || features.standalone || features.deletes {
         let mut other = client(stream, &features, next());
-        let ops = others(stream, &features, &groups, script.horizon);
+        let ops = non_member_ops(stream, &features, &groups, script.horizon);
         other.ops = numbered(ops);
         script.clients.push(other);
     }
@@ -127,7 +124,7 @@ fn numbered(mut ops: Vec<(Nanos, Operation)>) -> Vec<TimedOp> {
         .collect()
 }
 
-/// Everything that can be short is short in some seeds. Members keep their connections: there is room for all of them.
+/// Shortens the group timers. Lifts the connection limit, because members keep their connections.
 fn settings(stream: &mut Stream, script: &mut Script) {
     script.settings.remove("max.connections");
     let mut set = |name: &str, value: u64| {
@@ -141,23 +138,24 @@ fn settings(stream: &mut Stream, script: &mut Script) {
     if stream.one_in(4) {
         set("group.max.size", stream.within(1, 3));
     }
-    // Groups and offsets go: that takes away what oracles could look at.
+    // Expiry removes state that oracles could check, so most seeds leave it out.
     if stream.one_in(3) {
-        let often = stream.size(50, 5_000);
-        set("offsets.retention.check.interval.ms", often);
+        let interval = stream.size(50, 5_000);
+        set("offsets.retention.check.interval.ms", interval);
         if stream.coin() {
             set("offsets.retention.minutes", 1);
         }
     }
 }
 
-/// M2.
+/// Generates a group. Its session timeout exceeds several fault-free heartbeats plus a log roll, so
+/// that live members eventually form a stable group.
 fn group(stream: &mut Stream, features: &Features, script: &Script, number: u32) -> Group {
     let weather = &script.weather;
     let usual = |span: Span| span.least + span.spread;
     let window = weather.segment.min(weather.socket).max(1);
     let trip = 2 * usual(weather.latency) * (HEARTBEAT / window + 2) + 64 * usual(weather.wake);
-    // A sync may have to wait until a log has rolled.
+    // SyncGroup may have to wait for a log roll.
     let commit = 16 * (usual(weather.sync) + usual(weather.disk)) / MS;
     let least = 100 + 8 * trip / MS + commit;
     let session_ms = stream.size(least, (8 * least).max(4_000));
@@ -171,7 +169,7 @@ fn group(stream: &mut Stream, features: &Features, script: &Script, number: u32)
     Group {
         number,
         session_ms,
-        rebalance_ms: match features.unhurried {
+        rebalance_ms: match features.long_rebalance {
             true => session_ms + stream.within(2_000, 8_000),
             false => stream.within(session_ms, 2 * session_ms),
         } + commit,
@@ -184,7 +182,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
         id,
         idempotent: false,
         in_flight: stream.within(1, 4) as u32,
-        versions: if features.drawn_versions {
+        versions: if features.random_versions {
             Versions::Drawn
         } else {
             Versions::Newest
@@ -192,7 +190,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
         sessions: stream.coin(),
         committed: false,
         retries: stream.within(1, 10) as u32,
-        patience: if features.impatient {
+        patience: if features.short_timeout {
             stream.size(SECOND, 8 * SECOND)
         } else {
             stream.within(8, 30) * SECOND
@@ -223,15 +221,15 @@ fn places(stream: &mut Stream) -> Vec<Place> {
     (0..stream.within(1, 4)).map(|_| place(stream)).collect()
 }
 
-/// What a member does, from its first join on.
-fn life(
+/// Generates a member's operations, starting with its first join.
+fn member_ops(
     stream: &mut Stream,
     features: &Features,
     group: &Group,
     nth: u32,
     horizon: Nanos,
 ) -> Vec<(Nanos, Operation)> {
-    // Two may say that they are the same.
+    // Two members may share an instance id.
     let instance = (features.statics && !stream.one_in(4)).then(|| match stream.below(4) {
         0 => 0,
         _ => nth,
@@ -243,9 +241,9 @@ fn life(
         session_ms: group.session_ms as i32,
         rebalance_ms: group.rebalance_ms as i32,
         assignors: group.assignors.clone(),
-        dawdle: match (features.dawdles, stream.below(4)) {
+        dawdle: match (features.slow_sync, stream.below(4)) {
             (true, 0) => stream.size(1, 2 * group.rebalance_ms) * MS,
-            // It never asks.
+            // Long enough that it misses the rebalance.
             (true, 1) => 8 * group.rebalance_ms * MS,
             _ => 0,
         },
@@ -265,7 +263,7 @@ fn life(
             },
             1 if features.freezes => {
                 let lasts = stream.size(group.session_ms / 4, 3 * group.session_ms) * MS;
-                // What it does first when it wakes is a commit.
+                // Its first request after the freeze is a commit.
                 ops.push((at + 1, commit(stream, features)));
                 Operation::Freeze { lasts }
             }
@@ -313,8 +311,8 @@ fn commit(stream: &mut Stream, features: &Features) -> Operation {
     }
 }
 
-/// Who asks for ids and never comes back with them.
-fn knocks(stream: &mut Stream, groups: &[Group], horizon: Nanos) -> Vec<(Nanos, Operation)> {
+/// Generates requests for member ids that are never used.
+fn unused_ids(stream: &mut Stream, groups: &[Group], horizon: Nanos) -> Vec<(Nanos, Operation)> {
     let mut ops = Vec::new();
     for _ in 0..stream.size(2, 20) {
         let at = stream.below(horizon - horizon / 20);
@@ -329,18 +327,18 @@ fn knocks(stream: &mut Stream, groups: &[Group], horizon: Nanos) -> Vec<(Nanos, 
     ops
 }
 
-/// Who looks again and again at what was committed.
-fn looks(group: u32, horizon: Nanos) -> Vec<(Nanos, Operation)> {
-    let look = Operation::FetchOffsets {
+/// Generates periodic OffsetFetch requests.
+fn polls(group: u32, horizon: Nanos) -> Vec<(Nanos, Operation)> {
+    let poll = Operation::FetchOffsets {
         group,
         places: None,
     };
-    let looks = (1..LOOKS).map(|nth| (nth * (horizon / LOOKS), look.clone()));
-    looks.collect()
+    let polls = (1..POLLS).map(|nth| (nth * (horizon / POLLS), poll.clone()));
+    polls.collect()
 }
 
-/// What somebody does who is no member: in groups that have members, and in one that has none.
-fn others(
+/// Generates a non-member's operations, on groups with members and on one without.
+fn non_member_ops(
     stream: &mut Stream,
     features: &Features,
     groups: &[Group],
@@ -350,18 +348,18 @@ fn others(
     let end = horizon - horizon / 20;
     let mut times: Vec<Nanos> = (0..stream.size(5, 60)).map(|_| stream.below(end)).collect();
     times.sort_unstable();
-    let nobodys = groups.len() as u32 + 1;
+    let empty_group = groups.len() as u32 + 1;
     let mut committed: Vec<Place> = Vec::new();
     for at in times {
-        let any = stream.within(1, nobodys.into()) as u32;
+        let any = stream.within(1, empty_group.into()) as u32;
         let (kind, aims) = (stream.below(8), !stream.one_in(4));
-        // Only what nobody is a member of can be deleted, and only where there is something to delete.
+        // Deletions succeed only in a group without members that has committed offsets.
         let aims = aims && (kind <= 2 || kind >= 5 && !committed.is_empty());
-        let group = if aims { nobodys } else { any };
+        let group = if aims { empty_group } else { any };
         let what = match kind {
-            0..=2 if features.alone || features.deletes => {
+            0..=2 if features.standalone || features.deletes => {
                 let places = places(stream);
-                if group == nobodys {
+                if group == empty_group {
                     committed.clone_from(&places);
                 }
                 Operation::CommitAlone {
@@ -370,8 +368,8 @@ fn others(
                     ahead: stream.size(1, 100) as i64,
                 }
             }
-            3 if features.asks => Operation::DescribeGroup { group },
-            4 if features.asks => Operation::ListGroups,
+            3 if features.queries => Operation::DescribeGroup { group },
+            4 if features.queries => Operation::ListGroups,
             5 if features.deletes => Operation::DeleteGroup { group },
             6 if features.deletes => Operation::DeleteOffsets {
                 group,
@@ -396,7 +394,7 @@ mod tests {
     use super::super::{Profile, script};
 
     #[test]
-    fn a_third_of_the_seeds_has_groups_and_every_operation_is_there() {
+    fn some_seeds_have_groups_and_all_group_operations_occur() {
         let names = [
             "JoinGroup",
             "KnockAtGroup",

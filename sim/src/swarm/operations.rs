@@ -1,8 +1,8 @@
-//! Who uses the broker in a seed, and what for: topics with tiny settings, producers and readers that aim at them, and now and then
-//! somebody who does what is wrong. Each feature of a workload is off with probability one half.
+//! Generates the produce and fetch workload: topics with small limits, producers, consumers and
+//! occasional invalid requests.
 //!
-//! O1: what a seed uses exists before most of its operations, and is read where it is written.
-//! O2: settings are of Kafka's catalogue, and allowed.
+//! Topics exist before most of the operations that use them, and consumers read the partitions that
+//! producers write to.
 
 mod topics;
 mod writer;
@@ -13,7 +13,7 @@ use writer::{Role, Writer};
 use crate::draw::Stream;
 use crate::script::{ClientScript, MS, Nanos, Operation, SECOND, TimedOp, Versions};
 
-/// What a workload may have.
+/// The optional features of a workload. Each seed enables a random subset.
 #[derive(Clone, Debug)]
 struct Features {
     idempotence: bool,
@@ -25,7 +25,7 @@ struct Features {
     random_versions: bool,
     churn: bool,
     times: bool,
-    wrong: bool,
+    invalid: bool,
     large: bool,
     compressed: bool,
     wide: bool,
@@ -35,16 +35,16 @@ struct Features {
     skew: bool,
     reconnects: bool,
     configs: bool,
-    impatient: bool,
+    short_timeout: bool,
     bursts: bool,
-    patient: bool,
+    long_polls: bool,
     deletions: bool,
     compaction: bool,
-    /// Small batches come a millisecond apart, and are looked up by the times of their records.
+    /// Small batches arrive about a millisecond apart, and clients look them up by timestamp.
     lookups: bool,
-    /// Readers begin again and again at the oldest, and wait for more than there is, while the oldest goes.
+    /// Consumers rewind and wait for more bytes than exist, while retention deletes segments.
     laggards: bool,
-    /// Records are deleted again and again, under readers that are not there yet.
+    /// Frequent DeleteRecords requests overtake the consumers.
     trims: bool,
 }
 
@@ -60,21 +60,21 @@ impl Features {
             random_versions: stream.one_in(4),
             churn: stream.coin(),
             times: stream.coin(),
-            wrong: stream.coin(),
+            invalid: stream.coin(),
             large: stream.coin(),
             compressed: stream.coin(),
             wide: stream.coin(),
             auto: stream.coin(),
             settings: stream.coin(),
-            // It takes away what oracles could look at.
+            // Rare, because it removes records that oracles could check.
             retention: stream.one_in(4),
             skew: stream.coin(),
             reconnects: stream.coin(),
             configs: stream.coin(),
-            impatient: stream.coin(),
+            short_timeout: stream.coin(),
             bursts: stream.coin(),
-            patient: stream.coin(),
-            // They take away what oracles could look at, too.
+            long_polls: stream.coin(),
+            // These also remove records.
             deletions: stream.one_in(4),
             compaction: stream.one_in(4),
             lookups: stream.one_in(8),
@@ -89,7 +89,7 @@ impl Features {
     }
 }
 
-/// The clients of a seed.
+/// Generates the producers and consumers of a script.
 pub fn clients(stream: &mut Stream, horizon: Nanos) -> Vec<ClientScript> {
     let features = Features::draw(stream);
     let topics: Vec<Topic> = (1..=stream.within(1, 4) as u32)
@@ -97,7 +97,7 @@ pub fn clients(stream: &mut Stream, horizon: Nanos) -> Vec<ClientScript> {
         .collect();
     let count = stream.within(2, 6) as u32;
     let all = stream.size(50, 400);
-    // Time to boot, and to create what will be used.
+    // Leave time to start and to create the topics.
     let begin = (horizon / 10).min(300 * MS);
     let mut clients = Vec::with_capacity(count as usize);
     for id in 1..=count {
@@ -120,8 +120,8 @@ pub fn clients(stream: &mut Stream, horizon: Nanos) -> Vec<ClientScript> {
         for at in times(stream, &features, all / u64::from(count), begin, horizon) {
             ops.push((at, writer.operation(stream)));
         }
-        if features.patient {
-            // The last poll may be long: it holds nothing up.
+        if features.long_polls {
+            // The last fetch delays no other operation, so it may wait long.
             let mut last = writer.fetch(stream);
             if let Operation::Fetch { max_wait_ms, .. } = &mut last {
                 *max_wait_ms = stream.size(500, 8_000) as i32;
@@ -154,7 +154,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
     let idempotent = features.idempotence && !stream.one_in(4);
     let pipelined = features.pipelining && !stream.one_in(4);
     let most = if idempotent { 5 } else { 16 };
-    let patience = if features.impatient {
+    let patience = if features.short_timeout {
         stream.size(SECOND, 8 * SECOND)
     } else {
         stream.within(8, 30) * SECOND
@@ -186,7 +186,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
     }
 }
 
-/// When a client does something: all over the time there is, or in bursts.
+/// Generates the start times of a client's operations, either uniformly or in bursts.
 fn times(
     stream: &mut Stream,
     features: &Features,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_those_that_kafka_allows() {
+    fn topic_configs_are_valid() {
         let mut set = 0;
         let statics = StaticConfig::new();
         for seed in 0..300 {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_are_in_order_and_of_the_size_that_was_wanted() {
+    fn operations_are_ordered_and_bounded_in_number() {
         for seed in 0..300 {
             let clients = drawn(seed);
             assert!((2..=6).contains(&clients.len()));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn every_operation_is_there_in_some_seeds_and_not_in_others() {
+    fn every_operation_occurs_in_some_seeds() {
         let names = [
             "CreateTopic",
             "DeleteTopic",

@@ -1,83 +1,86 @@
-//! What goes wrong in a row: faults at drawn distances from each other, where the second meets what the first has left. Drawn apart from each
-//! other they meet once in thousands of seeds. Each row is off in most seeds.
+//! Generates fault sequences in which each fault hits the state that the previous one left.
+//!
+//! Independent faults would line up like this only once in thousands of seeds.
 
 use super::Profile;
 use crate::draw::Stream;
 use crate::script::{Damage, DamageKind, Fault, MS, Nanos, SECOND, Target, TimedFault};
 
-/// A row of faults.
+/// A sequence of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Row {
-    /// It is asked to stop while it still reads what a crash has left.
+enum Scenario {
+    /// The node is asked to stop while it recovers from a crash.
     StopWhileRecovering,
-    /// What a sync should have covered reads well after a restart, and then the power goes.
+    /// The data of a failed sync is readable after a restart, and then the node loses power.
     PowerCutAfterLostSync,
-    /// It dies between the removals of what retention drops.
-    DeathWhileRetaining,
-    /// What a clean stop made durable is damaged, and the next life dies as well.
+    /// The process crashes between two of retention's file removals.
+    CrashInRetention,
+    /// Data from a clean shutdown is corrupted, and the next process crashes.
     DamageAfterStop,
-    /// The power goes while the disk does nothing: nothing of what was said meanwhile is durable.
+    /// The node loses power during a disk stall, so no write since the stall is durable.
     PowerCutInStall,
-    /// It dies while a compacted segment takes the place of others.
-    DeathWhileSwapping,
-    /// Another broker leaves transactions in its logs.
+    /// The process crashes while it swaps in a compacted segment.
+    CrashInSwap,
+    /// A simulated Apache Kafka broker leaves transactions in the logs.
     Visit,
-    /// It is asked to stop, is not given the time, and the power goes.
-    StopInHaste,
-    /// It dies, and a member of a group does not come back to it.
-    DeathWithMember,
-    /// There is no room for a moment, and it dies then or soon after.
-    DiskFullAWhile,
-    /// Readers wait for the disk, and meanwhile what they have found is dropped.
-    StallWhileRetaining,
+    /// A shutdown times out, and the node loses power.
+    StopTimesOut,
+    /// The process crashes, and a group member does not reconnect.
+    CrashWithMember,
+    /// The disk is briefly full, and the process crashes then or soon after.
+    BriefDiskFull,
+    /// Fetches wait for the disk while retention deletes their segments.
+    StallInRetention,
 }
 
-/// Each with how seldom it is drawn.
-const ROWS: [(Row, u64); 11] = [
-    (Row::StopWhileRecovering, 3),
-    (Row::PowerCutAfterLostSync, 6),
-    (Row::DeathWhileRetaining, 4),
-    (Row::DamageAfterStop, 12),
-    (Row::PowerCutInStall, 8),
-    (Row::DeathWhileSwapping, 3),
-    (Row::Visit, 6),
-    (Row::StopInHaste, 4),
-    (Row::DeathWithMember, 1),
-    (Row::DiskFullAWhile, 8),
-    (Row::StallWhileRetaining, 8),
+/// Each scenario, and `n` if one seed in `n` has it.
+const SCENARIOS: [(Scenario, u64); 11] = [
+    (Scenario::StopWhileRecovering, 3),
+    (Scenario::PowerCutAfterLostSync, 6),
+    (Scenario::CrashInRetention, 4),
+    (Scenario::DamageAfterStop, 12),
+    (Scenario::PowerCutInStall, 8),
+    (Scenario::CrashInSwap, 3),
+    (Scenario::Visit, 6),
+    (Scenario::StopTimesOut, 4),
+    (Scenario::CrashWithMember, 1),
+    (Scenario::BriefDiskFull, 8),
+    (Scenario::StallInRetention, 8),
 ];
 
-/// What a seed has.
+/// The features of a workload that scenarios depend on.
 #[derive(Clone, Debug, Default)]
 pub struct Has {
-    /// Logs that are compacted.
+    /// Whether a topic is compacted.
     pub compacted: bool,
-    /// Logs of which the oldest is dropped.
+    /// Whether a topic has a retention limit.
     pub retained: bool,
     /// Clients that are members of groups.
     pub members: Vec<u32>,
 }
 
-/// The faults of all rows of a seed.
+/// Generates the faults of a seed's scenarios.
 pub fn faults(stream: &mut Stream, profile: Profile, horizon: Nanos, has: &Has) -> Vec<TimedFault> {
     let mut faults = Vec::new();
     let fits = matches!(profile, Profile::Crashes | Profile::Mixed);
-    for (row, seldom) in ROWS {
-        // Seeds that compact, drop, or have members are few enough.
-        let (seldom, most) = match row {
-            Row::DeathWhileSwapping if has.compacted => (1, 6),
-            Row::DeathWhileRetaining | Row::StallWhileRetaining if has.retained => (1, 6),
-            Row::PowerCutInStall | Row::DiskFullAWhile if !has.members.is_empty() => (2, 3),
-            Row::Visit if has.compacted => (2, 3),
-            _ => (seldom, 3),
+    for (scenario, one_in) in SCENARIOS {
+        // Few seeds have compaction, retention or members, so use most of those that do.
+        let (one_in, most) = match scenario {
+            Scenario::CrashInSwap if has.compacted => (1, 6),
+            Scenario::CrashInRetention | Scenario::StallInRetention if has.retained => (1, 6),
+            Scenario::PowerCutInStall | Scenario::BriefDiskFull if !has.members.is_empty() => {
+                (2, 3)
+            }
+            Scenario::Visit if has.compacted => (2, 3),
+            _ => (one_in, 3),
         };
-        let (wanted, times) = (stream.one_in(seldom), stream.within(1, most));
-        if !wanted || !fits || row == Row::DeathWithMember && has.members.is_empty() {
+        let (enabled, times) = (stream.one_in(one_in), stream.within(1, most));
+        if !enabled || !fits || scenario == Scenario::CrashWithMember && has.members.is_empty() {
             continue;
         }
         for _ in 0..times {
             let mut at = stream.below(horizon);
-            for (later, what) in in_a_row(row, stream, has) {
+            for (later, what) in sequence(scenario, stream, has) {
                 at += later;
                 faults.push(TimedFault::new(at, what));
             }
@@ -87,14 +90,14 @@ pub fn faults(stream: &mut Stream, profile: Profile, horizon: Nanos, has: &Has) 
     faults
 }
 
-/// Each with how long it comes after the one before.
-fn in_a_row(row: Row, stream: &mut Stream, has: &Has) -> Vec<(Nanos, Fault)> {
+/// A scenario's faults, each with its delay after the previous one.
+fn sequence(scenario: Scenario, stream: &mut Stream, has: &Has) -> Vec<(Nanos, Fault)> {
     let patience = 30 * SECOND;
-    match row {
-        Row::StopWhileRecovering => {
+    match scenario {
+        Scenario::StopWhileRecovering => {
             let after = stream.size(MS, 200 * MS);
             let power = !stream.one_in(4);
-            // With little patience it does not wait for those who wait for a log.
+            // A short timeout expires while requests still wait for a log.
             let patience = stream.size(2 * MS, patience);
             let files = stream.within(0, 5) as u32;
             vec![(
@@ -109,18 +112,18 @@ fn in_a_row(row: Row, stream: &mut Stream, has: &Has) -> Vec<(Nanos, Fault)> {
                 },
             )]
         }
-        Row::PowerCutAfterLostSync => vec![
+        Scenario::PowerCutAfterLostSync => vec![
             (0, Fault::SyncFails),
             (
                 stream.size(100 * MS, 8 * SECOND),
                 Fault::PowerCut { effects: None },
             ),
         ],
-        Row::DeathWhileRetaining => {
+        Scenario::CrashInRetention => {
             let (power, files) = (stream.coin(), stream.within(0, 5) as u32);
             vec![(0, Fault::DieRemoving { power, files })]
         }
-        Row::DamageAfterStop => {
+        Scenario::DamageAfterStop => {
             let kinds = [DamageKind::Rot, DamageKind::Misdirected];
             let power = stream.coin();
             let stop = Fault::Stop { patience, power };
@@ -134,7 +137,7 @@ fn in_a_row(row: Row, stream: &mut Stream, has: &Has) -> Vec<(Nanos, Fault)> {
                 (stream.size(100 * MS, 6 * SECOND), Fault::Damage(damage)),
             ]
         }
-        Row::PowerCutInStall => {
+        Scenario::PowerCutInStall => {
             let lasts = stream.within(200 * MS, 3 * SECOND);
             let after = stream.within(lasts / 2, lasts);
             vec![
@@ -142,22 +145,17 @@ fn in_a_row(row: Row, stream: &mut Stream, has: &Has) -> Vec<(Nanos, Fault)> {
                 (after, Fault::PowerCut { effects: None }),
             ]
         }
-        Row::DeathWhileSwapping => {
+        Scenario::CrashInSwap => {
             let (power, names) = (!stream.one_in(4), stream.within(0, 6) as u32);
             vec![(0, Fault::DieSwapping { power, names })]
         }
-        Row::Visit => vec![(0, Fault::Visit { patience })],
-        Row::StopInHaste => {
+        Scenario::Visit => vec![(0, Fault::Visit { patience })],
+        Scenario::StopTimesOut => {
             let patience = stream.size(MS, 50 * MS);
-            vec![(
-                0,
-                Fault::Stop {
-                    patience,
-                    power: true,
-                },
-            )]
+            let power = true;
+            vec![(0, Fault::Stop { patience, power })]
         }
-        Row::DiskFullAWhile => {
+        Scenario::BriefDiskFull => {
             let lasts = stream.size(50 * MS, SECOND);
             let after = stream.within(lasts / 2, 2 * lasts);
             vec![
@@ -165,20 +163,20 @@ fn in_a_row(row: Row, stream: &mut Stream, has: &Has) -> Vec<(Nanos, Fault)> {
                 (after, Fault::Kill { effects: None }),
             ]
         }
-        Row::StallWhileRetaining => {
+        Scenario::StallInRetention => {
             let lasts = stream.size(10 * MS, SECOND);
             vec![(0, Fault::DiskStall { lasts })]
         }
-        Row::DeathWithMember => {
+        Scenario::CrashWithMember => {
             let client = Some(*stream.pick(&has.members));
             let lasts = stream.within(5, 20) * SECOND;
             let power = stream.one_in(4);
-            let death = if power {
+            let crash = if power {
                 Fault::PowerCut { effects: None }
             } else {
                 Fault::Kill { effects: None }
             };
-            vec![(0, Fault::Cut { client, lasts }), (MS, death)]
+            vec![(0, Fault::Cut { client, lasts }), (MS, crash)]
         }
     }
 }
@@ -194,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_is_drawn_in_some_seeds_and_none_in_most() {
+    fn each_scenario_occurs_in_a_minority_of_seeds() {
         let all: Vec<Vec<TimedFault>> =
             (0..500).map(|seed| drawn(seed, Profile::Crashes)).collect();
         let drawn_often = |least: usize, is: &dyn Fn(&Fault) -> bool| {
@@ -212,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_row_comes_where_nothing_may_go_wrong() {
+    fn no_scenario_occurs_in_calm_runs_or_after_the_horizon() {
         assert!((0..200).all(|seed| drawn(seed, Profile::Calm).is_empty()));
         let of_all = (0..200).flat_map(|seed| drawn(seed, Profile::Mixed));
         assert!(of_all.into_iter().all(|fault| fault.at < 10 * SECOND));

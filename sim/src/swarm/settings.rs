@@ -1,10 +1,10 @@
-//! The broker's settings of a seed: everything that can be small is small in some of them.
+//! Generates the broker settings. Every size and interval is small in some seeds.
 
 use std::collections::BTreeMap;
 
 use crate::draw::Stream;
 
-/// Settings that are drawn from a range, each left alone in half of the seeds.
+/// Numeric settings and their ranges. Each keeps its default in half of the seeds.
 const NUMBERS: [(&str, u64, u64); 25] = [
     ("log.roll.ms", 50, 30_000),
     ("log.retention.ms", 200, 600_000),
@@ -37,26 +37,26 @@ const NUMBERS: [(&str, u64, u64); 25] = [
     ("metadata.log.segment.ms", 50, 60_000),
 ];
 
-/// Settings by Kafka's names.
+/// Generates settings, by their Kafka names.
 pub fn settings(stream: &mut Stream) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let flush = !stream.one_in(4);
     settings.insert("log.flush.on.ack".to_owned(), flush.to_string());
-    // Retention by anything takes away what oracles could look at: not in most seeds.
+    // Retention removes records that oracles could check, so most seeds leave it out.
     let retains = stream.one_in(4);
     for (name, least, most) in NUMBERS {
-        let (wanted, value) = (stream.coin(), stream.size(least, most));
-        if wanted && (retains || !matches!(name, "log.retention.ms" | "log.retention.bytes")) {
+        let (enabled, value) = (stream.coin(), stream.size(least, most));
+        if enabled && (retains || !matches!(name, "log.retention.ms" | "log.retention.bytes")) {
             settings.insert(name.to_owned(), value.to_string());
         }
     }
-    // Every five minutes, as nobody says otherwise, is never in a run of seconds.
+    // The default of five minutes never elapses in a run of seconds.
     if !stream.one_in(4) {
         let name = "log.retention.check.interval.ms".to_owned();
-        let often = stream.size(50, 10_000).to_string();
-        settings.entry(name).or_insert(often);
+        let interval = stream.size(50, 10_000).to_string();
+        settings.entry(name).or_insert(interval);
     }
-    // Every fifteen seconds, as nobody says otherwise, is seldom in a run of seconds.
+    // The default of 15 seconds rarely elapses in a run.
     let name = "log.cleaner.backoff.ms".to_owned();
     settings.insert(name, stream.size(20, 5_000).to_string());
     if stream.one_in(8) {
@@ -77,7 +77,7 @@ pub fn settings(stream: &mut Stream) -> BTreeMap<String, String> {
     if stream.one_in(8) {
         settings.insert("auto.create.topics.enable".to_owned(), "false".to_owned());
     }
-    // A day, as nobody says otherwise, is over only where a clock jumps.
+    // The default of one day elapses only if the wall clock jumps.
     if stream.one_in(4) {
         let name = "log.cleaner.delete.retention.ms".to_owned();
         settings.insert(name, stream.size(1, 10_000).to_string());

@@ -1,8 +1,7 @@
-//! Who writes in transactions in a seed: a third of the seeds have transactional producers, beside all others, on topics of their own that keep
-//! everything; and somebody who reads what they have committed. Each feature is off with probability one half.
+//! Adds transactions to a third of the single-node scripts and half of the cluster scripts.
 //!
-//! T1: what is drawn here comes behind everything else and moves nothing of it: a seed without transactions is what it was.
-//! T2: what takes parts of logs away, or writes into them beside the node, would leave transactions that nobody can end: it is taken out.
+//! Transactional producers write to their own topics, which have no retention limit, and another
+//! client reads them. The generator has its own random stream and changes no other client.
 
 use super::Profile;
 use crate::draw::Stream;
@@ -10,24 +9,24 @@ use crate::script::{
     ClientScript, Fault, MS, Nanos, Operation, Place, SECOND, Script, TimedFault, TimedOp, Versions,
 };
 
-/// The first of their topics and groups: no other client has such.
+/// The first topic and group number. Other clients use lower numbers.
 const FIRST: u32 = 101;
 
-/// What transactional producers may do.
+/// The optional features of a transactional workload. Each seed enables a random subset.
 #[derive(Clone, Copy, Debug)]
 struct Features {
     offsets: bool,
     older: bool,
-    /// Two producers have one id.
+    /// Two producers share a transactional id.
     zombies: bool,
     pauses: bool,
-    leaves: bool,
+    abandons: bool,
     aborts: bool,
     pipelined: bool,
-    impatient: bool,
-    drawn_versions: bool,
+    short_timeout: bool,
+    random_versions: bool,
     bursts: bool,
-    /// Somebody writes to the same partitions without transactions.
+    /// A client writes to the same partitions without transactions.
     mixed: bool,
     rolls: bool,
 }
@@ -39,11 +38,11 @@ impl Features {
             older: stream.coin(),
             zombies: stream.coin(),
             pauses: stream.coin(),
-            leaves: stream.coin(),
+            abandons: stream.coin(),
             aborts: stream.coin(),
             pipelined: stream.coin(),
-            impatient: stream.coin(),
-            drawn_versions: stream.one_in(3),
+            short_timeout: stream.coin(),
+            random_versions: stream.one_in(3),
             bursts: stream.coin(),
             mixed: stream.coin(),
             rolls: stream.coin(),
@@ -51,7 +50,7 @@ impl Features {
     }
 }
 
-/// Adds transactional producers to a script, or nothing.
+/// May add transactional producers and a consumer to a script.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     if !stream.one_in(if script.is_cluster() { 2 } else { 3 }) {
         return;
@@ -102,15 +101,16 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             add(stream, ops);
         }
     }
-    let looks = times(stream, &features, horizon);
-    let looks = looks
+    let reads = times(stream, &features, horizon);
+    let reads = reads
         .into_iter()
-        .map(|at| (at, look(stream, &features, &places)));
-    let looks = looks.collect();
-    add(stream, looks);
+        .map(|at| (at, read_or_write(stream, &features, &places)));
+    let reads = reads.collect();
+    add(stream, reads);
 }
 
-/// What goes wrong beside transactions: T2, and it dies between two markers.
+/// Adds crashes between two markers. Removes the faults that destroy parts of a log or write to it
+/// behind the node's back, because they leave transactions that can never end.
 pub(super) fn faults(stream: &mut Stream, profile: Profile, script: &mut Script) {
     let transacts = |op: &TimedOp| matches!(op.what, Operation::Transact { .. });
     let mut ops = script.clients.iter().flat_map(|client| &client.ops);
@@ -135,7 +135,7 @@ fn settings(stream: &mut Stream, script: &mut Script) {
     let mut set = |name: &str, value: String| {
         script.settings.insert(name.to_owned(), value);
     };
-    // What a coordinator forgets with the power nobody ends.
+    // A transaction would never end if a power loss erased it from the coordinator's log.
     set("log.flush.on.ack", true.to_string());
     let few = stream.within(1, 3).to_string();
     set("transaction.state.log.num.partitions", few);
@@ -174,14 +174,14 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
             true => stream.within(2, 5) as u32,
             false => 1,
         },
-        versions: match features.drawn_versions {
+        versions: match features.random_versions {
             true => Versions::Drawn,
             false => Versions::Newest,
         },
         sessions: stream.coin(),
         committed: stream.coin(),
         retries: stream.within(1, 10) as u32,
-        patience: match features.impatient {
+        patience: match features.short_timeout {
             true => stream.size(300 * MS, 4 * SECOND),
             false => stream.within(8, 30) * SECOND,
         },
@@ -191,7 +191,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
     }
 }
 
-/// All over the time there is, or one right after the other.
+/// Generates start times, either uniformly or in one burst.
 fn times(stream: &mut Stream, features: &Features, horizon: Nanos) -> Vec<Nanos> {
     let begin = (horizon / 10).min(300 * MS);
     let end = horizon - horizon / 20;
@@ -234,15 +234,15 @@ fn transact(
             false => 0,
         },
         end: match stream.below(8) {
-            0 if features.leaves => None,
+            0 if features.abandons => None,
             1..=3 if features.aborts => Some(false),
             _ => Some(true),
         },
     }
 }
 
-/// Somebody reads what was committed, or writes without transactions.
-fn look(stream: &mut Stream, features: &Features, places: &[Place]) -> Operation {
+/// Generates a read of the transactions' results, or a non-transactional write.
+fn read_or_write(stream: &mut Stream, features: &Features, places: &[Place]) -> Operation {
     match stream.below(8) {
         0 | 1 if features.mixed => Operation::Produce {
             places: some(stream, places),

@@ -1,24 +1,23 @@
-//! The topics of a seed: how many partitions, which settings, and that they come and go. In: the seed's features. Out: operations that
-//! make and delete them. O2 is kept here.
+//! Generates topics with valid Kafka configs, and the operations that create and delete them.
 
 use super::Features;
 use crate::draw::Stream;
 use crate::script::{Nanos, Operation, Place, SECOND};
 
-/// The largest batch of a topic that sets nothing.
+/// The default `max.message.bytes`.
 pub(super) const LARGEST: u64 = 1_048_588;
 
-/// Least and most of a batch that is sent from its file.
+/// The size range of batches that the broker sends from their file rather than from memory.
 pub(super) const LARGE: (u64, u64) = (16 << 10, 30 << 10);
 
-/// A topic as the script has it.
+/// A topic of the script.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) number: u32,
     pub(super) partitions: i32,
-    /// It is created because somebody asks for its metadata.
+    /// Whether a Metadata request auto-creates it.
     auto: bool,
-    /// The largest batch that it takes.
+    /// Its `max.message.bytes`.
     pub(super) largest: u64,
     settings: Vec<(String, String)>,
 }
@@ -41,7 +40,6 @@ pub(super) fn topic(stream: &mut Stream, features: &Features, number: u32) -> To
     topic
 }
 
-/// O2.
 fn draw_settings(stream: &mut Stream, features: &Features, topic: &mut Topic) {
     draw_any(stream, features, topic);
     let mut set = |name: &str, value: u64| {
@@ -49,11 +47,11 @@ fn draw_settings(stream: &mut Stream, features: &Features, topic: &mut Topic) {
         topic.settings.push((name.to_owned(), value.to_string()));
     };
     if features.lookups {
-        // An entry for every batch, or nearly.
+        // Index nearly every batch.
         set("index.interval.bytes", stream.size(1, 500));
     }
     if features.laggards {
-        // A few batches each, that are not kept in memory.
+        // Each segment holds a few batches that are too large for the tail cache.
         set("internal.segment.bytes", stream.size(LARGE.1, 4 * LARGE.1));
         set("retention.bytes", stream.size(LARGE.1, 8 * LARGE.1));
     }
@@ -64,10 +62,10 @@ fn draw_any(stream: &mut Stream, features: &Features, topic: &mut Topic) {
     settings.clear();
     topic.largest = LARGEST;
     let mut set = |name: &str, value: String| settings.push((name.to_owned(), value));
-    // Without small segments a run of seconds rolls none.
+    // Without small segments, a run of seconds never rolls a log.
     if !stream.one_in(4) {
         let least = if stream.one_in(8) { 200 } else { 3_000 };
-        // What is to be taken away is whole segments.
+        // Retention deletes only complete segments.
         let most = if features.retention { 10_000 } else { 100_000 };
         set(
             "internal.segment.bytes",
@@ -85,7 +83,7 @@ fn draw_any(stream: &mut Stream, features: &Features, topic: &mut Topic) {
         };
         set(name, value.to_string());
     }
-    // What is only compacted is kept whatever it takes: that shows where something else is not.
+    // Retention must not touch a compact-only topic, so mix such topics with retention limits.
     let policy = features.settings && stream.one_in(4) || features.retention && stream.one_in(3);
     if policy {
         let policies = ["delete", "compact", "compact,delete"];
@@ -113,7 +111,7 @@ fn draw_any(stream: &mut Stream, features: &Features, topic: &mut Topic) {
             set(name, value.to_string());
         }
     }
-    let words: [(&str, &[&str]); 3] = [
+    let choices: [(&str, &[&str]); 3] = [
         ("message.timestamp.type", &["CreateTime", "LogAppendTime"]),
         (
             "compression.type",
@@ -121,7 +119,7 @@ fn draw_any(stream: &mut Stream, features: &Features, topic: &mut Topic) {
         ),
         ("preallocate", &["true", "false"]),
     ];
-    for (name, values) in words {
+    for (name, values) in choices {
         let value = *stream.pick(values);
         if stream.one_in(4) {
             set(name, value.to_owned());
@@ -129,7 +127,7 @@ fn draw_any(stream: &mut Stream, features: &Features, topic: &mut Topic) {
     }
 }
 
-/// Small segments, of which little has to be dirty.
+/// Enables compaction, with small segments and a low dirty ratio.
 fn compact(stream: &mut Stream, topic: &mut Topic) {
     let ours = ["cleanup.policy", "internal.segment.bytes"];
     topic.settings.retain(|(name, _)| !ours.contains(&&**name));
@@ -145,13 +143,13 @@ fn compact(stream: &mut Stream, topic: &mut Topic) {
         "min.cleanable.dirty.ratio",
         stream.pick(&ratios).to_string(),
     );
-    for (name, least, most, seldom) in [
+    for (name, least, most, one_in) in [
         ("delete.retention.ms", 0, 10_000, 2),
         ("min.compaction.lag.ms", 1, 3_000, 6),
         ("max.compaction.lag.ms", 3_000, 20_000, 6),
     ] {
         let value = stream.size(least, most).to_string();
-        if stream.one_in(seldom) {
+        if stream.one_in(one_in) {
             set(name, value);
         }
     }
@@ -171,7 +169,7 @@ fn create(topic: &Topic) -> Operation {
     }
 }
 
-/// A topic is deleted, and mostly created again under its name.
+/// Deletes a topic, and usually recreates it under the same name.
 pub(super) fn churn(
     stream: &mut Stream,
     features: &Features,
@@ -204,7 +202,7 @@ pub(super) fn churn(
     }
 }
 
-pub(super) fn whole(topic: &Topic) -> Vec<Place> {
+pub(super) fn partitions_of(topic: &Topic) -> Vec<Place> {
     let place = |partition| Place {
         topic: topic.number,
         partition,

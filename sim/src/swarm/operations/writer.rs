@@ -1,7 +1,7 @@
-//! One client's operations: what it writes and reads, what it wants to know, and what it does seldom or wrong. O1 is kept here.
+//! Generates one client's operations: writes, reads, queries, and rare or invalid requests.
 
 use super::Features;
-use super::topics::{LARGE, LARGEST, Topic, whole};
+use super::topics::{LARGE, LARGEST, Topic, partitions_of};
 use crate::draw::Stream;
 use crate::script::{ClientScript, Operation, Place};
 
@@ -12,13 +12,13 @@ pub(super) enum Role {
     Both,
 }
 
-/// Writes down what one client does.
+/// The generator for one client.
 pub(super) struct Writer<'a> {
     pub(super) features: &'a Features,
     pub(super) topics: &'a [Topic],
     pub(super) client: &'a ClientScript,
     pub(super) role: Role,
-    /// The partitions it reads, mostly.
+    /// The partitions that most of its fetches read.
     pub(super) reads: Vec<Place>,
 }
 
@@ -39,7 +39,7 @@ impl Writer<'_> {
             return self.trim(stream);
         }
         match stream.below(20) {
-            0 => self.question(stream),
+            0 => self.query(stream),
             1 => self.special(stream),
             2 if stream.coin() => self.special(stream),
             drawn if drawn < 3 + writes => self.produce(stream),
@@ -63,21 +63,21 @@ impl Writer<'_> {
         Writer::place_in(stream, topic)
     }
 
-    /// A few partitions, or those of a whole topic.
+    /// Chooses a few partitions, or all partitions of a topic.
     fn places(&self, stream: &mut Stream, most: u64) -> Vec<Place> {
         if stream.one_in(100) {
             return Vec::new();
         }
         let topic = self.topic(stream);
         if self.features.wide && stream.one_in(8) {
-            return whole(topic);
+            return partitions_of(topic);
         }
         (0..stream.size(1, most))
             .map(|_| self.place(stream))
             .collect()
     }
 
-    /// What a reader reads: O1.
+    /// Chooses the partitions that a consumer reads.
     pub(super) fn assignment(&self, stream: &mut Stream) -> Vec<Place> {
         let mut places: Vec<Place> = Vec::new();
         for topic in self.topics {
@@ -85,10 +85,14 @@ impl Writer<'_> {
                 continue;
             }
             let all = stream.coin();
-            places.extend(whole(topic).into_iter().filter(|_| all || stream.coin()));
+            places.extend(
+                partitions_of(topic)
+                    .into_iter()
+                    .filter(|_| all || stream.coin()),
+            );
         }
         if places.is_empty() {
-            places = whole(&self.topics[0]);
+            places = partitions_of(&self.topics[0]);
         }
         places
     }
@@ -108,7 +112,7 @@ impl Writer<'_> {
         let mut codec = 0;
         let mut records_of = records;
         if self.features.large && self.is_to_be_large(stream, largest) {
-            // The largest that is taken, or one byte more.
+            // Exactly the size limit, or one byte more.
             bytes = largest + stream.below(2);
             records_of = records.min(4);
         } else if self.features.compressed && stream.coin() {
@@ -146,7 +150,7 @@ impl Writer<'_> {
         let skew = stream.size(1, 600_000) as i64;
         match stream.below(8) {
             0 => skew,
-            // A day back, where no producer is to be remembered; farther ahead than is allowed.
+            // A day ago, which would expire a producer id; or further ahead than the broker allows.
             1 if !self.client.idempotent => -86_400_000,
             2 if stream.one_in(4) => 3_700_000,
             _ => -skew,
@@ -169,7 +173,9 @@ impl Writer<'_> {
             max_wait_ms: match stream.below(8) {
                 0 | 1 => 0,
                 2 => stream.size(1, 3_000) as i32,
-                3 if self.features.patient && stream.one_in(16) => stream.size(500, 4_000) as i32,
+                3 if self.features.long_polls && stream.one_in(16) => {
+                    stream.size(500, 4_000) as i32
+                }
                 _ => stream.size(1, 200) as i32,
             },
             min_bytes: match stream.below(4) {
@@ -185,8 +191,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Somebody wants to know something.
-    fn question(&self, stream: &mut Stream) -> Operation {
+    /// Generates a read-only query.
+    fn query(&self, stream: &mut Stream) -> Operation {
         match stream.below(8) {
             0 | 1 => Operation::Metadata {
                 topics: match stream.below(4) {
@@ -200,14 +206,14 @@ impl Writer<'_> {
             },
             3 => Operation::EpochEnd {
                 place: self.place(stream),
-                // The first is there in every log that has something.
+                // Every non-empty log has epoch 0.
                 epoch: if stream.coin() {
                     0
                 } else {
                     stream.below(16) as i32
                 },
             },
-            4 | 5 if self.features.times => self.taken(stream),
+            4 | 5 if self.features.times => self.known_timestamp(stream),
             _ => Operation::ListOffsets {
                 places: self.places(stream, 6),
                 timestamp: self.timestamp(stream),
@@ -215,8 +221,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Where a record is whose time is known.
-    fn taken(&self, stream: &mut Stream) -> Operation {
+    /// Generates a lookup of an acknowledged record's timestamp.
+    fn known_timestamp(&self, stream: &mut Stream) -> Operation {
         Operation::ListTaken {
             back: stream.below(7) as u32,
             record: stream.below(20) as u32,
@@ -228,10 +234,10 @@ impl Writer<'_> {
         }
     }
 
-    /// Where a record is whose time is known, or which is the newest.
+    /// Generates a lookup of a known timestamp or of the maximum timestamp.
     fn lookup(&self, stream: &mut Stream) -> Operation {
         if !stream.one_in(4) {
-            return self.taken(stream);
+            return self.known_timestamp(stream);
         }
         Operation::ListOffsets {
             places: self.places(stream, 6),
@@ -239,7 +245,7 @@ impl Writer<'_> {
         }
     }
 
-    /// From the oldest on, a batch at a time, and a long wait for more than that.
+    /// Generates a rewind, or a fetch that gets one batch per partition and waits long for more.
     fn lag(&self, stream: &mut Stream) -> Operation {
         if stream.coin() {
             let (place, to_end) = (*stream.pick(&self.reads), false);
@@ -271,7 +277,7 @@ impl Writer<'_> {
         }
     }
 
-    /// What is seldom done, or wrong.
+    /// Generates a rare or invalid operation.
     fn special(&self, stream: &mut Stream) -> Operation {
         let place = self.place(stream);
         match stream.below(12) {
@@ -281,13 +287,13 @@ impl Writer<'_> {
                 place,
                 to_end: stream.one_in(4),
             },
-            5 | 6 if self.features.wrong => Operation::Resend {
+            5 | 6 if self.features.invalid => Operation::Resend {
                 back: stream.below(7) as u32,
             },
-            7 | 8 if self.features.wrong && self.client.idempotent => {
+            7 | 8 if self.features.invalid && self.client.idempotent => {
                 Operation::SequenceGap { place }
             }
-            9 if self.features.wrong => Operation::CorruptBatch { place },
+            9 if self.features.invalid => Operation::CorruptBatch { place },
             10 if self.features.deletions => self.trim(stream),
             _ if self.role == Role::Writes => self.produce(stream),
             _ => self.fetch(stream),

@@ -1,0 +1,389 @@
+//! The faults of a script: per-call faults, and scheduled faults with their triggers and targets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::nanos::Nanos;
+
+/// A fault that can occur at any call of its kind.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "`chance.rs` describes each variant")]
+pub enum Chance {
+    SyncFailsKeeps,
+    SyncFailsReverts,
+    SyncDirFails,
+    WriteFails,
+    ReadFails,
+    NamesFail,
+    Busy,
+    Full,
+    ShortWrite,
+    ShortRead,
+    Interrupted,
+    SegmentBreaks,
+    AcceptRefused,
+    Stall,
+}
+
+/// One occurrence of a per-call fault.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Fired {
+    /// The fault.
+    pub chance: Chance,
+    /// The index of the node. The network counts as the first node.
+    #[serde(default)]
+    pub node: usize,
+    /// The object of the call, such as a path or a connection.
+    pub entity: u64,
+    /// The index of the call among that entity's calls.
+    pub n: u64,
+}
+
+/// The per-call faults of a run.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+pub struct Chances {
+    /// Each fault occurs once in this many calls, on average.
+    pub rates: BTreeMap<Chance, u64>,
+    /// If set, exactly these calls fail.
+    pub only: Option<BTreeSet<Fired>>,
+}
+
+/// A scheduled fault.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct TimedFault {
+    /// When it is injected, or starts to wait for its trigger.
+    #[serde(with = "crate::nanos")]
+    pub at: Nanos,
+    /// The event to wait for, and the delay after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<(Trigger, Nanos)>,
+    /// The node that it affects.
+    #[serde(default)]
+    pub aim: Aim,
+    /// How long the node stays down if the fault ends its process. Zero means up to two seconds.
+    #[serde(default, with = "crate::nanos")]
+    pub down: Nanos,
+    /// The fault.
+    pub what: Fault,
+}
+
+impl TimedFault {
+    /// A fault of the first node at a fixed time.
+    pub fn new(at: Nanos, what: Fault) -> TimedFault {
+        TimedFault {
+            at,
+            after: None,
+            aim: Aim::default(),
+            down: 0,
+            what,
+        }
+    }
+}
+
+/// An event that a fault waits for. Each has a source node and a target node.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trigger {
+    /// The source sends the target a request with this API key.
+    Request(i16),
+    /// The source replaces the target as the leader of a partition.
+    LeaderChange,
+    /// The target enters or leaves the ISR of a partition that the source leads.
+    IsrChange,
+    /// The source replaces the target as the active controller.
+    Election,
+    /// The source, which is also the target, starts.
+    Start,
+}
+
+/// Selects the nodes that a fault affects. A number picks among the candidates, modulo their count.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aim {
+    /// The node with this id.
+    Node(i32),
+    /// Every node.
+    All,
+    /// The active controller.
+    Controller,
+    /// A voter other than the active controller.
+    Standby(u32),
+    /// The leader of a partition of a client's topic.
+    Leader(u32),
+    /// An in-sync follower of such a partition.
+    Follower(u32),
+    /// A replica that is out of its partition's ISR.
+    OutOfSync(u32),
+    /// A group or transaction coordinator.
+    Coordinator(u32),
+    /// The source of the trigger.
+    Source,
+    /// The target of the trigger.
+    Target,
+}
+
+impl Default for Aim {
+    fn default() -> Aim {
+        Aim::Node(1)
+    }
+}
+
+/// The directions in which a network partition drops packets.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Both.
+    Both,
+    /// To the node.
+    In,
+    /// From the node.
+    Out,
+}
+
+/// A fault that a script schedules. `power` turns a crash into a power loss.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// The process crashes. The page cache survives.
+    Kill {
+        /// If set, the crash waits for the next turn with effects, and follows this many of them.
+        effects: Option<u32>,
+    },
+    /// The node loses power. Any subset of its unsynced writes survives.
+    PowerCut {
+        /// As for `Kill`.
+        effects: Option<u32>,
+    },
+    /// The process crashes, and its successor is asked to stop during recovery.
+    StopRecovering {
+        /// Whether the page cache is lost.
+        power: bool,
+        /// Whether the crash waits until a topic's segment is about to be synced. The node then
+        /// restarts as after any other crash.
+        #[serde(default)]
+        syncing: bool,
+        /// The delay before the restart.
+        #[serde(with = "crate::nanos")]
+        after: Nanos,
+        /// The number of topic segments that the successor opens before the stop request.
+        files: u32,
+        /// Whether the stop request also waits until the successor is serving.
+        #[serde(default)]
+        serving: bool,
+        /// The shutdown timeout.
+        #[serde(with = "crate::nanos")]
+        patience: Nanos,
+    },
+    /// The process crashes just before it removes one of a partition's segments or indexes.
+    DieRemoving {
+        /// Whether the page cache is lost.
+        power: bool,
+        /// The number of that partition's files that it removes first.
+        files: u32,
+    },
+    /// The process crashes while it swaps in a compacted segment. The fault stays armed across
+    /// restarts until a process gets that far.
+    DieSwapping {
+        /// Whether the page cache is lost.
+        power: bool,
+        /// The number of further operations on that directory before the crash.
+        names: u32,
+    },
+    /// The process crashes just before it writes a transaction marker.
+    DieEnding {
+        /// Whether the page cache is lost.
+        power: bool,
+        /// The number of markers that it writes first.
+        markers: u32,
+    },
+    /// The next sync of a topic's segment fails. The data stays readable until a power loss.
+    SyncFails,
+    /// The node is asked to stop, and then restarts.
+    Stop {
+        /// The shutdown timeout.
+        #[serde(with = "crate::nanos")]
+        patience: Nanos,
+        /// Whether the node loses power after it has stopped.
+        #[serde(default)]
+        power: bool,
+    },
+    /// The node is asked to stop. If it does, a simulated Apache Kafka broker writes transactions
+    /// to its directory and is killed ([`crate::visit`]).
+    Visit {
+        /// The shutdown timeout.
+        #[serde(with = "crate::nanos")]
+        patience: Nanos,
+    },
+    /// The process is suspended, and then handles everything late.
+    Pause {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// The process crashes, and so do its successors, each after a random amount of work.
+    RestartLoop {
+        /// The number of successors that crash.
+        times: u32,
+        /// Whether each crash loses the page cache.
+        #[serde(default)]
+        power: bool,
+    },
+    /// The wall clock jumps.
+    WallJump {
+        /// The distance in milliseconds. May be negative.
+        ms: i64,
+    },
+    /// The wall clock stops.
+    WallFreeze {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// No disk operation completes.
+    DiskStall {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// The disk is full.
+    DiskFull {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Client connections break.
+    Break {
+        /// The client, or `None` for all clients.
+        client: Option<u32>,
+        /// How.
+        how: BreakHow,
+    },
+    /// The network silently drops all packets to and from a client.
+    Cut {
+        /// The client, or `None` for all clients.
+        client: Option<u32>,
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// A client stops reading from its connections.
+    SlowReader {
+        /// The client.
+        client: u32,
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// The node is killed, and a file is corrupted while it is down.
+    Damage(Damage),
+    /// The node loses its disk and starts on an empty one.
+    Wipe,
+    /// The node restarts on an empty directory, and later on its volume again.
+    Unmount {
+        /// How long the volume is away.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// All nodes restart, and every partition that is still empty starts just below offset 2^31.
+    Age,
+    /// Copies the node's disk, for a later `Restore`.
+    Backup,
+    /// The node restarts on its last backup.
+    Restore,
+    /// The node restarts with one of its replicas deleted, or corrupt in the active segment.
+    LoseReplica {
+        /// Selects the replica and the position.
+        place: u64,
+        /// Whether a batch is corrupt. Otherwise the directory is deleted.
+        corrupt: bool,
+    },
+    /// The network drops packets between the node and some others.
+    Isolate {
+        /// The other nodes, as one bit each. The lowest bit is node 1.
+        peers: u8,
+        /// Which packets are dropped.
+        direction: Direction,
+        /// Whether clients cannot reach the node either.
+        clients: bool,
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Some connections between the node and others stall, and then deliver what was sent, even if
+    /// the sender has closed them or died. If a request triggered the fault, only its connection
+    /// stalls.
+    StallPeers {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Some connections between the node and others break; selected as for `StallPeers`.
+    BreakPeers {
+        /// How.
+        how: BreakHow,
+    },
+    /// A proxy in front of the running node restarts: it resets and refuses other nodes'
+    /// connections.
+    Refuse {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+}
+
+/// How a connection breaks.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BreakHow {
+    /// Both ends are reset immediately.
+    Reset,
+    /// The client's end closes. Data that it has already sent still arrives.
+    Finish,
+    /// The client's end disappears. The node notices when it sends, or after a delay.
+    HalfOpen {
+        /// The delay.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// The client's end disappears, and data that it has sent arrives late.
+    LateRequest {
+        /// The delay.
+        #[serde(with = "crate::nanos")]
+        after: Nanos,
+    },
+}
+
+/// The corruption of a file.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// The kind of file.
+    pub target: Target,
+    /// Selects the file and the position in it, modulo what exists.
+    pub place: u64,
+    /// The kind of corruption.
+    pub kind: DamageKind,
+}
+
+/// The kind of file to corrupt.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    /// An offset index.
+    OffsetIndex,
+    /// A time index.
+    TimeIndex,
+    /// A producer snapshot.
+    ProducerSnapshot,
+    /// `leader-epoch-checkpoint`.
+    LeaderEpochs,
+    /// A segment of a topic.
+    Segment,
+}
+
+/// The kind of corruption.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DamageKind {
+    /// Bits flip in a few bytes.
+    Rot,
+    /// The file is truncated.
+    Cut,
+    /// The file is deleted.
+    Gone,
+    /// One sector is overwritten with another sector's bytes.
+    Misdirected,
+}

@@ -1,0 +1,186 @@
+//! A script describes a run completely: nodes, settings, latencies, faults and client operations.
+//!
+//! [`crate::swarm`] generates a script from a seed, but a script replays without the generator.
+//! Choices made during the run (latencies, turn sizes, which unsynced sectors survive) are keyed by
+//! where they are used, so removing a fault, an operation or a client changes no other choice.
+
+mod faults;
+mod operations;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::draw::{Domain, Draw};
+pub use crate::nanos::{MS, Nanos, SECOND, US};
+pub use crate::topology::{NodeScript, Role, Topology};
+pub use faults::{
+    Aim, BreakHow, Chance, Chances, Damage, DamageKind, Direction, Fault, Fired, Target,
+    TimedFault, Trigger,
+};
+pub use operations::{
+    Assignor, ClientScript, ConfigResource, NEVER, Operation, Place, TimedOp, Versions,
+};
+
+/// Everything that is decided before a run.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct Script {
+    /// The seed for the random choices made during the run.
+    pub seed: u64,
+    /// The enabled planted bug.
+    pub planted: Option<String>,
+    /// The seed for shrinking the core's `Limit`s, or `None` to use their production values.
+    #[serde(default)]
+    pub limits: Option<u64>,
+    /// Whether counters such as epochs and offsets start near their limits.
+    #[serde(default)]
+    pub aged: bool,
+    /// The nodes.
+    #[serde(default)]
+    pub topology: Topology,
+    /// The kind of host that drives the brokers.
+    pub arm: Arm,
+    /// When faults and operations end. The nodes must then recover.
+    #[serde(with = "crate::nanos")]
+    pub horizon: Nanos,
+    /// The settings that all nodes share, by their Kafka names.
+    pub settings: BTreeMap<String, String>,
+    /// Latencies and capacities in the absence of faults.
+    pub weather: Weather,
+    /// The per-call faults.
+    pub chances: Chances,
+    /// The scheduled faults, in time order.
+    pub faults: Vec<TimedFault>,
+    /// The clients.
+    pub clients: Vec<ClientScript>,
+}
+
+impl Script {
+    /// Whether there is more than one node.
+    pub fn is_cluster(&self) -> bool {
+        self.topology.is_cluster()
+    }
+
+    /// The value of an integer setting that all nodes share.
+    pub fn setting(&self, name: &str) -> Option<u64> {
+        self.settings.get(name)?.parse().ok()
+    }
+
+    /// The operations of all clients.
+    pub fn operations(&self) -> impl Iterator<Item = &Operation> {
+        let ops = self.clients.iter().flat_map(|client| &client.ops);
+        ops.map(|op| &op.what)
+    }
+
+    /// Whether a power loss may lose acknowledged writes.
+    pub fn is_lossy(&self) -> bool {
+        self.settings
+            .get("log.flush.on.ack")
+            .is_some_and(|value| value == "false")
+    }
+
+    /// The groups whose offsets are committed in transactions, or `None` without transactions.
+    pub fn transacted(&self) -> Option<BTreeSet<u32>> {
+        let ops = self.clients.iter().flat_map(|client| &client.ops);
+        let mut transactions = ops.filter_map(|op| match &op.what {
+            Operation::Transact { offsets, .. } => Some(offsets.as_ref().map(|(group, _)| *group)),
+            _ => None,
+        });
+        let first = transactions.next()?;
+        Some(first.into_iter().chain(transactions.flatten()).collect())
+    }
+
+    /// Whether a simulated Apache Kafka broker may leave transactions that never end.
+    pub fn has_visits(&self) -> bool {
+        let visits = |fault: &TimedFault| matches!(fault.what, Fault::Visit { .. });
+        self.faults.iter().any(visits)
+    }
+
+    /// Removes the faults and operations that start at or after `horizon`.
+    pub fn cut_at(&mut self, horizon: Nanos) {
+        self.horizon = horizon;
+        self.faults.retain(|fault| fault.at < horizon);
+        for client in &mut self.clients {
+            client.ops.retain(|op| op.at < horizon);
+        }
+    }
+}
+
+/// The kind of host that drives a broker.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arm {
+    /// A model of the driver contract that uses every behavior the contract allows.
+    Contract,
+    /// `ottla-driver`, over system calls that are short, interrupted and reordered.
+    #[serde(alias = "Desk")] // Its name in older scripts.
+    DriverCore,
+}
+
+/// A latency distribution: uniform from `least` to `least + spread`, with rare outliers.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Span {
+    /// The minimum.
+    #[serde(with = "crate::nanos")]
+    pub least: Nanos,
+    /// The width of the range.
+    #[serde(with = "crate::nanos")]
+    pub spread: Nanos,
+    /// One sample in this many is 10 to 100 times longer. Zero disables outliers.
+    pub rare: u64,
+}
+
+impl Span {
+    /// The `n`th sample for this entity.
+    pub fn draw(self, draw: Draw, domain: Domain, entity: u64, n: u64) -> Nanos {
+        let bits = draw.at(domain, entity, n);
+        let usual = self.least + bits % (self.spread + 1);
+        if self.rare > 0 && (bits >> 40).is_multiple_of(self.rare) {
+            return usual * (10 + (bits >> 20) % 90);
+        }
+        usual
+    }
+
+    /// An upper bound on all samples.
+    pub fn most(self) -> Nanos {
+        let usual = self.least + self.spread;
+        if self.rare > 0 { usual * 100 } else { usual }
+    }
+}
+
+/// Latencies and capacities in the absence of faults.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct Weather {
+    /// The one-way latency of a network segment.
+    pub latency: Span,
+    /// The maximum size of a network segment, in bytes.
+    pub segment: u64,
+    /// The size of a connection's kernel buffer in each direction, in bytes.
+    pub socket: u64,
+    /// The latency of a write, a read or a directory operation.
+    pub disk: Span,
+    /// The latency of a sync.
+    pub sync: Span,
+    /// The duration of a background job.
+    pub job: Span,
+    /// The delay from the first ready event to the turn that steps it.
+    pub wake: Span,
+    /// The maximum number of events per turn, from 1 to `TURN_EVENTS`.
+    pub turn: u64,
+    /// The disk's capacity, in bytes.
+    pub capacity: u64,
+    /// The initial wall clock, in milliseconds since the Unix epoch.
+    pub wall: i64,
+    /// How much faster the wall clock runs, in parts per million. May be negative.
+    pub drift: i64,
+}
+
+impl Weather {
+    /// An upper bound on the time to send `bytes` over an idle connection, one window at a time.
+    pub fn travel(&self, bytes: u64) -> Nanos {
+        let window = self.segment.min(self.socket).max(1);
+        self.latency
+            .most()
+            .saturating_mul(2)
+            .saturating_mul(bytes / window + 2)
+    }
+}

@@ -1,0 +1,279 @@
+//! The clients of a script and their operations, which [`crate::client`] executes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::nanos::Nanos;
+
+/// A client's configuration and operations.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct ClientScript {
+    /// Its id, starting at 1.
+    pub id: u32,
+    /// Whether it produces with a producer id and sequence numbers.
+    pub idempotent: bool,
+    /// The maximum number of in-flight requests per connection. At most 5 apply if idempotent.
+    pub in_flight: u32,
+    /// How it chooses API versions.
+    pub versions: Versions,
+    /// Whether it uses fetch sessions.
+    pub sessions: bool,
+    /// Whether its isolation level is `read_committed`.
+    pub committed: bool,
+    /// How often it retries a Produce request after a lost response or a retriable error.
+    pub retries: u32,
+    /// The request timeout. A timeout also closes the connection.
+    #[serde(with = "crate::nanos")]
+    pub patience: Nanos,
+    /// The index of the listener that it connects to.
+    pub listener: u16,
+    /// The maximum padding of its commit metadata and subscriptions, in bytes.
+    #[serde(default)]
+    pub padding: u32,
+    /// Its operations, in time order. Each starts once it is due and the in-flight limit allows.
+    pub ops: Vec<TimedOp>,
+}
+
+/// How a client chooses API versions.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Versions {
+    /// The newest version that both sides support.
+    Newest,
+    /// A random version that the broker advertises, for each request.
+    Drawn,
+}
+
+/// A scheduled client operation.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct TimedOp {
+    /// The earliest start.
+    #[serde(with = "crate::nanos")]
+    pub at: Nanos,
+    /// Its number within the client. It determines the record values, so shrinking preserves them.
+    pub number: u32,
+    /// The operation.
+    pub what: Operation,
+}
+
+/// A partition as scripts identify it.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The topic's number. The topic's name is `t<number>`.
+    pub topic: u32,
+    /// The partition's index.
+    pub partition: i32,
+}
+
+/// The partition assignor that a group's leader runs.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Assignor {
+    /// Assigns each member a contiguous range of each topic.
+    Range,
+    /// As `Range`, but reassigns a partition only after its owner has revoked it.
+    Cooperative,
+}
+
+/// The owner of a dynamic config.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigResource {
+    /// The topic with this number.
+    Topic(u32),
+    /// The broker with this id.
+    Broker(i32),
+    /// The default for all brokers.
+    Cluster,
+}
+
+/// An offset that no run reaches.
+pub const NEVER: i64 = 1 << 40;
+
+/// A client operation.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields are those of the requests")]
+pub enum Operation {
+    CreateTopic {
+        topic: u32,
+        partitions: i32,
+        /// The replication factor, or 0 for the broker's default.
+        #[serde(default)]
+        replicas: i16,
+        settings: Vec<(String, String)>,
+    },
+    /// Moves a partition to these brokers, or cancels its move if there are none.
+    Reassign {
+        place: Place,
+        replicas: Vec<i32>,
+    },
+    /// Elects the preferred leader of every partition.
+    ElectLeaders,
+    /// Sets a dynamic config, or deletes it if there is no value.
+    AlterConfig {
+        resource: ConfigResource,
+        name: String,
+        value: Option<String>,
+    },
+    DeleteTopic {
+        topic: u32,
+        by_id: bool,
+    },
+    /// Produces one batch to each partition, in one request per leader.
+    Produce {
+        places: Vec<Place>,
+        acks: i16,
+        records: u32,
+        bytes: u32,
+        codec: u8,
+        /// Added to the wall clock for the records' timestamps, in milliseconds.
+        skew: i64,
+    },
+    /// Fetches from the client's positions and advances them. Empty `places` means the partitions
+    /// that its group has assigned to it.
+    Fetch {
+        places: Vec<Place>,
+        max_wait_ms: i32,
+        min_bytes: i32,
+        max_bytes: i32,
+        partition_max_bytes: i32,
+    },
+    /// Moves the client's position to the start or the end of the log.
+    Seek {
+        place: Place,
+        to_end: bool,
+    },
+    /// `timestamp` is one of Kafka's negative sentinels, or milliseconds since the start of the
+    /// run.
+    ListOffsets {
+        places: Vec<Place>,
+        timestamp: i64,
+    },
+    /// Looks up the timestamp of a record in the client's acknowledged batch `back` (0 is the
+    /// last).
+    ListTaken {
+        back: u32,
+        /// The index of the record, modulo the batch's record count.
+        record: u32,
+        /// Added to the record's timestamp.
+        ms: i64,
+    },
+    EpochEnd {
+        place: Place,
+        epoch: i32,
+    },
+    /// Deletes up to `back` records before the client's position, or up to the high watermark.
+    DeleteRecords {
+        place: Place,
+        back: Option<u32>,
+    },
+    Metadata {
+        topics: Option<Vec<u32>>,
+    },
+    DescribeConfigs {
+        topic: u32,
+    },
+    /// Replaces the client's producer id.
+    InitProducerId,
+    /// Sends a duplicate of an acknowledged batch.
+    Resend {
+        /// Selects the batch: 0 is the last one.
+        back: u32,
+    },
+    /// Sends a batch with a sequence gap, which the broker must reject.
+    SequenceGap {
+        place: Place,
+    },
+    /// Sends a corrupt batch, which the broker must reject.
+    CorruptBatch {
+        place: Place,
+    },
+    /// Makes the client a group member: it joins, syncs, heartbeats and rejoins on each rebalance.
+    JoinGroup {
+        group: u32,
+        topics: Vec<u32>,
+        /// The number of its `group.instance.id`, if it is a static member.
+        instance: Option<u32>,
+        session_ms: i32,
+        rebalance_ms: i32,
+        /// The assignors that it supports, in order of preference.
+        assignors: Vec<Assignor>,
+        /// The delay between its JoinGroup response and its SyncGroup request.
+        #[serde(with = "crate::nanos")]
+        dawdle: Nanos,
+    },
+    /// Obtains a member id with JoinGroup and never uses it.
+    KnockAtGroup {
+        group: u32,
+        session_ms: i32,
+        assignors: Vec<Assignor>,
+    },
+    /// Changes the member's subscription, and rejoins.
+    Subscribe {
+        topics: Vec<u32>,
+    },
+    /// Advances all the member's offsets by `ahead` and commits them. `None` commits its positions.
+    CommitOffsets {
+        ahead: Option<i64>,
+        /// Delays the request, which keeps the member id and generation from before the delay.
+        #[serde(with = "crate::nanos")]
+        late: Nanos,
+    },
+    /// Suspends the client, which then resumes where it was.
+    Freeze {
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Sends LeaveGroup.
+    LeaveGroup,
+    /// Drops the membership without notifying the coordinator.
+    Vanish {
+        /// Whether the client also closes its connection.
+        closes: bool,
+    },
+    /// Commits as a non-member, `ahead` of the client's previous such commit.
+    CommitAlone {
+        group: u32,
+        places: Vec<Place>,
+        ahead: i64,
+    },
+    /// Fetches the committed offsets of `places`, or all the group's offsets.
+    FetchOffsets {
+        group: u32,
+        places: Option<Vec<Place>>,
+    },
+    DeleteOffsets {
+        group: u32,
+        places: Vec<Place>,
+    },
+    DescribeGroup {
+        group: u32,
+    },
+    ListGroups,
+    DeleteGroup {
+        group: u32,
+    },
+    /// Runs a transaction after the client's earlier ones.
+    Transact {
+        /// The number of the transactional id. Several clients may share it.
+        id: u32,
+        /// Whether to act like a client before Kafka 4.0: add partitions explicitly, keep the
+        /// epoch.
+        older: bool,
+        timeout_ms: i32,
+        /// The Produce requests, each with one batch per partition.
+        writes: Vec<Vec<Place>>,
+        records: u32,
+        bytes: u32,
+        /// The group and the partitions whose offsets it commits.
+        offsets: Option<(u32, Vec<Place>)>,
+        /// Delays the last write from the start of the transaction. With offsets or a single write,
+        /// it delays EndTxn instead.
+        #[serde(with = "crate::nanos")]
+        pause: Nanos,
+        /// Whether to commit or abort. With `None`, the producer abandons the open transaction.
+        end: Option<bool>,
+    },
+    /// Closes the current connection, so that the next request reconnects.
+    Reconnect,
+    /// Produces a new batch with acks=all to every partition, until each is acknowledged.
+    ProduceEverywhere,
+    /// Reads every partition from start to end, and retries until it succeeds.
+    ReadEverything,
+}
