@@ -1,13 +1,13 @@
-//! An offset that was committed, and answered, is there: whoever asks for it after that is shown it, or one that may have come after it,
-//! whatever ends a life. What was refused is never shown, and what was shown once counts as answered.
+//! Checks OffsetFetch responses against the history of OffsetCommit requests. A commit that
+//! OffsetFetch has returned once counts as acknowledged.
 //!
-//! D1: what is shown was committed, as it is shown, and not refused.
-//! D2: what is shown is not certainly older than what had been answered when the question was asked: one was answered before the other was
-//! asked, or both came over one connection, or its member was of an earlier generation.
-//! D3: what was deleted, and answered, is not shown again.
-//! D4: something is shown where something was answered, but for a deletion that somebody asked for, of the offset, of the group, or of the
-//! topic; and for a commit that is old enough to have expired. It has not while a member is in who wants its topic, which his next heartbeat proves.
-//! D5: a restart on what a life has left shows the same.
+//! - A returned offset was committed with that value, and the commit was not rejected.
+//! - It does not certainly precede a commit that was acknowledged before the fetch was sent.
+//! - It does not precede an acknowledged deletion.
+//! - An acknowledged commit is missing only if it may have expired, or a deletion of the offset,
+//!   group or topic was requested. It does not expire while a member subscribes to the topic, which
+//!   that member's next heartbeat proves.
+//! - The same rules apply to the log after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,66 +19,66 @@ use crate::groups::{Commit, GroupAsk, GroupReply, Who};
 use crate::history::{Ask, Asked, Named, Reply, Seen};
 use crate::script::Nanos;
 
-/// A partition, as a group commits to it.
+/// A group, a topic and a partition.
 type Key = (Arc<str>, Arc<str>, i32);
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    /// It may be there, or come yet.
+enum Outcome {
+    /// It may have been stored, or may be later.
     Open,
-    /// Since then somebody knows that it was there.
+    /// A response at this time showed that it was stored.
     Known(Nanos),
-    /// It was never there.
-    Refused,
+    /// It was rejected.
+    Rejected,
 }
 
 /// One commit.
 #[derive(Clone, Debug)]
-struct Made {
+struct SentCommit {
     number: u64,
     link: u64,
     asked: Nanos,
     member: Arc<str>,
     generation: i32,
     offset: i64,
-    fate: Fate,
+    outcome: Outcome,
 }
 
-impl Made {
-    /// Whether it may be as old at `now` as that takes: what may be there in its place is no older than its question.
+impl SentCommit {
+    /// Whether it may have expired at `now`. Any commit that replaced it is newer than its request.
     fn may_have_expired(&self, scene: &Scene<'_>, now: Nanos) -> bool {
-        let to = match self.fate {
-            Fate::Known(at) => at,
-            Fate::Open | Fate::Refused => scene.at,
+        let to = match self.outcome {
+            Outcome::Known(at) => at,
+            Outcome::Open | Outcome::Rejected => scene.at,
         };
         excuses::may_have_expired(scene, self.asked, to, now)
     }
 }
 
-/// When a deletion was asked for, and when it was answered.
+/// When a deletion was requested, and when it was acknowledged.
 #[derive(Clone, Copy, Debug)]
 struct Deleted {
     asked: Nanos,
     done: Option<Nanos>,
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Commits {
-    /// By partition, and what was written beside the offset.
-    made: BTreeMap<Key, BTreeMap<Arc<str>, Made>>,
-    /// Deletions of an offset, and of whole groups.
+    /// The commits of each partition, by their unique metadata.
+    made: BTreeMap<Key, BTreeMap<Arc<str>, SentCommit>>,
+    /// The OffsetDelete requests. `ended` has the DeleteGroups requests.
     deleted: BTreeMap<Key, BTreeMap<u64, Deleted>>,
     ended: BTreeMap<Arc<str>, BTreeMap<u64, Deleted>>,
-    /// Topics that a member has wanted ever since its first join.
+    /// The topics that each member has subscribed to in all of its joins.
     wants: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// What a member misses that may have expired: it has not if the member is well still. When it asked, and what it misses.
+    /// Missing offsets that may have expired, by member: when that was seen, and the violation to
+    /// report if the member turns out to be still in the group.
     missing: BTreeMap<Arc<str>, (Nanos, String)>,
     forgotten: Forgotten,
-    /// When this life began.
+    /// When a process last started.
     started: Nanos,
 }
 
@@ -117,12 +117,12 @@ impl Oracle for Commits {
         if self.made.is_empty() {
             return Ok(());
         }
-        // D5: the disk is the copy's own, which has recovered what was left.
+        // The disk belongs to the restarted node, which has finished recovery.
         let groups = match group_log::groups(scene.media) {
             Ok(groups) => groups,
             Err(what) => return fired(NAME, what),
         };
-        // Everything that was answered until now was.
+        // Include every acknowledgement so far.
         let asked = scene.at + 1;
         let now = scene.at + rehearsal.lasted;
         for key in self.made.keys() {
@@ -132,7 +132,7 @@ impl Oracle for Commits {
             }
             let of = (Arc::clone(topic), *index);
             let shown = groups.get(group).and_then(|group| group.commits.get(&of));
-            let said = self.judge(scene, key, asked, shown);
+            let said = self.check_offset(scene, key, asked, shown);
             let said = said.map_err(|what| format!("after a restart {what}"));
             if let Err(what) = said {
                 return fired(NAME, what);
@@ -141,7 +141,7 @@ impl Oracle for Commits {
             if let Some(made) = missing.flatten()
                 && !made.may_have_expired(scene, now)
             {
-                let what = format!("{}, which was answered, is not there", made.number);
+                let what = format!("{} was acknowledged but is missing", made.number);
                 return fired(NAME, format!("after a restart commit #{what}"));
             }
         }
@@ -154,12 +154,12 @@ fn key(group: &Arc<str>, named: &Named) -> Key {
 }
 
 impl Commits {
-    /// What was answered of these groups may be lost, and so may deletions.
+    /// Records that the acknowledged commits and deletions of these groups may be lost.
     fn forget(&mut self, which: impl Fn(&str) -> bool) {
         let made = self.made.iter_mut().filter(|((group, ..), _)| which(group));
         for made in made.flat_map(|(_, made)| made.values_mut()) {
-            if let Fate::Known(_) = made.fate {
-                made.fate = Fate::Open;
+            if let Outcome::Known(_) = made.outcome {
+                made.outcome = Outcome::Open;
             }
         }
         let of_groups = self.ended.iter_mut().filter(|(group, _)| which(group));
@@ -181,14 +181,14 @@ impl Commits {
             GroupAsk::Commit { who, parts } => {
                 for (named, commit) in parts {
                     let of = self.made.entry(key(&who.group, named)).or_default();
-                    let made = Made {
+                    let made = SentCommit {
                         number: asked.number,
                         link: asked.link,
                         asked: asked.at,
                         member: Arc::clone(&who.member),
                         generation: who.generation,
                         offset: commit.offset,
-                        fate: Fate::Open,
+                        outcome: Outcome::Open,
                     };
                     of.insert(Arc::clone(&commit.metadata), made);
                 }
@@ -228,11 +228,11 @@ impl Commits {
                         self.decided(scene, &key(&who.group, named), commit, *error);
                     }
                 }
-                let well = said.iter().any(|(_, error)| *error == 0);
-                self.is_in(asked, who, well)
+                let succeeded = said.iter().any(|(_, error)| *error == 0);
+                self.check_member(asked, who, succeeded)
             }
             (GroupAsk::Heartbeat { who }, GroupReply::Heartbeat { error }) => {
-                self.is_in(asked, who, *error == 0)
+                self.check_member(asked, who, *error == 0)
             }
             (
                 GroupAsk::DeleteOffsets { group, .. },
@@ -274,23 +274,23 @@ impl Commits {
         let topic = matches!(error, UNKNOWN_TOPIC_OR_PARTITION | UNKNOWN_TOPIC_ID);
         let known = ottla_protocol::ErrorCode::from_code(error);
         let perhaps = known.is_none_or(ottla_protocol::ErrorCode::is_retriable);
-        // An answer of a life that has ended since says nothing of what a lossy end has left.
+        // A crash since the request may have lost the commit.
         let late = excuses::lossy_since(scene, made.asked);
-        made.fate = match error {
-            0 if late => Fate::Open,
-            0 => Fate::Known(scene.at),
-            _ if perhaps && !topic => made.fate,
-            _ => Fate::Refused,
+        made.outcome = match error {
+            0 if late => Outcome::Open,
+            0 => Outcome::Known(scene.at),
+            _ if perhaps && !topic => made.outcome,
+            _ => Outcome::Rejected,
         };
     }
 
-    /// D4: it is a member still.
-    fn is_in(&mut self, asked: &Asked, who: &Who, well: bool) -> Verdict {
+    /// Reports a missing offset if a later request shows that its member is still in the group.
+    fn check_member(&mut self, asked: &Asked, who: &Who, succeeded: bool) -> Verdict {
         let misses = self.missing.get(&who.member);
         if misses.is_none_or(|(since, _)| asked.at < *since) {
             return Ok(());
         }
-        match self.missing.remove(&who.member).filter(|_| well) {
+        match self.missing.remove(&who.member).filter(|_| succeeded) {
             Some((_, what)) => fired(NAME, what),
             None => Ok(()),
         }
@@ -305,7 +305,7 @@ impl Commits {
         who: Option<&Who>,
         said: &[(Named, Commit, i16)],
     ) -> Verdict {
-        // Offsets that transactions commit are the transactions' oracle's to judge.
+        // The `transactions` oracle checks these groups.
         if scene.ledger.is_transacted(group) {
             return Ok(());
         }
@@ -325,14 +325,14 @@ impl Commits {
                 continue;
             }
             absent.remove(&key);
-            if let Err(what) = self.judge(scene, &key, asked.at, Some(commit)) {
+            if let Err(what) = self.check_offset(scene, &key, asked.at, Some(commit)) {
                 return fired(NAME, format!("#{}: {what}", asked.number));
             }
             let lossy = excuses::lossy_since(scene, asked.at);
             let made = self.made.get_mut(&key);
             let made = made.and_then(|of| of.get_mut(&commit.metadata));
-            if let Some(made) = made.filter(|made| made.fate == Fate::Open && !lossy) {
-                made.fate = Fate::Known(scene.at);
+            if let Some(made) = made.filter(|made| made.outcome == Outcome::Open && !lossy) {
+                made.outcome = Outcome::Known(scene.at);
             }
         }
         for key in absent {
@@ -341,8 +341,8 @@ impl Commits {
         Ok(())
     }
 
-    /// D1 to D3, of a question that was asked at this time. An error is a sentence.
-    fn judge(
+    /// Checks an offset that was returned for a request sent at `asked`.
+    fn check_offset(
         &self,
         scene: &Scene<'_>,
         key: &Key,
@@ -353,33 +353,33 @@ impl Commits {
             return Ok(());
         };
         let (group, topic, index) = key;
-        let name = |what: String| format!("{group} has for {topic}-{index} {what}");
+        let name = |what: String| format!("for {topic}-{index}, {group} has {what}");
         let of = self.made.get(key);
         let Some(made) = of.and_then(|of| of.get(&commit.metadata)) else {
-            return Err(name(format!("{commit:?}, which nobody has committed")));
+            return Err(name(format!("{commit:?}, which was never committed")));
         };
         let said = format!("offset {} of commit #{}", commit.offset, made.number);
         if made.offset != commit.offset {
-            let what = format!("{said}, which said {}", made.offset);
+            let what = format!("{said}, which committed offset {}", made.offset);
             return Err(name(what));
         }
-        if made.fate == Fate::Refused {
-            return Err(name(format!("{said}, which was refused")));
+        if made.outcome == Outcome::Rejected {
+            return Err(name(format!("{said}, which was rejected")));
         }
-        let then = match made.fate {
-            Fate::Known(at) => at,
-            Fate::Open | Fate::Refused => made.asked,
+        let then = match made.outcome {
+            Outcome::Known(at) => at,
+            Outcome::Open | Outcome::Rejected => made.asked,
         };
-        let anew = self.ended.contains_key(group) || self.forgotten.since(scene, group, then);
+        let reset = self.ended.contains_key(group) || self.forgotten.since(scene, group, then);
         let newer = of.into_iter().flat_map(BTreeMap::values).find(|other| {
-            let known = matches!(other.fate, Fate::Known(since) if since < asked);
-            known && certainly_before(made, other, anew)
+            let known = matches!(other.outcome, Outcome::Known(since) if since < asked);
+            known && certainly_before(made, other, reset)
         });
         if let Some(newer) = newer {
-            let what = format!("{said}, and #{} came after it", newer.number);
+            let what = format!("{said}, but #{} came after it", newer.number);
             return Err(name(what));
         }
-        let Fate::Known(known) = made.fate else {
+        let Outcome::Known(known) = made.outcome else {
             return Ok(());
         };
         let deletions = self.deleted.get(key).into_iter().flatten();
@@ -393,21 +393,21 @@ impl Commits {
         }
     }
 
-    /// The newest commit that must be there when this was asked, and that nobody wanted away.
-    fn missing(&self, scene: &Scene<'_>, key: &Key, asked: Nanos) -> Option<&Made> {
+    /// The newest commit that must exist at `asked`, unless a deletion was requested.
+    fn missing(&self, scene: &Scene<'_>, key: &Key, asked: Nanos) -> Option<&SentCommit> {
         let (group, topic, _) = key;
-        let wanted_away = self.deleted.contains_key(key)
+        let may_be_deleted = self.deleted.contains_key(key)
             || self.ended.contains_key(group)
             || scene.ledger.unsure.contains(topic);
-        if wanted_away {
+        if may_be_deleted {
             return None;
         }
         let made = self.made.get(key)?.values();
-        let known = made.filter(|made| matches!(made.fate, Fate::Known(at) if at < asked));
+        let known = made.filter(|made| matches!(made.outcome, Outcome::Known(at) if at < asked));
         known.max_by_key(|made| made.asked)
     }
 
-    /// D4.
+    /// Checks a partition for which no offset was returned.
     fn absent(
         &mut self,
         scene: &Scene<'_>,
@@ -420,13 +420,13 @@ impl Commits {
         };
         let (group, topic, index) = key;
         let what = format!(
-            "#{}: {group} has nothing for {topic}-{index}, and commit #{} was answered",
+            "#{}: {group} has nothing for {topic}-{index}, but commit #{} was acknowledged",
             asked.number, made.number
         );
         if !(excuses::may_have_looked(scene) && made.may_have_expired(scene, scene.at)) {
             return fired(NAME, what);
         }
-        // Its member was in when it committed.
+        // The member was in the group when it committed.
         let of_member = who.filter(|who| {
             made.member == who.member
                 && made.generation >= 0
@@ -443,14 +443,14 @@ impl Commits {
     }
 }
 
-/// Whether one is certainly older than the other. `anew`: generations may have begun anew in between.
-fn certainly_before(one: &Made, other: &Made, anew: bool) -> bool {
+/// Whether `one` certainly precedes `other`. If `reset`, generations may have restarted in between.
+fn certainly_before(one: &SentCommit, other: &SentCommit, reset: bool) -> bool {
     if one.number == other.number {
         return false;
     }
-    let answered = matches!(one.fate, Fate::Known(at) if at < other.asked);
+    let answered = matches!(one.outcome, Outcome::Known(at) if at < other.asked);
     let in_a_row = one.link == other.link && one.number < other.number;
-    let older = !anew && one.generation >= 0 && one.generation < other.generation;
+    let older = !reset && one.generation >= 0 && one.generation < other.generation;
     answered || in_a_row || older
 }
 
@@ -468,7 +468,7 @@ mod tests {
         shows(-1, "")
     }
 
-    /// Two commits of one member, answered.
+    /// Two acknowledged commits of one member.
     fn two() -> Rig<Commits> {
         let mut rig = Rig::new();
         let a = who("a", 3);
@@ -478,22 +478,25 @@ mod tests {
     }
 
     #[test]
-    fn what_was_answered_last_is_shown() {
+    fn latest_acknowledged_commit_is_returned() {
         passes(two().exchange(look(None), &shows(9, "two")));
         fires(
             two().exchange(look(None), &shows(5, "one")),
             "came after it",
         );
         fires(two().exchange(look(None), &none()), "has nothing for t1-0");
-        fires(two().exchange(look(None), &shows(5, "two")), "which said 9");
+        fires(
+            two().exchange(look(None), &shows(5, "two")),
+            "which committed offset 9",
+        );
         fires(
             two().exchange(look(None), &shows(9, "three")),
-            "nobody has committed",
+            "never committed",
         );
     }
 
     #[test]
-    fn it_outlives_the_node() {
+    fn commit_survives_a_power_loss() {
         let after = |flush: bool| {
             let mut rig = two();
             rig.atlas.flush_on_ack = flush;
@@ -506,11 +509,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_is_never_shown_and_what_was_shown_stays() {
+    fn rejected_commit_is_never_returned_and_returned_commit_stays() {
         let mut rig = two();
         let ask = commit(&who("a", 3), 11, "three");
         passes(rig.exchange(ask, &committed(22)));
-        fires(rig.exchange(look(None), &shows(11, "three")), "was refused");
+        fires(
+            rig.exchange(look(None), &shows(11, "three")),
+            "was rejected",
+        );
         let mut rig = two();
         rig.ask(commit(&who("b", 4), 11, "three"));
         passes(rig.exchange(look(None), &shows(9, "two")));
@@ -519,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zombie_overtakes_nobody() {
+    fn zombie_commit_does_not_replace_a_newer_generations() {
         let late = |generation: i32| {
             let mut rig = Rig::<Commits>::new();
             let lost = rig.ask(commit(&who("a", 3), 5, "old"));
@@ -529,7 +535,7 @@ mod tests {
             passes(rig.answer(&asked, &committed(0)));
             let of = rig.oracle.made.values_mut().flat_map(BTreeMap::values_mut);
             let lost = of.into_iter().find(|made| made.offset == 5);
-            lost.expect("it is known").link = 7;
+            lost.expect("the commit is recorded").link = 7;
             rig.exchange(look(None), &shows(5, "old"))
         };
         passes(late(3));
@@ -537,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_stays_away() {
+    fn deleted_offset_does_not_reappear() {
         let mut rig = two();
         let group: Arc<str> = Arc::from("g1");
         let parts = vec![part()];
@@ -552,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_expires_while_a_member_is_in() {
+    fn offset_does_not_expire_while_a_member_subscribes() {
         let mut rig = Rig::<Commits>::new();
         let settings = &mut Arc::make_mut(&mut rig.script).settings;
         for (name, value) in [
@@ -574,7 +580,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_shows_it() {
+    fn commits_are_checked_after_a_restart() {
         let (broker, left) = node(script(vec![create(1)]));
         let shown = |commits: &[Option<(i64, &str)>]| {
             let mut rig = two();
@@ -583,6 +589,6 @@ mod tests {
         };
         passes(shown(&[Some((5, "one")), Some((9, "two"))]));
         fires(shown(&[Some((5, "one"))]), "after a restart");
-        fires(shown(&[Some((9, "two")), None]), "is not there");
+        fires(shown(&[Some((9, "two")), None]), "is missing");
     }
 }

@@ -1,9 +1,11 @@
-//! Which groups may have been forgotten, and begin anew: those in which for a moment nobody may have been, and for which nothing may have
-//! been committed. Such a moment is proven not to have been by what was answered.
+//! Decides whether a coordinator may have removed a group, so that its generations restart. That
+//! requires a moment with no members and no offsets, which responses can rule out:
 //!
-//! K1: a commit is there from when it was answered until it is old enough to have expired, unless somebody wanted it, or its topic, away.
-//! K2: a member is in from when it was told so for as long as its session lasts from when it had asked, unless it wanted to leave; before it has
-//! synced, only while the coordinator's tenure lasts. Who bears a static id may be replaced, and proves nothing.
+//! - An offset exists from its acknowledgement until it may expire, unless the deletion of the
+//!   offset or its topic was requested.
+//! - A member exists for one session timeout from its last successful request, unless it sent
+//!   LeaveGroup. Until it has synced, it is lost with its coordinator. A static member may be
+//!   replaced, and proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use crate::groups::{GroupAsk, GroupReply, Who};
 use crate::history::{Ask, Asked, Reply, Seen};
 use crate::script::{MS, Nanos};
 
-/// What is known of all groups.
+/// The members and offsets that are known to exist.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forgotten {
     groups: BTreeMap<Arc<str>, Group>,
@@ -22,17 +24,17 @@ pub(super) struct Forgotten {
 #[derive(Clone, Debug, Default)]
 struct Group {
     /// By topic and partition.
-    commits: BTreeMap<(Arc<str>, i32), Kept>,
-    /// What somebody wanted away, perhaps later than it was answered.
-    unwanted: BTreeSet<(Arc<str>, i32)>,
+    commits: BTreeMap<(Arc<str>, i32), StoredOffset>,
+    /// The offsets whose deletion was requested. That may take effect at any later time.
+    delete_requested: BTreeSet<(Arc<str>, i32)>,
     members: BTreeMap<Arc<str>, Member>,
-    /// Since when somebody has been in.
+    /// Since when the group has always had a member.
     since: Option<Nanos>,
 }
 
-/// There has been a commit for a partition since then; the newest, when it was asked for and when it was answered.
+/// Since when a partition has always had an offset, and when the newest was sent and acknowledged.
 #[derive(Clone, Copy, Debug)]
-struct Kept {
+struct StoredOffset {
     since: Nanos,
     asked: Nanos,
     at: Nanos,
@@ -40,13 +42,13 @@ struct Kept {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Member {
-    /// How long it is known when nothing is heard of it.
+    /// How long it stays a member without a request.
     lasts: Nanos,
-    /// When it asked last and was well.
+    /// When its last successful request was sent.
     asked: Nanos,
-    /// It has synced: a coordinator that comes after this one knows it.
+    /// Whether it has synced, so that the next coordinator knows it.
     stored: bool,
-    /// It wanted to leave.
+    /// Whether it has sent LeaveGroup.
     leaves: bool,
 }
 
@@ -58,7 +60,7 @@ impl Member {
 }
 
 impl Forgotten {
-    /// Something happened.
+    /// Records an event.
     pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
             Seen::Asked(asked) => self.asked(asked),
@@ -67,11 +69,11 @@ impl Forgotten {
         }
     }
 
-    /// Whether this group may have been forgotten since then.
+    /// Whether this group may have been removed since then.
     pub fn since(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
         let known = self.groups.get(group);
         excuses::may_have_looked(scene)
-            && !known.is_some_and(|known| known.stands(scene, group, since))
+            && !known.is_some_and(|known| known.has_existed_since(scene, group, since))
     }
 
     fn asked(&mut self, asked: &Asked) {
@@ -85,7 +87,7 @@ impl Forgotten {
                 let group = self.groups.entry(Arc::clone(group)).or_default();
                 let parts = parts.iter();
                 let parts = parts.map(|named| (Arc::clone(&named.topic), named.index));
-                group.unwanted.extend(parts);
+                group.delete_requested.extend(parts);
             }
             _ => {}
         }
@@ -135,16 +137,16 @@ impl Forgotten {
 }
 
 impl Group {
-    /// K1.
+    /// Records an acknowledged commit.
     fn committed(&mut self, scene: &Scene<'_>, asked: &Asked, of: (Arc<str>, i32)) {
         let (asked, at) = (asked.at, scene.at);
         let before = self.commits.get(&of);
         let before = before.filter(|kept| !kept.may_have_expired(scene));
         let since = before.map_or(at, |kept| kept.since);
-        self.commits.insert(of, Kept { since, asked, at });
+        self.commits.insert(of, StoredOffset { since, asked, at });
     }
 
-    /// K2: a join says for how long it will be known, a sync that others will know it.
+    /// Records a successful JoinGroup, which has the timeout `lasts`, or SyncGroup.
     fn is_in(&mut self, scene: &Scene<'_>, asked: &Asked, who: &Who, lasts: Option<Nanos>) {
         if who.instance.is_some() {
             return;
@@ -159,8 +161,8 @@ impl Group {
         }
     }
 
-    /// Whether there has been somebody or something ever since then.
-    fn stands(&self, scene: &Scene<'_>, name: &str, since: Nanos) -> bool {
+    /// Whether the group has always had a member or an offset since then.
+    fn has_existed_since(&self, scene: &Scene<'_>, name: &str, since: Nanos) -> bool {
         let whole = |from: Nanos| {
             from <= since
                 && !excuses::hurt_since(scene, name, from)
@@ -174,7 +176,7 @@ impl Group {
         let mut commits = self.commits.iter();
         let committed = commits.any(|(of, kept)| {
             whole(kept.since)
-                && !self.unwanted.contains(of)
+                && !self.delete_requested.contains(of)
                 && !goes(&of.0)
                 && !kept.may_have_expired(scene)
         });
@@ -183,7 +185,7 @@ impl Group {
     }
 }
 
-impl Kept {
+impl StoredOffset {
     fn may_have_expired(&self, scene: &Scene<'_>) -> bool {
         excuses::may_have_expired(scene, self.asked, self.at, scene.at)
     }
@@ -199,7 +201,7 @@ mod tests {
     use super::*;
     use crate::history::Death;
 
-    /// It only watches.
+    /// An oracle that only records events.
     #[derive(Default)]
     struct Watcher(Forgotten);
 
@@ -214,13 +216,13 @@ mod tests {
         }
     }
 
-    /// Groups are looked for all the time.
+    /// A coordinator that checks for expired groups every millisecond.
     fn rig() -> Rig<Watcher> {
         Rig::with("offsets.retention.check.interval.ms", "1")
     }
 
     #[track_caller]
-    fn may_be(rig: &mut Rig<Watcher>, since: Nanos, wanted: bool) {
+    fn assert_may_be_removed(rig: &mut Rig<Watcher>, since: Nanos, wanted: bool) {
         passes(rig.judge(None, |watcher, scene| {
             assert_eq!(watcher.0.since(scene, &Arc::from("g1"), since), wanted);
             Ok(())
@@ -228,57 +230,57 @@ mod tests {
     }
 
     #[test]
-    fn a_group_with_a_commit_is_not_forgotten() {
+    fn group_with_an_offset_is_not_removed() {
         let mut rig = rig();
-        let nobody = who("", -1);
-        passes(rig.exchange(commit(&nobody, 7, "x"), &committed(0)));
+        let standalone = who("", -1);
+        passes(rig.exchange(commit(&standalone, 7, "x"), &committed(0)));
         let then = rig.at;
         rig.at += 10_000 * MS;
-        may_be(&mut rig, then, false);
-        may_be(&mut rig, then - 1, true);
-        // .. until somebody wants the commit away.
+        assert_may_be_removed(&mut rig, then, false);
+        assert_may_be_removed(&mut rig, then - 1, true);
+        // A requested deletion ends that guarantee.
         rig.ask(Ask::Group(GroupAsk::DeleteOffsets {
             group: Arc::from("g1"),
             parts: vec![part()],
         }));
-        may_be(&mut rig, then, true);
+        assert_may_be_removed(&mut rig, then, true);
     }
 
     #[test]
-    fn a_commit_that_may_have_expired_keeps_nothing() {
+    fn group_whose_offset_may_have_expired_may_be_removed() {
         let mut rig = rig();
         let settings = &mut Arc::make_mut(&mut rig.script).settings;
         settings.insert("offsets.retention.minutes".to_owned(), "1".to_owned());
         passes(rig.exchange(commit(&who("", -1), 7, "x"), &committed(0)));
         let then = rig.at;
         rig.at += 50_000 * MS;
-        may_be(&mut rig, then, false);
+        assert_may_be_removed(&mut rig, then, false);
         rig.at += 20_000 * MS;
-        may_be(&mut rig, then, true);
+        assert_may_be_removed(&mut rig, then, true);
     }
 
     #[test]
-    fn a_group_with_a_member_is_not_forgotten() {
+    fn group_with_a_member_is_not_removed() {
         let mut rig = rig();
         let (a, all) = (who("a", 3), plan("1", &[("a", 0)]));
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));
         let then = rig.at;
-        may_be(&mut rig, then, false);
+        assert_may_be_removed(&mut rig, then, false);
         passes(rig.exchange(sync(&a, &all), &synced(&all, "a")));
-        // The next coordinator knows it, too.
+        // The next coordinator also knows the member.
         rig.die(Death::Kill);
         rig.start();
         rig.at += 500 * MS;
-        may_be(&mut rig, then, false);
+        assert_may_be_removed(&mut rig, then, false);
         let before = rig.at;
         rig.at += 1_000 * MS;
-        may_be(&mut rig, then, true);
-        // Who comes after a gap proves nothing of it.
+        assert_may_be_removed(&mut rig, then, true);
+        // A member that joins after a gap does not cover the gap.
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-        may_be(&mut rig, before, true);
+        assert_may_be_removed(&mut rig, before, true);
         let again = rig.at;
-        may_be(&mut rig, again, false);
+        assert_may_be_removed(&mut rig, again, false);
         passes(rig.exchange(leave(&a), &left()));
-        may_be(&mut rig, again, true);
+        assert_may_be_removed(&mut rig, again, true);
     }
 }

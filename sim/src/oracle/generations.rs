@@ -1,10 +1,11 @@
-//! A generation never goes back: whoever is told that all is well is of the newest generation that anybody had been told of when he asked.
+//! A group's generation never decreases: a request succeeds only in a generation at least as new as
+//! any that was reported before it was sent.
 //!
-//! G2: a leader that joins again when it has synced is in a newer one.
-//! G3: when a member has left, nobody is well in its generation any more.
+//! A leader that rejoins after it has synced gets a newer generation. Once a member has left, no
+//! SyncGroup or Heartbeat succeeds in its generation.
 //!
-//! What a sync told is durable. What was told before it may be gone with the coordinator's tenure, but not the generation before that; and so may
-//! that somebody has left.
+//! A generation is durable after a SyncGroup response. Before that, a new coordinator may fall back
+//! by one generation. It may also forget that a member has left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,26 +16,25 @@ use crate::groups::{GroupAsk, GroupReply, Who};
 use crate::history::{Ask, Asked, Reply, Seen};
 use crate::script::Nanos;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Generations {
-    told: BTreeMap<Arc<str>, Vec<Told>>,
+    reported: BTreeMap<Arc<str>, Vec<Reported>>,
     loaded: excuses::Loaded,
     forgotten: Forgotten,
-    /// Groups whose end was asked for: they begin anew.
+    /// The groups whose deletion was requested, so that their generations may restart.
     deleted: Vec<Arc<str>>,
-    /// Who leads a generation and has synced in it.
+    /// The last generation that each member has led. `synced` has the last that it has synced.
     leaders: BTreeMap<(Arc<str>, Arc<str>), i32>,
     synced: BTreeMap<(Arc<str>, Arc<str>), (i32, Nanos)>,
-    /// The newest generation that somebody has left, and when.
+    /// The last generation that a member has left, and when.
     left: BTreeMap<Arc<str>, (i32, Nanos)>,
 }
 
-/// Somebody was told of a generation.
+/// A generation that a response has reported.
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct Reported {
     generation: i32,
-    /// When the request left, and when it was answered.
+    /// When the request was sent. `at` is the time of the response.
     asked: Nanos,
     at: Nanos,
     durable: bool,
@@ -59,8 +59,8 @@ impl Oracle for Generations {
                 return self.answered(scene, asked, reply);
             }
             Seen::Died { how, .. } if excuses::loses(scene, how) => {
-                for told in self.told.values_mut().flatten() {
-                    told.durable = false;
+                for reported in self.reported.values_mut().flatten() {
+                    reported.durable = false;
                 }
             }
             _ => {}
@@ -97,7 +97,7 @@ impl Generations {
                 (who, who.generation)
             }
             (GroupAsk::Leave { who }, GroupReply::Leave { error: 0 }) => {
-                if self.stands(scene, who) {
+                if self.is_certain(scene, who) {
                     self.left
                         .insert(Arc::clone(&who.group), (who.generation, scene.at));
                 }
@@ -105,24 +105,26 @@ impl Generations {
             }
             _ => return Ok(()),
         };
-        self.leads(scene, asked, ask, reply)?;
-        self.stays(scene, asked, ask, generation)?;
-        // What was told before it was synced comes back after a crash as the one before it.
-        let least =
-            |told: &Told| match told.durable || !excuses::tenure_ended_since(scene, told.asked) {
-                true => told.generation,
-                false if scene.atlas.flush_on_ack => told.generation - 1,
-                false => i32::MIN,
-            };
-        let told = self.told.get(&who.group).into_iter().flatten();
-        let mut earlier = told.filter(|told| told.at < asked.at);
-        let newer = earlier
-            .find(|told| least(told) > generation && !self.begins_anew(scene, &who.group, told.at));
+        self.check_leader_rejoin(scene, asked, ask, reply)?;
+        self.check_no_member_left(scene, asked, ask, generation)?;
+        // After a crash, an unsynced generation falls back to the previous one.
+        let least = |reported: &Reported| match reported.durable
+            || !excuses::tenure_ended_since(scene, reported.asked)
+        {
+            true => reported.generation,
+            false if scene.atlas.flush_on_ack => reported.generation - 1,
+            false => i32::MIN,
+        };
+        let reported = self.reported.get(&who.group).into_iter().flatten();
+        let mut earlier = reported.filter(|reported| reported.at < asked.at);
+        let newer = earlier.find(|reported| {
+            least(reported) > generation && !self.may_have_reset(scene, &who.group, reported.at)
+        });
         if let Some(newer) = newer {
             return fired(
                 NAME,
                 format!(
-                    "#{}: {} is well in generation {generation} of {}, {} ms after somebody was told of {}",
+                    "#{}: {} succeeds in generation {generation} of {}, {} ms after generation {} was reported",
                     asked.number,
                     who.member,
                     who.group,
@@ -131,27 +133,28 @@ impl Generations {
                 ),
             );
         }
-        let told = self.told.entry(Arc::clone(&who.group)).or_default();
-        let known = told.iter().any(|told| {
-            told.generation == generation && !excuses::tenure_ended_since(scene, told.asked)
+        let reported = self.reported.entry(Arc::clone(&who.group)).or_default();
+        let known = reported.iter().any(|reported| {
+            reported.generation == generation && !excuses::tenure_ended_since(scene, reported.asked)
         });
         if !known {
-            let now = Told {
+            let now = Reported {
                 generation,
                 asked: asked.at,
                 at: scene.at,
-                // The answer may have been on its way when the power was cut.
+                // The response may have been in flight during a power loss.
                 durable: matches!(reply, GroupReply::Sync { .. })
                     && !excuses::lossy_since(scene, asked.at),
             };
-            // The first and the last of a number tell all: one that is lost may be another's afterwards.
-            let mut same = told.iter_mut().filter(|it| it.generation == generation);
+            // Keep the first and the last report of each number, because a lost number may be
+            // reused.
+            let mut same = reported.iter_mut().filter(|it| it.generation == generation);
             match same.nth(1) {
                 Some(last) => {
                     let durable = now.durable || last.durable;
-                    *last = Told { durable, ..now };
+                    *last = Reported { durable, ..now };
                 }
-                None => told.push(now),
+                None => reported.push(now),
             }
         }
         Ok(())
@@ -159,15 +162,15 @@ impl Generations {
 }
 
 impl Generations {
-    /// Whether a group may count from the beginning since then.
-    fn begins_anew(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
+    /// Whether the group's generations may have restarted since then.
+    fn may_have_reset(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
         self.deleted.contains(group)
             || excuses::hurt_since(scene, group, since)
             || self.forgotten.since(scene, group, since)
     }
 
-    /// G2.
-    fn leads(
+    /// Checks that a leader that rejoins after syncing gets a new generation.
+    fn check_leader_rejoin(
         &mut self,
         scene: &Scene<'_>,
         asked: &Asked,
@@ -192,13 +195,15 @@ impl Generations {
                 let led = self.leaders.get(&of) == Some(generation);
                 let synced = self.synced.get(&of);
                 let synced = synced.is_some_and(|(of, at)| {
-                    of == generation && *at < asked.at && !self.begins_anew(scene, &who.group, *at)
+                    of == generation
+                        && *at < asked.at
+                        && !self.may_have_reset(scene, &who.group, *at)
                 });
                 if led && synced && who.member == *member && !excuses::lossy_since(scene, 0) {
                     return fired(
                         NAME,
                         format!(
-                            "#{}: {member} leads {} in generation {generation}, joins again, and is in it still",
+                            "#{}: {member} leads {} in generation {generation}, but its rejoin starts no new one",
                             asked.number, who.group
                         ),
                     );
@@ -212,26 +217,33 @@ impl Generations {
         Ok(())
     }
 
-    /// Whether the generation that it believes to be in is one of the group's: what no sync told may be gone, and its number be another's.
-    fn stands(&self, scene: &Scene<'_>, who: &Who) -> bool {
-        let told = self.told.get(&who.group).into_iter().flatten();
-        let mut same = told.filter(|told| told.generation == who.generation);
-        same.all(|told| told.durable || !excuses::tenure_ended_since(scene, told.asked))
+    /// Whether the member's generation is certain. An unsynced one may be lost and its number
+    /// reused.
+    fn is_certain(&self, scene: &Scene<'_>, who: &Who) -> bool {
+        let reported = self.reported.get(&who.group).into_iter().flatten();
+        let mut same = reported.filter(|reported| reported.generation == who.generation);
+        same.all(|reported| reported.durable || !excuses::tenure_ended_since(scene, reported.asked))
     }
 
-    /// G3.
-    fn stays(&self, scene: &Scene<'_>, asked: &Asked, ask: &GroupAsk, generation: i32) -> Verdict {
+    /// Checks that no member has left this generation.
+    fn check_no_member_left(
+        &self,
+        scene: &Scene<'_>,
+        asked: &Asked,
+        ask: &GroupAsk,
+        generation: i32,
+    ) -> Verdict {
         let (GroupAsk::Sync { who, .. } | GroupAsk::Heartbeat { who }) = ask else {
             return Ok(());
         };
         let left = self.left.get(&who.group);
         let left = left.filter(|(of, at)| *of == generation && *at < asked.at);
-        let left = left.filter(|(_, at)| !self.begins_anew(scene, &who.group, *at));
+        let left = left.filter(|(_, at)| !self.may_have_reset(scene, &who.group, *at));
         match left.filter(|(_, at)| !excuses::tenure_ended_since(scene, *at)) {
             Some((_, at)) => fired(
                 NAME,
                 format!(
-                    "#{}: {} is well in generation {generation} of {}, {} ms after another member of it has left",
+                    "#{}: {} succeeds in generation {generation} of {}, {} ms after another member has left it",
                     asked.number,
                     who.member,
                     who.group,
@@ -253,7 +265,7 @@ mod tests {
     use crate::history::Death;
 
     #[test]
-    fn nobody_is_well_in_an_old_generation() {
+    fn old_generation_is_rejected() {
         let mut rig = Rig::<Generations>::new();
         let (old, new) = (who("a", 3), who("b", 4));
         passes(rig.exchange(heartbeat(&old), &heard(0)));
@@ -261,16 +273,16 @@ mod tests {
         passes(rig.exchange(heartbeat(&old), &heard(22)));
         fires(
             rig.exchange(heartbeat(&old), &heard(0)),
-            "is well in generation 3",
+            "succeeds in generation 3",
         );
         fires(
             rig.exchange(commit(&old, 7, "x"), &committed(0)),
-            "is well in generation 3",
+            "succeeds in generation 3",
         );
     }
 
     #[test]
-    fn what_was_told_outlives_the_node() {
+    fn generation_survives_a_power_loss() {
         let after = |flush: bool, generation: i32| {
             let mut rig = Rig::<Generations>::new();
             rig.atlas.flush_on_ack = flush;
@@ -283,27 +295,27 @@ mod tests {
         };
         passes(after(true, 4));
         passes(after(false, 3));
-        fires(after(true, 3), "was told of 5");
+        fires(after(true, 3), "generation 5 was reported");
     }
 
     #[test]
-    fn a_leader_that_joins_again_begins_a_generation() {
+    fn leader_rejoin_starts_a_generation() {
         let again = |generation: i32| {
             let mut rig = Rig::<Generations>::new();
             let a = who("a", 5);
             passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-            // It has not heard of it.
+            // The leader has not synced yet.
             passes(rig.exchange(join(&a), &joined(&a, &["a"])));
             let all = plan("1", &[("a", 0)]);
             passes(rig.exchange(sync(&a, &all), &synced(&all, "a")));
             rig.exchange(join(&a), &joined(&who("a", generation), &["a"]))
         };
         passes(again(6));
-        fires(again(5), "is in it still");
+        fires(again(5), "starts no new one");
     }
 
     #[test]
-    fn who_leaves_ends_a_generation() {
+    fn leave_ends_the_generation() {
         let mut rig = Rig::<Generations>::new();
         let (a, b) = (who("a", 5), who("b", 5));
         passes(rig.exchange(heartbeat(&a), &heard(0)));
@@ -313,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generation_that_was_lost_is_left_by_nobody() {
+    fn leaving_a_lost_generation_ends_nothing() {
         let after = |dies: bool| {
             let mut rig = Rig::<Generations>::new();
             let (a, b) = (who("a", 5), who("b", 5));
@@ -332,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_was_deleted_begins_anew() {
+    fn deleted_group_restarts_its_generations() {
         let mut rig = Rig::<Generations>::new();
         let a = who("a", 5);
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));

@@ -1,4 +1,5 @@
-//! What the broker holds in memory of groups is what their log on its disk adds up to, no more and no less.
+//! A group coordinator's state equals an independent replay of its log. This is checked after each
+//! load and at each sweep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use crate::groups::Commit;
 use crate::observer::ReplicaState;
 use ottla_machine::NodeId;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct GroupsReplay {
     /// The coordinators that were checked since they loaded, by node, partition and leader epoch.
@@ -74,36 +74,36 @@ fn compare(scene: &Scene<'_>, selected: impl Fn(i32) -> bool) -> Verdict {
         if !selected(partition.index) || excuses::hurt_log_since(scene, partition.index, 0) {
             continue;
         }
-        let mut said = BTreeMap::new();
-        match group_log::fold(scene.media, &dir, end.0, &mut said) {
+        let mut replayed = BTreeMap::new();
+        match group_log::fold(scene.media, &dir, end.0, &mut replayed) {
             Err(what) => return fired(NAME, what),
-            // The disk does not have that much yet, or it ends in a hole.
+            // The disk does not reach that offset yet, or has a gap.
             Ok(there) if there < end.0 => continue,
             Ok(_) => {}
         }
-        said.retain(|_, group| *group != Group::default());
-        differs(&dir, groups, &said)?;
+        replayed.retain(|_, group| *group != Group::default());
+        differs(&dir, groups, &replayed)?;
     }
     Ok(())
 }
 
-fn differs(dir: &str, held: &Groups, said: &BTreeMap<Arc<str>, Group>) -> Verdict {
+fn differs(dir: &str, held: &Groups, replayed: &BTreeMap<Arc<str>, Group>) -> Verdict {
     let held: BTreeMap<Arc<str>, Group> = held
         .groups()
         .iter()
         .map(|(name, stored)| (Arc::clone(name), shown(stored)))
-        // A group of commits alone outlives them, as long as nobody looks.
+        // A group without members outlives its offsets until the next expiration check.
         .filter(|(_, group)| *group != Group::default())
         .collect();
-    let names = held.keys().chain(said.keys());
-    let mut odd = names.filter(|name| held.get(*name) != said.get(*name));
+    let names = held.keys().chain(replayed.keys());
+    let mut odd = names.filter(|name| held.get(*name) != replayed.get(*name));
     match odd.next() {
         Some(name) => fired(
             NAME,
             format!(
-                "{dir}: of {name} memory says {:?}, the log {:?}",
+                "{dir}: {name} in memory is {:?}, but the log has {:?}",
                 held.get(name),
-                said.get(name)
+                replayed.get(name)
             ),
         ),
         None => Ok(()),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_memory_is_what_the_log_adds_up_to() {
+    fn state_equals_a_replay_of_the_log() {
         let find = || Operation::FetchOffsets {
             group: 2,
             places: None,
@@ -194,8 +194,8 @@ mod tests {
         assert_eq!(shown[0].formed.as_ref().map(|it| it.members.len()), Some(1));
         assert_eq!(shown[1].commits.len(), 1);
         passes(rig.sweep(Some(&broker)));
-        // The same node, to which somebody else's disk is given.
+        // The same node with another run's disk.
         (_, rig.media) = node(with(vec![member(), find(), commit(4)]));
-        fires(rig.sweep(Some(&broker)), "of g2 memory says");
+        fires(rig.sweep(Some(&broker)), "g2 in memory is");
     }
 }

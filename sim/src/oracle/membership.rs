@@ -1,14 +1,15 @@
-//! Who is out is refused, who is in is not.
+//! The coordinator rejects former members and accepts current ones.
 //!
-//! N1: a member that has left, whose static id somebody else has taken, or that was silent for longer than its session, is not told that all
-//! is well. When the node was down, the session begins when the group was known again; that of a static member begins with each generation,
-//! whether it has joined it or not.
-//! N2: a member that was told so, in a generation that it has synced, is known for as long as its session lasts from when it asked, whatever
-//! happens to the node.
-//! N3: who was told of a new generation is known for as long from when it asked to join, while the coordinator's tenure lasts.
-//! N4: who never asks for what it was assigned is out when the longest rebalance of its group is over.
-//! N5: a generation is over when one of its members was silent for longer than its session: nobody is well in it any more.
-//! N6: while a generation with as many members as allowed goes on, nobody is given an id to join with.
+//! - No request succeeds for a member that has left, lost its static id, or let its session expire.
+//!   Sessions restart when a coordinator loads, and a static member's also with each generation,
+//!   even one that it has not joined.
+//! - A member that has synced stays for one session timeout from its last successful request,
+//!   despite any failover.
+//! - A member that has joined a new generation stays as long from its JoinGroup request, unless the
+//!   coordinator changes.
+//! - A member that never sends SyncGroup is removed after the group's longest rebalance timeout.
+//! - A generation ends when the session of one of its members expires.
+//! - While a generation has `group.max.size` members, no new member id is assigned.
 
 mod shown;
 
@@ -25,50 +26,50 @@ const UNKNOWN_MEMBER_ID: i16 = 25;
 const MEMBER_ID_REQUIRED: i16 = 79;
 const FENCED_INSTANCE_ID: i16 = 82;
 
-/// A member of a group, by its id.
-type Of = (Arc<str>, Arc<str>);
+/// A group, and a member id or static id.
+type MemberKey = (Arc<str>, Arc<str>);
 
 #[derive(Clone, Debug, Default)]
 struct Member {
     session: Nanos,
     rebalance: Nanos,
-    /// Since when it is out, when what put it out had left, and why.
+    /// When it was removed, when the request that removed it was sent, and the reason.
     out: Option<(Nanos, Nanos, &'static str)>,
-    /// Somebody may have put it out.
-    doomed: bool,
+    /// Whether a request may have removed it.
+    may_be_removed: bool,
     /// The generation that it has synced.
     synced: Option<i32>,
-    /// When the last request left that was answered well in that generation.
-    well: Option<Nanos>,
-    /// How many of its requests are under way, and when the last one came to its end.
+    /// When its last successful request in that generation was sent.
+    last_success: Option<Nanos>,
+    /// The number of its requests in flight. `ended` is when the last one completed.
     open: u32,
     ended: Nanos,
-    /// One was lost: it may come late.
-    murky: bool,
-    /// The newest generation that it was told of, when its join had left and when it was answered.
-    told: Option<Told>,
-    /// The newest generation in which it has asked for what it was assigned.
+    /// Whether a request was lost, and so may arrive late.
+    has_lost_request: bool,
+    /// The newest generation that it has joined.
+    told: Option<Joined>,
+    /// The newest generation in which it has sent SyncGroup.
     asked: Option<i32>,
 }
 
-/// A member was told of a generation that is new to it.
+/// A member's first successful JoinGroup in a generation.
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct Joined {
     generation: i32,
-    /// When its join left. `None`: it has joined again since.
+    /// When the request was sent, or `None` if the member has sent another since.
     asked: Option<Nanos>,
     at: Nanos,
 }
 
 impl Member {
-    /// Whether its session was over when a request left, if nothing was heard of it since then.
+    /// Whether a session that started at `since` had expired when a request was sent at `left`.
     fn is_silent(&self, scene: &Scene<'_>, since: Nanos, left: Nanos) -> bool {
         let quiet = scene.atlas.quiet_since().max(excuses::stalled(scene));
         let over = since + self.session + excuses::shortly(scene);
-        self.open == 0 && !self.murky && self.session > 0 && since > quiet && left > over
+        self.open == 0 && !self.has_lost_request && self.session > 0 && since > quiet && left > over
     }
 
-    /// N4: whether it should be out by now because it never asked for its assignment.
+    /// Whether it should have been removed for not sending SyncGroup.
     fn is_overdue(&self, scene: &Scene<'_>, who: &Who, left: Nanos) -> bool {
         let told = self.told.filter(|told| told.generation == who.generation);
         let Some(told) = told.filter(|_| self.asked != Some(who.generation)) else {
@@ -77,7 +78,7 @@ impl Member {
         let quiet = scene.atlas.quiet_since().max(excuses::stalled(scene));
         let (session, rebalance) = excuses::longest(scene, &who.group);
         let over = told.at + session.max(rebalance) + excuses::shortly(scene);
-        // A static id is passed on with what its bearer had asked for.
+        // A static member inherits the SyncGroup of its predecessor.
         who.instance.is_none()
             && left > over
             && told.at > quiet
@@ -85,20 +86,19 @@ impl Member {
     }
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
-    members: BTreeMap<Of, Member>,
-    /// Who bears a static id, by group and id, and since when.
-    bearers: BTreeMap<Of, (Arc<str>, Nanos)>,
-    /// Joins with a static id that are under way, or were lost and may come late, by group and id.
-    suitors: BTreeMap<Of, BTreeSet<u64>>,
-    /// The newest generation of a group of which a leader was shown the members.
+    members: BTreeMap<MemberKey, Member>,
+    /// The member id that owns each static id, and since when.
+    owners: BTreeMap<MemberKey, (Arc<str>, Nanos)>,
+    /// The JoinGroup requests for each static id that are in flight, or lost and may arrive late.
+    pending_joins: BTreeMap<MemberKey, BTreeSet<u64>>,
+    /// The newest generation of each group whose members its leader has received.
     shown: BTreeMap<Arc<str>, Shown>,
     loaded: excuses::Loaded,
-    /// When the newest generation of a group may have begun at the latest.
+    /// The latest time at which each group's newest generation may have started.
     begun: BTreeMap<Arc<str>, Nanos>,
-    /// Requests that left after more than a session of silence.
+    /// The requests that were sent after their session had expired, and the length of the silence.
     silent: BTreeMap<u64, Nanos>,
 }
 
@@ -119,7 +119,7 @@ impl Oracle for Membership {
                 }
                 if let Some(member) = self.of(asked) {
                     member.open = member.open.saturating_sub(1);
-                    member.murky = true;
+                    member.has_lost_request = true;
                 }
                 self.silent.remove(&asked.number);
             }
@@ -134,8 +134,8 @@ impl Oracle for Membership {
     }
 }
 
-/// Who asks as a member, if anybody does.
-fn asker(asked: &Asked) -> Option<&Who> {
+/// The member that sends a request, if any.
+fn sender(asked: &Asked) -> Option<&Who> {
     match &asked.ask {
         Ask::Group(
             GroupAsk::Join { who, .. }
@@ -148,13 +148,13 @@ fn asker(asked: &Asked) -> Option<&Who> {
     }
 }
 
-fn of(who: &Who) -> Of {
+fn of(who: &Who) -> MemberKey {
     (Arc::clone(&who.group), Arc::clone(&who.member))
 }
 
 impl Membership {
     fn of(&mut self, asked: &Asked) -> Option<&mut Member> {
-        self.members.get_mut(&of(asker(asked)?))
+        self.members.get_mut(&of(sender(asked)?))
     }
 
     fn asked(&mut self, scene: &Scene<'_>, asked: &Asked) {
@@ -164,16 +164,19 @@ impl Membership {
         if let GroupAsk::Join { who, .. } = ask
             && let Some(instance) = &who.instance
         {
-            let bears = (Arc::clone(&who.group), Arc::clone(instance));
-            // Whoever bears it now may lose it to this one.
-            let bearer = self.bearers.get(&bears).map(|(bearer, _)| bearer);
-            if let Some(bearer) = bearer.filter(|bearer| **bearer != who.member) {
-                let bearer = (Arc::clone(&who.group), Arc::clone(bearer));
-                self.members.entry(bearer).or_default().doomed = true;
+            let static_id = (Arc::clone(&who.group), Arc::clone(instance));
+            // This request may replace the current owner of the static id.
+            let owner = self.owners.get(&static_id).map(|(owner, _)| owner);
+            if let Some(owner) = owner.filter(|owner| **owner != who.member) {
+                let owner = (Arc::clone(&who.group), Arc::clone(owner));
+                self.members.entry(owner).or_default().may_be_removed = true;
             }
-            self.suitors.entry(bears).or_default().insert(asked.number);
+            self.pending_joins
+                .entry(static_id)
+                .or_default()
+                .insert(asked.number);
         }
-        let Some(who) = asker(asked) else {
+        let Some(who) = sender(asked) else {
             return;
         };
         let loaded = self.loaded.since(&who.group);
@@ -189,7 +192,7 @@ impl Membership {
         }
         member.open += 1;
         match ask {
-            GroupAsk::Leave { .. } => member.doomed = true,
+            GroupAsk::Leave { .. } => member.may_be_removed = true,
             GroupAsk::Join {
                 session_ms,
                 rebalance_ms,
@@ -197,7 +200,7 @@ impl Membership {
             } => {
                 member.session = u64::from(session_ms.unsigned_abs()) * MS;
                 member.rebalance = u64::from(rebalance_ms.unsigned_abs()) * MS;
-                member.well = None;
+                member.last_success = None;
                 if let Some(told) = &mut member.told {
                     told.asked = None;
                 }
@@ -227,8 +230,11 @@ impl Membership {
         ) = (ask, reply)
         {
             if let Some(instance) = &who.instance {
-                let bears = (Arc::clone(&who.group), Arc::clone(instance));
-                self.suitors.entry(bears).or_default().remove(&asked.number);
+                let static_id = (Arc::clone(&who.group), Arc::clone(instance));
+                self.pending_joins
+                    .entry(static_id)
+                    .or_default()
+                    .remove(&asked.number);
             }
             if *error == 0 {
                 self.begun.insert(Arc::clone(&who.group), scene.at);
@@ -236,7 +242,7 @@ impl Membership {
             }
             self.shown(scene, asked, &who.group, reply);
         }
-        let Some(who) = asker(asked) else {
+        let Some(who) = sender(asked) else {
             return Ok(());
         };
         let error = match reply {
@@ -256,8 +262,10 @@ impl Membership {
             _ => return Ok(()),
         };
         match error {
-            0 => self.well(scene, asked, who, silent, ask),
-            UNKNOWN_MEMBER_ID | FENCED_INSTANCE_ID => self.refused(scene, asked, who, error),
+            0 => self.check_success(scene, asked, who, silent, ask),
+            UNKNOWN_MEMBER_ID | FENCED_INSTANCE_ID => {
+                self.check_rejection(scene, asked, who, error)
+            }
             _ => Ok(()),
         }
     }
@@ -282,35 +290,36 @@ impl Membership {
         let Some(instance) = &who.instance else {
             return;
         };
-        let bears = (Arc::clone(group), Arc::clone(instance));
-        // Who asks for it as well may be heard later.
-        let suitors = self.suitors.get(&bears);
-        member.doomed |= suitors.is_some_and(|suitors| !suitors.is_empty());
-        let bearer = (Arc::clone(id), scene.at);
-        let Some((before, since)) = self.bearers.insert(bears, bearer) else {
+        let static_id = (Arc::clone(group), Arc::clone(instance));
+        // A competing request may be handled later.
+        let pending_joins = self.pending_joins.get(&static_id);
+        member.may_be_removed |=
+            pending_joins.is_some_and(|pending_joins| !pending_joins.is_empty());
+        let owner = (Arc::clone(id), scene.at);
+        let Some((before, since)) = self.owners.insert(static_id, owner) else {
             return;
         };
         if before == *id {
             return;
         }
-        // Of two that asked at the same time either may have been the later one.
+        // Two concurrent requests may have been handled in either order.
         let ordered = since < asked;
         if !ordered {
             self.members
                 .entry((Arc::clone(group), Arc::clone(id)))
                 .or_default()
-                .doomed = true;
+                .may_be_removed = true;
         }
         let before = self.members.entry((Arc::clone(group), before)).or_default();
-        before.doomed = true;
+        before.may_be_removed = true;
         if ordered {
             before
                 .out
-                .get_or_insert((scene.at, asked, "somebody else has its static id"));
+                .get_or_insert((scene.at, asked, "another member has its static id"));
         }
     }
 
-    /// A join was answered: what that says of the generation that others are in.
+    /// Records the generation in a JoinGroup response.
     fn shown(&mut self, scene: &Scene<'_>, asked: &Asked, group: &Arc<str>, reply: &GroupReply) {
         let GroupReply::Join {
             error,
@@ -325,7 +334,7 @@ impl Membership {
         if *error == MEMBER_ID_REQUIRED
             && let Some(shown) = self.shown.get_mut(group)
         {
-            shown.lets_in(scene, asked);
+            shown.on_member_id(scene, asked);
         }
         if *error != 0 {
             return;
@@ -333,7 +342,7 @@ impl Membership {
         let of = (Arc::clone(group), Arc::clone(member));
         let of = self.members.entry(of).or_default();
         if of.told.is_none_or(|told| told.generation != *generation) {
-            of.told = Some(Told {
+            of.told = Some(Joined {
                 generation: *generation,
                 asked: Some(asked.at),
                 at: scene.at,
@@ -347,8 +356,14 @@ impl Membership {
         }
     }
 
-    /// N5, N6: a member is well in its generation, and is proven to be in it.
-    fn goes_on(&mut self, scene: &Scene<'_>, asked: &Asked, who: &Who, synced: bool) -> Verdict {
+    /// Checks that the generation in which a request has succeeded may still exist.
+    fn check_generation(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &Asked,
+        who: &Who,
+        synced: bool,
+    ) -> Verdict {
         let loaded = self.loaded.since(&who.group);
         let shown = self.shown.get_mut(&who.group);
         let Some(shown) = shown.filter(|shown| shown.is_of(who.generation)) else {
@@ -357,12 +372,12 @@ impl Membership {
         if synced {
             shown.synced(&who.member);
         }
-        let said = shown.goes_on(scene, asked, &of(who), &self.members, loaded);
+        let said = shown.check(scene, asked, &of(who), &self.members, loaded);
         said.or_else(|why| fired(NAME, why))
     }
 
-    /// N1, N4, and what N2 will be judged by.
-    fn well(
+    /// Checks a successful request, and records it.
+    fn check_success(
         &mut self,
         scene: &Scene<'_>,
         asked: &Asked,
@@ -374,7 +389,7 @@ impl Membership {
         let name = |why: String| {
             let number = asked.number;
             format!(
-                "#{number}: {} of {} is well, but {why}",
+                "#{number}: {} of {} succeeds, but {why}",
                 who.member, who.group
             )
         };
@@ -384,7 +399,8 @@ impl Membership {
         {
             let session = member.session / MS;
             let silent = silent / MS;
-            let why = format!("was silent for {silent} ms in a session of {session}");
+            let why =
+                format!("it was silent for {silent} ms with a session timeout of {session} ms");
             return fired(NAME, name(why));
         }
         if let Some((since, left, why)) = member.out
@@ -398,53 +414,59 @@ impl Membership {
                 let why = "it has left";
                 member.out.get_or_insert((scene.at, asked.at, why));
             }
-            // What a life has said that has ended since may be lost already.
+            // A crash since the request may have lost the generation.
             GroupAsk::Sync { .. } if !excuses::lossy_since(scene, asked.at) => {
                 member.synced = Some(who.generation);
-                member.well = Some(asked.at);
+                member.last_success = Some(asked.at);
             }
             GroupAsk::Heartbeat { .. } if member.synced == Some(who.generation) => {
-                member.well = member.well.max(Some(asked.at));
+                member.last_success = member.last_success.max(Some(asked.at));
             }
             GroupAsk::Heartbeat { .. } if member.is_overdue(scene, who, asked.at) => {
-                let why = "has never asked for what it was assigned";
+                let why = "it never sent SyncGroup";
                 return fired(NAME, name(why.to_owned()));
             }
             _ => {}
         }
         match ask {
-            GroupAsk::Sync { .. } => self.goes_on(scene, asked, who, true),
-            GroupAsk::Heartbeat { .. } => self.goes_on(scene, asked, who, false),
+            GroupAsk::Sync { .. } => self.check_generation(scene, asked, who, true),
+            GroupAsk::Heartbeat { .. } => self.check_generation(scene, asked, who, false),
             _ => Ok(()),
         }
     }
 
-    /// N2, N3.
-    fn refused(&mut self, scene: &Scene<'_>, asked: &Asked, who: &Who, error: i16) -> Verdict {
-        let Some(member) = self.members.get(&of(who)).filter(|it| !it.doomed) else {
+    /// Checks that a rejected member may have been removed.
+    fn check_rejection(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &Asked,
+        who: &Who,
+        error: i16,
+    ) -> Verdict {
+        let Some(member) = self.members.get(&of(who)).filter(|it| !it.may_be_removed) else {
             return Ok(());
         };
         let told = member.told.filter(|told| {
             told.generation == who.generation
-                && !member.murky
+                && !member.has_lost_request
                 && !excuses::tenure_ended_since(scene, told.asked.unwrap_or(0))
         });
-        let Some(well) = member.well.max(told.and_then(|told| told.asked)) else {
+        let Some(success) = member.last_success.max(told.and_then(|told| told.asked)) else {
             return Ok(());
         };
         let lasts = member.session.min(member.rebalance);
-        let hurt = excuses::hurt_since(scene, &who.group, well);
-        if scene.at >= well + lasts || hurt || asked.at < well {
+        let hurt = excuses::hurt_since(scene, &who.group, success);
+        if scene.at >= success + lasts || hurt || asked.at < success {
             return Ok(());
         }
         fired(
             NAME,
             format!(
-                "#{}: {} of {} is answered {error}, {} ms after it asked and was well, in a session of {}",
+                "#{}: {} of {} gets error {error}, {} ms after a successful request, with a session timeout of {} ms",
                 asked.number,
                 who.member,
                 who.group,
-                (scene.at - well) / MS,
+                (scene.at - success) / MS,
                 member.session / MS
             ),
         )
@@ -452,10 +474,10 @@ impl Membership {
 
     fn on_failover(&mut self, loses: bool) {
         self.silent.clear();
-        self.suitors.clear();
+        self.pending_joins.clear();
         for member in self.members.values_mut() {
             if loses {
-                member.well = None;
+                member.last_success = None;
                 member.synced = None;
             }
         }
@@ -475,7 +497,7 @@ mod tests {
         plan("1", &[("a", 0)])
     }
 
-    /// `a` has joined and synced.
+    /// A group in which `a` has joined and synced.
     fn in_group() -> Rig<Membership> {
         let mut rig = Rig::new();
         let a = who("a", 3);
@@ -485,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_left_is_out() {
+    fn member_that_left_is_rejected() {
         let mut rig = in_group();
         let a = who("a", 3);
         passes(rig.exchange(leave(&a), &left()));
@@ -493,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generation_begins_the_session_of_a_static_member() {
+    fn new_generation_restarts_a_static_members_session() {
         let after = |instance: bool| {
             let mut rig = Rig::<Membership>::new();
             let id = |who| match instance {
@@ -514,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_silent_is_out() {
+    fn expired_member_is_rejected() {
         let after = |ms: u64| {
             let mut rig = in_group();
             rig.at += ms * MS;
@@ -525,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_static_id_has_one_bearer() {
+    fn static_id_has_one_owner() {
         let mut rig = Rig::<Membership>::new();
         let (a, b) = (fixed(who("a", 3), "i0"), fixed(who("b", 3), "i0"));
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));
@@ -535,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_is_known() {
+    fn synced_member_stays_for_its_session() {
         let after = |ms: u64, dies: bool| {
             let mut rig = in_group();
             if dies {
@@ -545,8 +567,8 @@ mod tests {
             rig.at += ms * MS;
             rig.exchange(heartbeat(&who("a", 3)), &heard(25))
         };
-        fires(after(100, false), "is answered 25");
-        fires(after(100, true), "is answered 25");
+        fires(after(100, false), "gets error 25");
+        fires(after(100, true), "gets error 25");
         passes(after(1_000, false));
         let mut rig = in_group();
         rig.ask(leave(&who("a", 3)));
@@ -554,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_told_of_a_generation_is_known() {
+    fn joined_member_stays_for_its_session() {
         let told = || {
             let mut rig = Rig::<Membership>::new();
             let a = fixed(who("a", 3), "i0");
@@ -566,24 +588,21 @@ mod tests {
             error: 25,
             assignment: bytes::Bytes::new(),
         });
-        fires(
-            told().exchange(sync(&a, &all()), &unknown),
-            "is answered 25",
-        );
-        // It is of another coordinator that has not heard of it.
+        fires(told().exchange(sync(&a, &all()), &unknown), "gets error 25");
+        // A new coordinator does not know the unsynced generation.
         let mut rig = told();
         rig.die(Death::Kill);
         rig.start();
         passes(rig.exchange(sync(&a, &all()), &unknown));
-        // Its session is over.
+        // The session has expired.
         let mut rig = told();
         rig.at += 1_000 * MS;
         passes(rig.exchange(sync(&a, &all()), &unknown));
-        // Nothing of it is new: its session may have begun long ago.
+        // The generation is not new, so the session may have started long ago.
         let mut rig = told();
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));
         passes(rig.exchange(sync(&a, &all()), &unknown));
-        // Somebody else has asked for its static id, and may have it now.
+        // A competing request may have taken the static id.
         let mut rig = Rig::<Membership>::new();
         rig.ask(join(&fixed(who("", -1), "i0")));
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));
@@ -591,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn who_never_asks_for_its_assignment_is_out() {
+    fn member_that_never_syncs_is_removed() {
         let after = |ms: u64, asks: bool, dies: bool| {
             let mut rig = Rig::<Membership>::new();
             rig.script = Arc::new(script(vec![joining()]));
@@ -613,6 +632,6 @@ mod tests {
         passes(after(1_500, false, false));
         passes(after(3_000, true, false));
         passes(after(3_000, false, true));
-        fires(after(3_000, false, false), "has never asked");
+        fires(after(3_000, false, false), "never sent SyncGroup");
     }
 }

@@ -1,7 +1,6 @@
-//! No two members of one generation own a partition: whoever syncs is given what the leader of that very generation has given him, and
-//! all of a generation are given what one and the same request of its leader said.
-//!
-//! Who bears a static id is given what was meant for whoever bore it before.
+//! No two members of a generation own the same partition. Each member receives the assignment that
+//! the generation's leader sent for it, and all come from one SyncGroup request. A static member
+//! receives the assignment of its predecessor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,29 +13,28 @@ use crate::groups::{Assignment, GroupAsk, GroupReply, Owned, Who};
 use crate::history::{Ask, Asked, Reply, Seen};
 use crate::script::Nanos;
 
-/// A group in one of its generations.
-type Of = (Arc<str>, i32);
+/// A group and a generation.
+type GenerationKey = (Arc<str>, i32);
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
-    /// What leaders have sent, by group and generation.
-    plans: BTreeMap<Of, Vec<BTreeMap<Arc<str>, Bytes>>>,
-    /// What members were told.
-    told: BTreeMap<Of, Told>,
-    /// The static id of a member, by group and id.
+    /// The assignments that leaders have sent.
+    plans: BTreeMap<GenerationKey, Vec<BTreeMap<Arc<str>, Bytes>>>,
+    /// The assignments that members have received.
+    received: BTreeMap<GenerationKey, Received>,
+    /// The static id of each member, by group and member id.
     instances: BTreeMap<(Arc<str>, Arc<str>), Arc<str>>,
-    /// Groups whose end was asked for.
+    /// The groups whose deletion was requested.
     deleted: Vec<Arc<str>>,
     forgotten: Forgotten,
 }
 
 #[derive(Clone, Debug)]
-struct Told {
-    /// When the first of them was told.
+struct Received {
+    /// When the first member received its assignment.
     at: Nanos,
     mark: Bytes,
-    /// Who has a partition: his static id, or his own.
+    /// The owner of each partition: its static id, or else its member id.
     owners: BTreeMap<Owned, Arc<str>>,
 }
 
@@ -133,7 +131,8 @@ impl Ownership {
                     known.map_or_else(|| is_named(member, instance), |known| known == instance)
                 })
         };
-        // Of a generation that was only stored, after one that was lost, what was given before holds.
+        // A generation that no leader has synced, stored after a lost one, keeps the earlier
+        // assignments.
         let own = self.plans.contains_key(&of);
         let from = (Arc::clone(&who.group), if own { who.generation } else { 0 });
         let plans = self
@@ -153,7 +152,7 @@ impl Ownership {
             return fired(
                 NAME,
                 name(format!(
-                    "is given {:?}, which is in none of the {plans} divisions of its leaders",
+                    "received {:?}, which is in none of the {plans} plans that leaders sent",
                     Assignment::read(given)
                 )),
             );
@@ -164,30 +163,30 @@ impl Ownership {
         if assignment.mark.is_empty() {
             return Ok(());
         }
-        let first = || Told {
+        let first = || Received {
             at: scene.at,
             mark: assignment.mark.clone(),
             owners: BTreeMap::new(),
         };
-        let told = self.told.entry(of).or_insert_with(first);
-        if told.mark != assignment.mark {
-            let anew = self.forgotten.since(scene, &who.group, told.at)
+        let received = self.received.entry(of).or_insert_with(first);
+        if received.mark != assignment.mark {
+            let reset = self.forgotten.since(scene, &who.group, received.at)
                 || self.deleted.contains(&who.group)
-                || excuses::hurt_since(scene, &who.group, told.at)
+                || excuses::hurt_since(scene, &who.group, received.at)
                 || !scene.atlas.flush_on_ack;
-            if !anew {
-                let what = "is given one division, and others of its generation another".to_owned();
+            if !reset {
+                let what = "received a different plan than the rest of its generation".to_owned();
                 return fired(NAME, name(what));
             }
-            *told = first();
+            *received = first();
         }
         for owned in assignment.owned {
-            let owner = told
+            let owner = received
                 .owners
                 .entry(owned.clone())
                 .or_insert_with(|| Arc::clone(holder));
             if owner != holder {
-                let what = format!("is given {owned:?}, which is {owner}'s");
+                let what = format!("received {owned:?}, which is {owner}'s");
                 return fired(NAME, name(what));
             }
         }
@@ -195,7 +194,7 @@ impl Ownership {
     }
 }
 
-/// Whether an id is that of somebody with this static id, when nobody was shown both: as by Kafka, it begins with it.
+/// Whether a member id belongs to this static id, which is its prefix as in Kafka.
 fn is_named(member: &str, instance: &str) -> bool {
     let rest = member.strip_prefix(instance);
     rest.is_some_and(|rest| rest.starts_with('-'))
@@ -208,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_given_what_its_leader_gave_it() {
+    fn member_receives_its_leaders_assignment() {
         let mut rig = Rig::<Ownership>::new();
         let (a, b) = (who("a", 3), who("b", 3));
         let both = plan("1", &[("a", 0), ("b", 1)]);
@@ -216,12 +215,12 @@ mod tests {
         passes(rig.exchange(sync(&b, &[]), &synced(&both, "b")));
         fires(
             rig.exchange(sync(&b, &[]), &synced(&both, "a")),
-            "in none of the 1 divisions",
+            "in none of the 1 plans",
         );
     }
 
     #[test]
-    fn what_an_earlier_generation_was_given_is_not_given_now() {
+    fn earlier_generations_assignment_is_rejected() {
         let mut rig = Rig::<Ownership>::new();
         let old = plan("1", &[("a", 0), ("b", 1)]);
         passes(rig.exchange(sync(&who("a", 3), &old), &synced(&old, "a")));
@@ -229,14 +228,15 @@ mod tests {
         rig.ask(sync(&who("a", 4), &new));
         fires(
             rig.exchange(sync(&who("b", 4), &[]), &synced(&old, "b")),
-            "in none of the 1 divisions",
+            "in none of the 1 plans",
         );
     }
 
     #[test]
-    fn a_static_id_is_given_what_was_meant_for_its_bearer() {
+    fn static_member_inherits_its_predecessors_assignment() {
         let mut rig = Rig::<Ownership>::new();
-        // Its leader speaks a version that shows no static ids, and the answer to the bearer was lost.
+        // The leader's version has no static ids, and the predecessor's JoinGroup response was
+        // lost.
         let both = plan("1", &[("i0-x", 0), ("i01-y", 1)]);
         passes(rig.exchange(sync(&who("i01-y", 3), &both), &synced(&both, "i01-y")));
         let again = fixed(who("i0-z", 3), "i0");
@@ -244,16 +244,16 @@ mod tests {
         let other = fixed(who("i1-z", 3), "i1");
         fires(
             rig.exchange(sync(&other, &[]), &synced(&both, "i0-x")),
-            "in none of the 1 divisions",
+            "in none of the 1 plans",
         );
         fires(
             rig.exchange(sync(&again, &[]), &synced(&both, "i01-y")),
-            "in none of the 1 divisions",
+            "in none of the 1 plans",
         );
     }
 
     #[test]
-    fn one_generation_has_one_division() {
+    fn generation_has_one_plan() {
         let mut rig = Rig::<Ownership>::new();
         let one = plan("1", &[("a", 0), ("b", 1)]);
         let other = plan("2", &[("a", 1), ("b", 0)]);
@@ -261,12 +261,12 @@ mod tests {
         rig.ask(sync(&who("a", 3), &other));
         fires(
             rig.exchange(sync(&who("b", 3), &[]), &synced(&other, "b")),
-            "others of its generation another",
+            "a different plan",
         );
     }
 
     #[test]
-    fn a_partition_has_one_owner() {
+    fn partition_has_one_owner() {
         let mut rig = Rig::<Ownership>::new();
         let both = plan("1", &[("a", 0), ("b", 0)]);
         passes(rig.exchange(sync(&who("a", 3), &both), &synced(&both, "a")));

@@ -1,13 +1,13 @@
-//! Work that nobody asks for and that comes from time to time does come. When faults have stopped and everybody has gone, the node is left
-//! alone for several of the script's intervals; what should have happened in the first half of that time must have happened at its end.
+//! Checks that periodic tasks run. After the faults, clients stay idle for several of the script's
+//! intervals. Work that was due in the first half of that time must be done by its end:
 //!
-//! W1: no sealed segment is left that is too old, too much, or wholly deleted.
-//! W2: what the metadata log holds behind its newest snapshot is less than what is worth another one.
-//! W3: what was written `flush.ms` ago is durable, whoever waits for it.
-//! W4: the offset checkpoints say where the logs stand.
-//! W5: groups in which nobody is any more have no members; their commits go when they are as old as that takes.
+//! - No inactive segment exceeds the retention time or size, or lies below the log start offset.
+//! - The metadata log after the newest snapshot is below the threshold for another one.
+//! - Data that was written `flush.ms` ago is durable.
+//! - The high watermark checkpoint is current.
+//! - Abandoned groups are empty, and their expired offsets are deleted.
 //!
-//! Nothing is said of a partition of which a segment was damaged, nor of what comes so seldom that it need not have come.
+//! The oracle skips partitions with a corrupt segment, and tasks whose interval is too long.
 
 use std::collections::BTreeMap;
 
@@ -23,31 +23,30 @@ use crate::on_disk;
 use crate::script::{MS, Nanos};
 use crate::{node_config, observer};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct PeriodicWork;
 
 const NAME: &str = "periodic-work";
-/// What comes from time to time must have come when it could have come so often.
-const TIMES: u64 = 6;
+/// A task must have run if the idle time covers this many of its intervals.
+const MIN_PERIODS: u64 = 6;
 
-/// How long the node was left alone.
+/// The idle time at the end of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Rest {
-    /// For so long.
+    /// Its duration.
     pub lasted: Nanos,
-    /// What the wall clock says now, milliseconds.
+    /// The wall clock at its end, in milliseconds.
     pub wall: i64,
 }
 
 impl Rest {
-    /// Whether what comes after so many milliseconds, again and again, must have come.
+    /// Whether a task with this interval must have run.
     fn covers(self, interval_ms: i64) -> bool {
         let interval = u64::try_from(interval_ms).unwrap_or(u64::MAX);
-        interval.saturating_mul(MS * TIMES) <= self.lasted
+        interval.saturating_mul(MS * MIN_PERIODS) <= self.lasted
     }
 
-    /// The wall clock in the middle of it: there was time to act upon what was due then.
+    /// The wall clock in the middle of the idle time.
     fn half(self) -> i64 {
         self.wall - (self.lasted / 2 / MS) as i64
     }
@@ -79,20 +78,22 @@ impl Oracle for PeriodicWork {
                 .image()
                 .layers(Some(held.topic), scene.node, &statics);
             if rest.covers(statics.integer("log.retention.check.interval.ms")) {
-                retained(scene, &dir, &held, &layers, rest)?;
+                check_retention(scene, &dir, &held, &layers, rest)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
             if rest.covers(layers.integer("flush.ms")) && end < held.written.0 {
                 let written = held.written;
-                let what = format!("{dir}: {written} was written, and a power cut leaves {end}");
+                let what =
+                    format!("{dir}: {written} was written, but the durable log ends at {end}");
                 return fired(NAME, what);
             }
             let (point, high) = (points.get(&dir).copied(), held.high_watermark.0);
             let often = statics.integer("log.flush.offset.checkpoint.interval.ms");
             if rest.covers(often) && point.unwrap_or(0) != high && !wrote_lately(scene, &dir, rest)
             {
-                let what =
-                    format!("{dir}: the high watermark is {high}, its checkpoint says {point:?}");
+                let what = format!(
+                    "{dir}: the high watermark is {high}, but its checkpoint has {point:?}"
+                );
                 return fired(NAME, what);
             }
         }
@@ -101,15 +102,16 @@ impl Oracle for PeriodicWork {
     }
 }
 
-/// Whether something was appended of which a checkpoint need not know yet: what expires is written down while the node is left alone.
+/// Whether the log has grown too recently for a checkpoint. Expirations append while clients are
+/// idle.
 fn wrote_lately(scene: &Scene<'_>, dir: &str, rest: Rest) -> bool {
     let segments = on_disk::segments(scene.media, dir);
     let mut newest = segments.values().map(|name| size(scene, dir, name).1);
     newest.any(|newest| newest > rest.half())
 }
 
-/// W1, of the oldest segment: it goes first.
-fn retained(
+/// Checks that retention has run. Only the oldest segment matters, because it is deleted first.
+fn check_retention(
     scene: &Scene<'_>,
     dir: &str,
     held: &ReplicaView<'_>,
@@ -134,27 +136,27 @@ fn retained(
         layers.integer("retention.bytes"),
     );
     let surplus = u64::try_from(most).map_or(0, |most| all.saturating_sub(most));
-    // What became too old while the node was left alone may be on its way.
+    // A segment that expired in the second half may still be awaiting deletion.
     let aged = most_ms >= 0 && newest >= 0 && rest.wall - newest > most_ms;
     let lately = deletes && aged && rest.half() - newest <= most_ms;
     let why = if lately {
         return Ok(());
     } else if *next <= held.log_start.0 {
-        "all of it was deleted"
+        "it is below the log start offset"
     } else if deletes && most >= 0 && surplus >= first {
-        "the others are enough"
+        "the others reach retention.bytes"
     } else if deletes && most_ms >= 0 && newest >= 0 && rest.half() - newest > most_ms {
-        "it is too old"
+        "it is older than retention.ms"
     } else {
         return Ok(());
     };
     fired(
         NAME,
-        format!("{dir}: segment {base} is still there, and {why}"),
+        format!("{dir}: segment {base} still exists, but {why}"),
     )
 }
 
-/// How many bytes of batches a segment has, and its newest time.
+/// The size of a segment's batches, and its highest timestamp.
 fn size(scene: &Scene<'_>, dir: &str, name: &str) -> (u64, i64) {
     let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
     let (mut at, mut newest) = (0, -1);
@@ -165,7 +167,7 @@ fn size(scene: &Scene<'_>, dir: &str, name: &str) -> (u64, i64) {
     (at as u64, newest)
 }
 
-/// W2.
+/// Checks that metadata snapshots are taken.
 fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
     const DIR: &str = "__cluster_metadata-0";
     let newest = observer::snapshot_end(scene.media);
@@ -188,7 +190,7 @@ fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
     if behind < most || snapshot_backs_off(scene, rest) {
         return Ok(());
     }
-    let what = format!("{behind} bytes of metadata lie behind the newest snapshot, at {newest}");
+    let what = format!("{behind} bytes of metadata follow the newest snapshot, at {newest}");
     fired(NAME, what)
 }
 
@@ -205,7 +207,7 @@ fn snapshot_backs_off(scene: &Scene<'_>, rest: Rest) -> bool {
     })
 }
 
-/// W5.
+/// Checks that members and offsets have expired.
 fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest) -> Verdict {
     let checked = rest.covers(statics.integer("offsets.retention.check.interval.ms"));
     let kept_ms = statics.integer("offsets.retention.minutes") * 60_000;
@@ -219,7 +221,8 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
             let (session, rebalance) = excuses::longest(scene, name);
             let members = metadata.map_or(0, |it| it.members.len());
             if members > 0 && rest.covers(((session + rebalance) / MS) as i64) {
-                let what = format!("{dir}: everybody has left {name}, and {members} are in");
+                let what =
+                    format!("{dir}: all clients have left {name}, but it has {members} members");
                 return fired(NAME, what);
             }
             let since = metadata.map_or(0, |it| it.since);

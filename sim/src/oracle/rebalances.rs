@@ -1,11 +1,11 @@
-//! How a rebalance goes: when it is over, and with how many.
+//! Checks the duration of a rebalance and the size of its generation.
 //!
-//! B1: a join or sync that was alone on its connection is answered when the longest rebalance timeout of its group is over, or the initial
-//! delay if that is longer, plus what the weather takes at worst. Time counts from the end of whatever the atlas says was done to the node.
-//! B2: a generation has no more members than `group.max.size`, and none of its static ids twice. A static id that has not asked for it is one
-//! more: who stays away keeps its place until its session ends, and what counts is who asks.
-//! B3: nobody is told of a group's first generation before `group.initial.rebalance.delay.ms` has passed since somebody asked to join it.
-//! B4: when faults have stopped, and whoever was gone before has been given up, a join waits for nobody who is not alive.
+//! - A JoinGroup or SyncGroup that is alone on its connection completes within the group's longest
+//!   timeout or the initial delay, plus the worst-case latencies, counted from the last fault.
+//! - A generation has at most `group.max.size` members, and no static id twice. Static members that
+//!   have not rejoined do not count, although they stay until their sessions expire.
+//! - The first generation starts at least `group.initial.rebalance.delay.ms` after the first join.
+//! - Once faults have stopped and dead members have expired, a join waits only for live members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,35 +17,34 @@ use crate::history::{Ask, Asked, Reply, Seen};
 use crate::on_disk;
 use crate::script::{MS, Nanos, Operation, SECOND};
 
-/// A member's subscription or assignment, and what is around it, bytes.
-const WORDS: u64 = 600;
+/// The size of a member's subscription or assignment with its framing, in bytes.
+const MEMBER_BYTES: u64 = 600;
 
-/// Whoever was gone before faults stopped is given up when the longest session or rebalance has passed so often.
-const GIVEN_UP: u64 = 2;
+/// Dead members have expired this many of the longest timeouts after the faults.
+const EXPIRY_TIMEOUTS: u64 = 2;
 
-/// Whoever is alive has sent a heartbeat after so many thirds of a session.
-const HEARD: u64 = 2;
+/// A live member sends a heartbeat within this many thirds of its session timeout.
+const HEARTBEAT_THIRDS: u64 = 2;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Rebalances {
     ready: Nanos,
-    /// How many requests are under way, by connection.
+    /// The number of requests in flight, by connection.
     links: BTreeMap<u64, u32>,
-    /// Joins and syncs that were alone when they left.
+    /// The JoinGroup and SyncGroup requests that were sent on an idle connection.
     alone: BTreeSet<u64>,
-    /// When somebody asked first to join a group, and with which rebalance timeout at most since.
+    /// The time of each group's first join, and the shortest rebalance timeout since.
     first: BTreeMap<Arc<str>, (Nanos, Nanos)>,
-    /// When each static id asked last to join its group.
+    /// The time of each static id's last join.
     asked: BTreeMap<(Arc<str>, Arc<str>), Nanos>,
-    /// The newest generation that somebody was told of, and when the one before it was told first.
-    told: BTreeMap<Arc<str>, Told>,
-    /// Groups of which somebody was told that they have begun.
+    /// Each group's newest generation, and when it and its predecessor were first reported.
+    told: BTreeMap<Arc<str>, Generation>,
+    /// The groups that have had a generation.
     begun: BTreeSet<Arc<str>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
+struct Generation {
     generation: i32,
     at: Nanos,
     before: Nanos,
@@ -75,7 +74,7 @@ impl Oracle for Rebalances {
     }
 }
 
-/// The group that is waited for.
+/// The group whose rebalance a request waits for.
 fn waits_for(asked: &Asked) -> Option<&Arc<str>> {
     match &asked.ask {
         Ask::Group(GroupAsk::Join { who, .. } | GroupAsk::Sync { who, .. }) => Some(&who.group),
@@ -113,7 +112,7 @@ impl Rebalances {
         }
     }
 
-    /// B1.
+    /// Checks that a request has completed in time.
     fn ended(&mut self, scene: &Scene<'_>, asked: &Asked) -> Verdict {
         if let Some(open) = self.links.get_mut(&asked.link) {
             *open -= 1;
@@ -133,10 +132,10 @@ impl Rebalances {
         let delay = setting(scene, "group.initial.rebalance.delay.ms").unwrap_or(0) * MS;
         let (session, rebalance) = excuses::longest(scene, group);
         let longest = session.max(rebalance).max(delay);
-        // Everybody who is alive hears of a rebalance with his next heartbeat.
-        let healed = scene.script.horizon.max(quiet).max(self.ready) + GIVEN_UP * longest;
+        // Every live member learns of a rebalance with its next heartbeat.
+        let healed = scene.script.horizon.max(quiet).max(self.ready) + EXPIRY_TIMEOUTS * longest;
         let waits = if asked.at > healed {
-            (session * HEARD / 3 + 2 * delay).min(longest)
+            (session * HEARTBEAT_THIRDS / 3 + 2 * delay).min(longest)
         } else {
             longest
         };
@@ -147,7 +146,7 @@ impl Rebalances {
         fired(
             NAME,
             format!(
-                "#{}: {group} waits {} ms at most, and its member {} ms",
+                "#{}: {group} waits {} ms at most, but the request took {} ms",
                 asked.number,
                 waits / MS,
                 (scene.at - asked.at) / MS
@@ -160,7 +159,7 @@ impl Rebalances {
             (&asked.ask, reply)
             && let Some(instance) = &who.instance
         {
-            // Who was refused has not asked for it.
+            // A rejected join does not count.
             let place = (Arc::clone(&who.group), Arc::clone(instance));
             self.asked.remove(&place);
         }
@@ -179,7 +178,7 @@ impl Rebalances {
         let most = setting(scene, "group.max.size").unwrap_or(u64::MAX);
         let told = self.told.entry(Arc::clone(group)).or_default();
         if told.generation != *generation {
-            *told = Told {
+            *told = Generation {
                 generation: *generation,
                 at: scene.at,
                 before: told.at,
@@ -214,7 +213,7 @@ impl Rebalances {
             return fired(
                 NAME,
                 format!(
-                    "#{}: {group} begins {} ms after somebody asked to join it; it is to wait for others for {} ms",
+                    "#{}: {group} started {} ms after its first join, but the initial delay is {} ms",
                     asked.number,
                     (scene.at - first) / MS,
                     delay.min(least) / MS
@@ -234,16 +233,17 @@ fn setting(scene: &Scene<'_>, name: &str) -> Option<u64> {
     scene.script.settings.get(name)?.parse().ok()
 }
 
-/// Syncs of a partition whose log begins a new segment, with all that goes with one.
+/// The syncs needed to roll a segment.
 const ROLL: u64 = 6;
 
-/// What it takes at worst, besides waiting: every partition may begin a segment just then, and a driver core's syncs go one behind the other.
+/// The worst-case duration of a request, apart from its wait. Every partition may roll a segment
+/// just then, and the driver performs syncs one at a time.
 fn slack(scene: &Scene<'_>) -> Nanos {
     let weather = &scene.script.weather;
     let many = scene.script.clients.len() as u64;
     let partitions = on_disk::names(scene.media, "").len() as u64;
     SECOND
-        + 2 * weather.travel(WORDS * many)
+        + 2 * weather.travel(MEMBER_BYTES * many)
         + 16 * weather.disk.most()
         + (16 + ROLL * partitions) * weather.sync.most()
         + 16 * weather.job.most()
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_is_answered_in_time() {
+    fn join_completes_in_time() {
         let after = |ms: u64| {
             let mut rig = rig(&[]);
             let a = who("a", 1);
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rebalance_waits_for_nobody_who_is_gone() {
+    fn rebalance_does_not_wait_for_expired_members() {
         let after = |healed: u64, ms: u64| {
             let mut rig = rig(&[]);
             rig.at = rig.script.horizon + healed * MS;
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_no_larger_than_allowed() {
+    fn group_respects_its_max_size() {
         let mut rig = rig(&[("group.max.size", "2")]);
         let a = who("a", 1);
         passes(rig.exchange(join(&a), &joined(&a, &["a", "b"])));
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_static_member_that_stays_away_keeps_its_place() {
+    fn absent_static_member_does_not_count() {
         let third = |asks: bool, refused: bool| {
             let mut rig = rig(&[("group.max.size", "2")]);
             let (a, i) = (who("a", 1), fixed(who("i", 1), "i"));
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_group_waits_for_others() {
+    fn first_rebalance_waits_for_the_initial_delay() {
         let after = |ms: u64| {
             let mut rig = rig(&[("group.initial.rebalance.delay.ms", "500")]);
             let a = who("a", 1);
@@ -343,6 +343,6 @@ mod tests {
             rig.answer(&asked, &joined(&a, &["a"]))
         };
         passes(after(600));
-        fires(after(100), "it is to wait for others for 500 ms");
+        fires(after(100), "the initial delay is 500 ms");
     }
 }

@@ -1,5 +1,6 @@
-//! Every request gets at most one answer, in the order of its connection, and the answer is to what was asked: no part more, none left out.
-//! REQUEST_TIMED_OUT is never one: a client that hears it tries again, and one node alone has done by then what it was asked for, or will.
+//! Every request gets at most one response, in the order of its connection, and with exactly the
+//! requested partitions. A single node never returns REQUEST_TIMED_OUT for a write: it completes
+//! the write anyway, and the client would retry it.
 
 use ottla_protocol::ErrorCode;
 
@@ -7,7 +8,6 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Named, Reply, Seen};
 use crate::ledger::same;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Replies;
 
@@ -22,14 +22,15 @@ impl Oracle for Replies {
         match seen {
             Seen::Garbled { client, what } => fired(NAME, format!("client {client}: {what}")),
             Seen::Answered(asked, reply) => match (&asked.ask, reply) {
-                (Ask::Produce { acks: 0, .. }, _) => {
-                    fired(NAME, format!("#{} asked for no answer", asked.number))
-                }
+                (Ask::Produce { acks: 0, .. }, _) => fired(
+                    NAME,
+                    format!("request #{} with acks=0 got a response", asked.number),
+                ),
                 (_, reply) if times_out(reply) && !scene.script.is_cluster() => {
                     let number = asked.number;
                     fired(
                         NAME,
-                        format!("#{number} timed out, and is done all the same"),
+                        format!("request #{number} timed out on a single node"),
                     )
                 }
                 (Ask::Produce { parts, .. }, Reply::Produce { parts: answers }) => {
@@ -51,7 +52,7 @@ impl Oracle for Replies {
                     match stray {
                         Some((named, _)) => fired(
                             NAME,
-                            format!("{}-{} was not fetched", named.topic, named.index),
+                            format!("{}-{} was not requested", named.topic, named.index),
                         ),
                         None => Ok(()),
                     }
@@ -73,7 +74,7 @@ fn times_out(reply: &Reply) -> bool {
     }
 }
 
-/// Exactly what was asked is answered, each once.
+/// Checks that the response has each requested partition once, and no others.
 fn all<'a>(
     asked: impl Iterator<Item = &'a Named>,
     answered: impl Iterator<Item = &'a Named> + Clone,
@@ -88,7 +89,10 @@ fn all<'a>(
         if times != 1 {
             return fired(
                 NAME,
-                format!("{}-{} was answered {times} times", named.topic, named.index),
+                format!(
+                    "{}-{} is in the response {times} times",
+                    named.topic, named.index
+                ),
             );
         }
     }
@@ -96,7 +100,7 @@ fn all<'a>(
     if more != count {
         return fired(
             NAME,
-            format!("{count} parts were asked, {more} were answered"),
+            format!("the request has {count} partitions, the response {more}"),
         );
     }
     Ok(())
@@ -114,18 +118,21 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_is_answered_once_and_nothing_else() {
+    fn produce_response_has_exactly_the_requested_partitions() {
         let part = |id| (topic("t", id), taken(0));
         passes(produced(-1, vec![part(1)]));
-        fires(produced(-1, vec![]), "was answered 0 times");
-        fires(produced(-1, vec![part(2)]), "was answered 0 times");
-        fires(produced(-1, vec![part(1), part(1)]), "was answered 2 times");
+        fires(produced(-1, vec![]), "is in the response 0 times");
+        fires(produced(-1, vec![part(2)]), "is in the response 0 times");
+        fires(
+            produced(-1, vec![part(1), part(1)]),
+            "is in the response 2 times",
+        );
         let more = produced(-1, vec![part(1), part(2)]);
-        fires(more, "1 parts were asked, 2 were answered");
+        fires(more, "has 1 partitions, the response 2");
     }
 
     #[test]
-    fn what_is_stored_does_not_time_out() {
+    fn single_node_does_not_time_out() {
         let late = Produced {
             error: ErrorCode::RequestTimedOut.code(),
             ..taken(0)
@@ -134,14 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn who_asked_for_no_answer_gets_none() {
+    fn acks_zero_gets_no_response() {
         let part = || vec![(topic("t", 1), taken(0))];
         passes(produced(1, part()));
-        fires(produced(0, part()), "asked for no answer");
+        fires(produced(0, part()), "acks=0 got a response");
     }
 
     #[test]
-    fn only_what_was_fetched_is_in_the_answer() {
+    fn fetch_response_has_only_requested_partitions() {
         let reading = |of| {
             let ask = super::super::rig::fetch(&topic("t", 1), 0);
             let reply = Reply::Fetch {
@@ -152,11 +159,11 @@ mod tests {
             Rig::<Replies>::new().exchange(ask, &reply)
         };
         passes(reading(topic("t", 1)));
-        fires(reading(topic("u", 2)), "u-0 was not fetched");
+        fires(reading(topic("u", 2)), "u-0 was not requested");
     }
 
     #[test]
-    fn offsets_and_epochs_are_answered_for_what_was_asked() {
+    fn offset_responses_have_the_requested_partitions() {
         let (t, u) = (topic("t", 1), topic("u", 2));
         let epoch = |of: &Named| {
             let ask = Ask::EpochEnd {
@@ -172,7 +179,7 @@ mod tests {
             Rig::<Replies>::new().exchange(ask, &Reply::EpochEnd { parts })
         };
         passes(epoch(&t));
-        fires(epoch(&u), "t-0 was answered 0 times");
+        fires(epoch(&u), "t-0 is in the response 0 times");
         let offset = |of: &Named| {
             let ask = Ask::ListOffsets {
                 committed: false,
@@ -183,11 +190,11 @@ mod tests {
             Rig::<Replies>::new().exchange(ask, &Reply::ListOffsets { parts })
         };
         passes(offset(&t));
-        fires(offset(&u), "t-0 was answered 0 times");
+        fires(offset(&u), "t-0 is in the response 0 times");
     }
 
     #[test]
-    fn what_is_no_answer_to_the_oldest_question_fires() {
+    fn out_of_order_response_is_a_violation() {
         let what = "correlation 3 after 1";
         let garbled = Rig::<Replies>::new().see(&Seen::Garbled { client: 1, what });
         fires(garbled, what);

@@ -1,11 +1,13 @@
-//! What retention took it was allowed to take: less than `retention.bytes` is never left where something was taken, of a topic that is only
-//! compacted nothing goes, and where neither size nor age is limited nothing goes either; where age is, no batch that a producer was told
-//! of goes before it is that old. Judged by what lies on the disk when a process has ended, bytes and ages only where everything that it
-//! wrote is there; what it began with is looked at when it starts.
+//! Retention deletes only what the topic's settings allow. It leaves at least `retention.bytes`,
+//! deletes no acknowledged batch younger than `retention.ms`, and deletes nothing if the topic is
+//! only compacted or has no limits.
 //!
-//! Nothing is said of a first segment that a power cut took before anybody was told of it, of a partition of which a segment was damaged,
-//! nor where a sync failed and took what it should have covered, nor of a topic whose settings are not known for sure: a name may have been
-//! given twice.
+//! The oracle compares the disk at the start and the end of each process. It checks sizes and ages
+//! only if all writes reached the disk. It skips:
+//! - a first segment that a power loss removed before any client saw it;
+//! - partitions with a corrupt segment;
+//! - processes in which a failed sync discarded data;
+//! - topics whose settings are uncertain, because their name may have been reused.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,32 +19,31 @@ use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Chance, Fault, Nanos, Operation, Script};
 use ottla_machine::NodeId;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
-    /// What topics were created with, as far as an answer has told their ids.
+    /// The settings of each topic whose id a CreateTopics response has reported.
     settings: BTreeMap<TopicId, Vec<(String, String)>>,
     /// When each node's process started.
     since: BTreeMap<NodeId, Nanos>,
-    /// Where each log began when the process started, what a life before had given up included.
+    /// Each log's start offset when the process started, including a checkpointed one.
     began: BTreeMap<(NodeId, Partition), i64>,
 }
 
 const NAME: &str = "retention";
 const DAY_MS: i64 = 86_400_000;
-/// What nobody says otherwise is kept for seven days: no script's clocks come near it without jumps of more than this.
+/// The default retention is seven days. Only clock jumps of more than this can come near it.
 const JUMPS_MS: i64 = 5 * DAY_MS;
 
-/// What may be taken from a topic.
+/// The deletions that a topic's settings allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Allowed {
-    /// Whether its age may cost a segment its life.
+    /// Whether segments may be deleted by age.
     by_age: bool,
-    /// How old it must be for that, milliseconds, where it bears the times of its producers.
+    /// `retention.ms`, if batches have their producers' timestamps.
     age: Option<i64>,
-    /// Whether its size can be told.
+    /// Whether the size on the disk is the size that retention saw.
     measurable: bool,
-    /// As many bytes are kept at least, if size may cost one its life.
+    /// `retention.bytes`, if segments may be deleted by size.
     kept: Option<u64>,
 }
 
@@ -58,27 +59,27 @@ impl Oracle for Retention {
                     self.settings.insert(*id, settings.clone());
                 }
             }
-            Seen::Started { .. } => self.begin(scene),
-            Seen::Died { how, .. } => return self.judge(scene, how),
+            Seen::Started { .. } => self.on_start(scene),
+            Seen::Died { how, .. } => return self.check(scene, how),
             _ => {}
         }
         Ok(())
     }
 }
 
-/// Whether everything that the process took for written is on the disk.
+/// Whether all writes of the process are on the disk.
 fn has_written_all(how: &Death) -> bool {
     matches!(how, Death::Kill | Death::Stopped { .. })
 }
 
-/// Whether somebody was told that there is something at `from` which no power cut takes.
+/// Whether a response has shown that offset `from` is durable.
 fn was_durable(scene: &Scene<'_>, partition: Partition, from: i64) -> bool {
     let book = scene.ledger.books.get(&partition);
     scene.atlas.flush_on_ack && book.is_some_and(|book| book.high_watermark > from)
 }
 
 impl Retention {
-    fn begin(&mut self, scene: &Scene<'_>) {
+    fn on_start(&mut self, scene: &Scene<'_>) {
         let given_up = on_disk::checkpoint(scene.media, "log-start-offset-checkpoint");
         let began = scene.logs(scene.media).into_iter().map(|(partition, log)| {
             let start = given_up.get(&log.dir).copied().unwrap_or(0);
@@ -89,7 +90,7 @@ impl Retention {
         self.since.insert(scene.node, scene.at);
     }
 
-    fn judge(&self, scene: &Scene<'_>, how: &Death) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, how: &Death) -> Verdict {
         let reverts = Chance::SyncFailsReverts.name();
         let reverted =
             |entry: &Entry| matches!(entry, Entry::Failed { what } if what.starts_with(reverts));
@@ -115,19 +116,19 @@ impl Retention {
             }
             if let Some(settings) = self.settings_of(scene, &partition.topic) {
                 let mut allowed = allowed(scene.script, &settings);
-                // What a compaction has made smaller cannot be measured any more, nor what lacks what no sync covered.
+                // Compaction and the loss of unsynced data also shrink a log.
                 allowed.measurable = has_written_all(how) && !scene.ledger.is_compacted(partition);
                 // A follower deletes what its leader has, although it may lack the newer batches.
                 allowed.measurable &= !scene.script.is_cluster()
                     || scene.observer.has_led_since(scene.node, partition, 0);
                 allowed.age = allowed.age.filter(|_| has_written_all(how));
-                left_enough(scene, partition, &log, began.max(given_up), allowed)?;
+                check_deletion(scene, partition, &log, began.max(given_up), allowed)?;
             }
         }
         Ok(())
     }
 
-    /// What a topic was created with, if that is sure.
+    /// The settings that a topic was created with, if they are certain.
     fn settings_of(&self, scene: &Scene<'_>, id: &TopicId) -> Option<Vec<(String, String)>> {
         if let Some(settings) = self.settings.get(id) {
             return Some(settings.clone());
@@ -138,7 +139,7 @@ impl Retention {
             Operation::CreateTopic {
                 topic, settings, ..
             } if **name == *format!("t{topic}") => Some(settings.clone()),
-            // Whoever asks for a topic may create it.
+            // A Metadata request may create the topic.
             Operation::Metadata {
                 topics: Some(topics),
             } if topics.iter().any(|topic| **name == *format!("t{topic}")) => Some(Vec::new()),
@@ -175,7 +176,7 @@ fn allowed(script: &Script, settings: &[(String, String)]) -> Allowed {
     }
 }
 
-fn left_enough(
+fn check_deletion(
     scene: &Scene<'_>,
     partition: Partition,
     log: &LogOnDisk,
@@ -189,14 +190,14 @@ fn left_enough(
     let name = scene.name(partition);
     let (first, left) = (log.first, log.bytes);
     if allowed.by_age {
-        // What went because of its size was as young as it liked, and what made it too much may have gone since, of age.
+        // Deletion by size ignores age, and the excess may since have been deleted by age.
         let by_size = allowed.kept.is_some();
         let age = allowed.age.filter(|_| !by_size);
         let young = age.and_then(|age| young(scene, partition, began..first, age));
         return match young {
             Some((base, age)) => fired(
                 NAME,
-                format!("{name}: the batch at {base} is gone, {age} ms after it was made"),
+                format!("{name}: the batch at {base} was deleted at an age of only {age} ms"),
             ),
             None => Ok(()),
         };
@@ -205,16 +206,16 @@ fn left_enough(
         NAME,
         match allowed.kept {
             Some(kept) => format!(
-                "{name}: what lay between {began} and {first} is gone, and {left} bytes are left where {kept} are kept"
+                "{name}: offsets {began}..{first} were deleted, leaving {left} bytes with retention.bytes={kept}"
             ),
-            None => format!(
-                "{name}: what lay between {began} and {first} is gone, and nothing of it may go"
-            ),
+            None => {
+                format!("{name}: offsets {began}..{first} were deleted, but no retention applies")
+            }
         },
     )
 }
 
-/// A batch of these that somebody was told of, and that has never been so old; and how old it was at most.
+/// The offset and greatest age of an acknowledged batch in `gone` that was never older than `age`.
 fn young(
     scene: &Scene<'_>,
     partition: Partition,
@@ -242,10 +243,10 @@ mod tests {
     use crate::history::{Ask, Death, Reply, Seen};
     use crate::on_disk::made::{put, segment};
 
-    /// A partition's directory with segments of thirty records.
+    /// Writes a partition with segments of thirty records.
     fn put_log(media: &mut Media, bases: &[i64]) {
         if media.list("t1-0", None, 1).is_err() {
-            media.make_dir("t1-0").expect("room");
+            media.make_dir("t1-0").expect("the disk has space");
         }
         let metadata = format!("version: 0\ntopic_id: {}", Uuid([1; 16]));
         put(media, "t1-0/partition.metadata", metadata.as_bytes());
@@ -254,7 +255,7 @@ mod tests {
         }
     }
 
-    /// A topic with such settings lives with four segments, all of them shown to readers, and retention takes the first of them.
+    /// Creates a topic with four fetched segments, deletes the first `taken`, and ends the process.
     fn retained(settings: &[(&str, &str)], taken: usize, how: Death) -> Verdict {
         retained_of(120, settings, taken, how)
     }
@@ -281,49 +282,49 @@ mod tests {
     const CLEAN: Death = Death::Stopped { clean: true };
 
     #[test]
-    fn as_much_is_left_as_is_to_be_kept() {
+    fn retention_bytes_are_left() {
         let size = segment(0).len();
         let two = format!("{}", 2 * size);
         passes(retained(&[("retention.bytes", &two)], 2, CLEAN));
         fires(
             retained(&[("retention.bytes", &two)], 3, CLEAN),
-            "bytes are left where",
+            "with retention.bytes",
         );
         fires(
             retained(&[("retention.bytes", &two)], 3, Death::Kill),
-            "bytes are left where",
+            "with retention.bytes",
         );
-        // What no sync covered went with the power.
+        // The power loss may have removed unsynced data.
         passes(retained(&[("retention.bytes", &two)], 3, Death::PowerCut));
         let aged = [("retention.bytes", two.as_str()), ("retention.ms", "10")];
         passes(retained(&aged, 3, CLEAN));
     }
 
     #[test]
-    fn what_is_only_compacted_stays() {
+    fn compact_only_topic_keeps_its_segments() {
         let limits = [("retention.bytes", "10"), ("retention.ms", "10")];
         let both = [("cleanup.policy", "compact,delete"), limits[0], limits[1]];
         passes(retained(&both, 1, CLEAN));
         let compacted = [("cleanup.policy", "compact"), limits[0], limits[1]];
         passes(retained(&compacted, 0, CLEAN));
-        fires(retained(&compacted, 1, CLEAN), "nothing of it may go");
+        fires(retained(&compacted, 1, CLEAN), "no retention applies");
     }
 
     #[test]
-    fn nothing_goes_where_nothing_is_limited() {
+    fn unlimited_topic_keeps_its_segments() {
         passes(retained(&[], 0, CLEAN));
-        fires(retained(&[], 1, CLEAN), "nothing of it may go");
-        fires(retained(&[], 1, Death::PowerCut), "nothing of it may go");
-        // Nobody had been told that it is there.
+        fires(retained(&[], 1, CLEAN), "no retention applies");
+        fires(retained(&[], 1, Death::PowerCut), "no retention applies");
+        // No client had seen the segment.
         passes(retained_of(0, &[], 1, Death::PowerCut));
         fires(
             retained(&[("retention.ms", "-1")], 1, CLEAN),
-            "nothing of it may go",
+            "no retention applies",
         );
     }
 
     #[test]
-    fn what_a_life_before_gave_up_may_go_in_the_next() {
+    fn checkpointed_log_start_allows_deletion_after_a_restart() {
         let next = |given_up: &str| {
             let mut rig = Rig::<Retention>::new();
             put_log(&mut rig.media, &[0, 30, 60]);
@@ -343,11 +344,11 @@ mod tests {
             passes(rig.exchange(ask, &Reply::CreateTopic { error: 0, id }));
             rig.media
                 .unlink(&format!("t1-0/{:020}.log", 0))
-                .expect("there");
+                .expect("the segment exists");
             let life = rig.life;
             rig.see(&Seen::Died { life, how: &CLEAN })
         };
         passes(next("30"));
-        fires(next("0"), "nothing of it may go");
+        fires(next("0"), "no retention applies");
     }
 }

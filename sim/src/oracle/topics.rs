@@ -1,5 +1,6 @@
-//! A topic whose creation was answered is there, after every crash, until its deletion is asked for; one whose deletion was answered never
-//! comes back; of one name there is one topic.
+//! A topic whose creation was acknowledged exists until its deletion is requested, despite any
+//! crash. A topic whose deletion was acknowledged never returns. Topic names and producer ids are
+//! unique.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,16 +9,15 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Reply, Seen, TopicId};
 use crate::script::Nanos;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
-    /// Names whose topic was answered to be there, and since when.
+    /// The names that are known to exist, and since when.
     created: BTreeMap<Arc<str>, Nanos>,
-    /// Ids whose deletion was answered, and when.
+    /// The ids whose deletion was acknowledged, and when.
     deleted: BTreeMap<TopicId, Nanos>,
-    /// When a name's deletion was asked for last.
-    doomed: BTreeMap<Arc<str>, Nanos>,
-    /// Producer ids that were handed out.
+    /// When the deletion of each name was last requested.
+    delete_requested: BTreeMap<Arc<str>, Nanos>,
+    /// The producer ids that were allocated.
     producers: BTreeSet<i64>,
     /// Metadata requests to a broker that had not applied all committed metadata yet.
     lagging: BTreeSet<u64>,
@@ -43,7 +43,7 @@ impl Oracle for Topics {
                     self.lagging.insert(asked.number);
                 }
                 if let Ask::DeleteTopic { name, .. } = &asked.ask {
-                    self.doomed.insert(Arc::clone(name), scene.at);
+                    self.delete_requested.insert(Arc::clone(name), scene.at);
                     self.created.remove(name);
                 }
                 Ok(())
@@ -55,9 +55,10 @@ impl Oracle for Topics {
             Seen::Died { .. } => Ok(()),
             Seen::Answered(asked, reply) => match (&asked.ask, reply) {
                 (Ask::CreateTopic { name, .. }, Reply::CreateTopic { error, .. }) => {
-                    // A deletion that was asked for meanwhile, or late from a dead connection, may have come after it; so may a wipe.
+                    // A deletion or a wipe may have followed, even a deletion that a closed
+                    // connection delivered late.
                     let wiped = scene.atlas.wiped().is_some_and(|at| at >= asked.at);
-                    let sure = !wiped && !self.doomed.contains_key(name);
+                    let sure = !wiped && !self.delete_requested.contains_key(name);
                     if sure && (*error == 0 || *error == TOPIC_ALREADY_EXISTS) {
                         self.created.entry(Arc::clone(name)).or_insert(scene.at);
                     }
@@ -79,7 +80,7 @@ impl Oracle for Topics {
                     },
                 ) => {
                     if !self.producers.insert(*producer) && scene.atlas.wiped().is_none() {
-                        return fired(NAME, format!("producer id {producer} was handed out twice"));
+                        return fired(NAME, format!("producer id {producer} was allocated twice"));
                     }
                     Ok(())
                 }
@@ -110,11 +111,11 @@ impl Topics {
             if topic.error == 0 && back {
                 return fired(
                     NAME,
-                    format!("{} was deleted, and is there again", topic.name),
+                    format!("{} was deleted, but is listed again", topic.name),
                 );
             }
             if !names.insert(&topic.name) {
-                return fired(NAME, format!("{} is there twice", topic.name));
+                return fired(NAME, format!("{} is listed twice", topic.name));
             }
         }
         for (name, since) in &self.created {
@@ -128,7 +129,7 @@ impl Topics {
                 Some(topic) => topic.error == UNKNOWN_TOPIC_OR_PARTITION,
             };
             if lost {
-                return fired(NAME, format!("{name} was created, and is not there"));
+                return fired(NAME, format!("{name} was created, but is missing"));
             }
         }
         Ok(())
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_created_is_there_after_a_crash() {
+    fn created_topic_survives_a_crash() {
         let (t, u) = (topic("t", 1), topic("u", 2));
         for error in [0, TOPIC_ALREADY_EXISTS] {
             let mut rig = Rig::new();
@@ -172,19 +173,16 @@ mod tests {
             passes(rig.metadata(vec![listed(&u), listed(&t)]));
             fires(
                 rig.metadata(vec![listed(&u)]),
-                "t was created, and is not there",
+                "t was created, but is missing",
             );
             let mut unknown = listed(&t);
             unknown.error = UNKNOWN_TOPIC_OR_PARTITION;
-            fires(
-                rig.metadata(vec![unknown]),
-                "t was created, and is not there",
-            );
+            fires(rig.metadata(vec![unknown]), "t was created, but is missing");
         }
     }
 
     #[test]
-    fn what_was_created_before_a_wipe_is_gone_though_the_answer_came_after_it() {
+    fn wipe_before_the_response_excuses_a_missing_topic() {
         let t = topic("t", 1);
         let mut rig = Rig::<Topics>::new();
         let asked = rig.ask(Ask::CreateTopic {
@@ -201,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_wants_deleted_may_be_gone() {
+    fn topic_may_be_missing_once_its_deletion_is_requested() {
         let t = topic("t", 1);
         let mut rig = Rig::new();
         create(&mut rig, &t, 0);
@@ -210,28 +208,28 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_never_comes_back() {
-        let (t, anew) = (topic("t", 1), topic("t", 2));
+    fn deleted_topic_never_returns() {
+        let (t, recreated) = (topic("t", 1), topic("t", 2));
         let mut rig = Rig::<Topics>::new();
         passes(rig.metadata(vec![listed(&t)]));
         passes(rig.exchange(delete(&t), &Reply::DeleteTopic { error: 0 }));
-        passes(rig.metadata(vec![listed(&anew)]));
+        passes(rig.metadata(vec![listed(&recreated)]));
         fires(
             rig.metadata(vec![listed(&t)]),
-            "was deleted, and is there again",
+            "was deleted, but is listed again",
         );
     }
 
     #[test]
-    fn of_one_name_there_is_one_topic() {
+    fn topic_names_are_unique() {
         let mut rig = Rig::<Topics>::new();
         passes(rig.metadata(vec![listed(&topic("t", 1)), listed(&topic("u", 2))]));
         let twice = vec![listed(&topic("t", 1)), listed(&topic("t", 2))];
-        fires(rig.metadata(twice), "t is there twice");
+        fires(rig.metadata(twice), "t is listed twice");
     }
 
     #[test]
-    fn no_producer_id_is_handed_out_twice() {
+    fn producer_ids_are_unique() {
         let mut rig = Rig::<Topics>::new();
         let handed = |producer| Reply::InitProducerId {
             error: 0,
@@ -241,6 +239,6 @@ mod tests {
         passes(rig.exchange(Ask::InitProducerId, &handed(1)));
         passes(rig.exchange(Ask::InitProducerId, &handed(2)));
         let twice = rig.exchange(Ask::InitProducerId, &handed(1));
-        fires(twice, "producer id 1 was handed out twice");
+        fires(twice, "producer id 1 was allocated twice");
     }
 }

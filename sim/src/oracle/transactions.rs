@@ -1,12 +1,10 @@
-//! Who reads committed records is given those of the transactions that hold, nothing of one that was aborted, and nothing from where one is
-//! open. A client is told which were aborted, and leaves out what is theirs.
+//! Checks `read_committed` reads of the transactions that Apache Kafka has left on the disk.
+//! `decided` checks those of the run's own clients, once their outcomes are known.
 //!
-//! X1: the last stable offset is where the oldest open transaction begins, or what is left of it, and else the high watermark.
-//! X2: what a client makes of an answer is what was committed in it: all of it, and nothing else.
-//! X3: a marker lies only where one was left.
-//!
-//! That is of transactions that Apache Kafka has left there. What clients of this node wrote is judged by `decided`, when it is known what became
-//! of it.
+//! - The last stable offset is the first remaining offset of the oldest open transaction, or else
+//!   the high watermark.
+//! - After filtering by the aborted transactions, a consumer has exactly the committed records.
+//! - A marker is fetched only at an offset where one was written.
 
 mod decided;
 #[cfg(test)]
@@ -24,7 +22,6 @@ use crate::history::{Ask, Asked, BatchShown, Fetched, Named, Partition, Reply, S
 use crate::ledger::same;
 use crate::visited::Transactions as Known;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
     decided: Decided,
@@ -43,7 +40,7 @@ impl Oracle for Transactions {
         let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };
-        // An answer of an earlier life knows nothing of what another broker has left since.
+        // A response from an earlier process may predate Kafka's writes.
         if scene.ledger.died_since(asked.at) {
             return Ok(());
         }
@@ -51,7 +48,7 @@ impl Oracle for Transactions {
             (Ask::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
                 for (named, fetched) in parts.iter().filter(|(_, fetched)| fetched.error == 0) {
                     if let Some((partition, known)) = known(scene, named) {
-                        stable(scene, partition, known, fetched)?;
+                        check_last_stable(scene, partition, known, fetched)?;
                         let batches = scene.sound(asked, named, fetched);
                         shown(scene, partition, known, fetched, batches, *committed)?;
                     }
@@ -59,25 +56,25 @@ impl Oracle for Transactions {
                 Ok(())
             }
             (Ask::ListOffsets { .. }, Reply::ListOffsets { parts }) => {
-                let mut latest = parts
-                    .iter()
-                    .filter(|(named, listed)| listed.error == 0 && asks_for_the_end(asked, named));
-                latest.try_for_each(|(named, listed)| listing(scene, named, listed.offset))
+                let mut latest = parts.iter().filter(|(named, listed)| {
+                    listed.error == 0 && queries_last_stable(asked, named)
+                });
+                latest.try_for_each(|(named, listed)| check_listed(scene, named, listed.offset))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// What is known of a partition with transactions, if that is sure.
+/// The transactions of a partition, unless it is ambiguous or corrupt.
 fn known<'s>(scene: &'s Scene<'_>, named: &Named) -> Option<(Partition, &'s Known)> {
     let partition = scene.ledger.sure(named)?;
     let known = scene.ledger.transactions.get(&partition)?;
     scene.damaged(named).is_none().then_some((partition, known))
 }
 
-/// Whether it asks for the end of what is committed.
-fn asks_for_the_end(asked: &Asked, named: &Named) -> bool {
+/// Whether the request queries the last stable offset.
+fn queries_last_stable(asked: &Asked, named: &Named) -> bool {
     match &asked.ask {
         Ask::ListOffsets {
             committed: true,
@@ -90,14 +87,14 @@ fn asks_for_the_end(asked: &Asked, named: &Named) -> bool {
     }
 }
 
-/// Where an open transaction begins, as far as it is left in a log that starts here.
+/// The first offset of an open transaction in a log that starts at `start`.
 fn first_open(known: &Known, start: i64) -> Option<i64> {
     let left = known.open().flat_map(|open| &open.batches);
     let left = left.filter(|(base, batch)| base + batch.records.len() as i64 > start);
     left.map(|(base, _)| start.max(*base)).min()
 }
 
-/// Where a log starts, told or not.
+/// The log start offset, even if no response has reported it.
 fn log_start(scene: &Scene<'_>, partition: Partition) -> i64 {
     let is_it = |held: &ReplicaView<'_>| {
         (held.id.topic_id.0, held.id.index) == (partition.topic, partition.index)
@@ -108,9 +105,14 @@ fn log_start(scene: &Scene<'_>, partition: Partition) -> i64 {
     held.map_or(0, |held| held.log_start.0).max(told)
 }
 
-/// X1.
-fn stable(scene: &Scene<'_>, partition: Partition, known: &Known, fetched: &Fetched) -> Verdict {
-    // An old version does not say where the log started; it may have moved since.
+/// Checks the last stable offset of a fetch.
+fn check_last_stable(
+    scene: &Scene<'_>,
+    partition: Partition,
+    known: &Known,
+    fetched: &Fetched,
+) -> Verdict {
+    // Old versions omit the log start offset, which may have moved since.
     let untold = fetched.log_start < 0;
     let start = if untold {
         log_start(scene, partition)
@@ -118,7 +120,7 @@ fn stable(scene: &Scene<'_>, partition: Partition, known: &Known, fetched: &Fetc
         fetched.log_start
     };
     let (told, high) = (fetched.last_stable, fetched.high_watermark);
-    // Of what was deleted since a producer may be remembered or not.
+    // The broker may have forgotten a transaction whose first records were deleted.
     let forgotten = known.open().any(|open| open.batches[0].0 < start);
     let expected = first_open(known, start).map_or(high, |first| first.min(high));
     let least = if untold { 0 } else { start.min(expected) };
@@ -128,13 +130,13 @@ fn stable(scene: &Scene<'_>, partition: Partition, known: &Known, fetched: &Fetc
     fired(
         NAME,
         format!(
-            "{}: the last stable offset is {expected}, and a reader was told {told}, with high watermark {high}",
+            "{}: the last stable offset is {expected}, but a fetch returned {told}, with high watermark {high}",
             scene.name(partition)
         ),
     )
 }
 
-fn listing(scene: &Scene<'_>, named: &Named, told: i64) -> Verdict {
+fn check_listed(scene: &Scene<'_>, named: &Named, told: i64) -> Verdict {
     let Some((partition, known)) = known(scene, named) else {
         return Ok(());
     };
@@ -143,7 +145,7 @@ fn listing(scene: &Scene<'_>, named: &Named, told: i64) -> Verdict {
         Some(first) => fired(
             NAME,
             format!(
-                "{}: a transaction is open at {first}, and committed records were said to end at {told}",
+                "{}: a transaction is open at {first}, but ListOffsets returned {told}",
                 scene.name(partition)
             ),
         ),
@@ -151,7 +153,7 @@ fn listing(scene: &Scene<'_>, named: &Named, told: i64) -> Verdict {
     }
 }
 
-/// X2 and X3.
+/// Checks the markers and the transactional records of a fetch.
 fn shown(
     scene: &Scene<'_>,
     partition: Partition,
@@ -165,27 +167,27 @@ fn shown(
     let mut stray =
         stray.filter(|batch| place(batch).is_none_or(|(at, _)| at != batch.base_offset));
     if let Some(marker) = stray.next() {
-        return odd(scene, partition, marker, "a marker that nobody left");
+        return wrong_batch(scene, partition, marker, "a marker that was never written");
     }
     for (batch, hidden) in read(fetched, batches).filter(|_| committed) {
         let holds = place(batch).map(|(_, committed)| committed);
         let what = match (holds, hidden) {
-            (Some(true), true) => "records that were committed, and are to be left out",
+            (Some(true), true) => "committed records that are listed as aborted",
             (Some(false), false) => "records of a transaction that was aborted",
             (None, _) => "records of a transaction that is open",
             _ => continue,
         };
-        return odd(scene, partition, batch, what);
+        return wrong_batch(scene, partition, batch, what);
     }
     Ok(())
 }
 
-fn odd(scene: &Scene<'_>, partition: Partition, batch: &BatchShown, what: &str) -> Verdict {
+fn wrong_batch(scene: &Scene<'_>, partition: Partition, batch: &BatchShown, what: &str) -> Verdict {
     let (name, base) = (scene.name(partition), batch.base_offset);
-    fired(NAME, format!("{name}: at {base} a reader was given {what}"))
+    fired(NAME, format!("{name}: at {base} a consumer fetched {what}"))
 }
 
-/// The batches of transactions that are among these, as a client reads committed records: each with whether it leaves it out.
+/// The transactional batches, each with whether a `read_committed` consumer discards it.
 pub(crate) fn read<'f>(
     fetched: &Fetched,
     batches: &'f [BatchShown],
@@ -215,7 +217,7 @@ mod tests {
 
     const OF: i64 = 7;
 
-    /// Two records at 0 and their marker at 2; two more at 3, of an open transaction. A reader of committed records is given this.
+    /// Fetches a log with two records at 0, their marker at 2, and an open transaction at 3.
     fn given(holds: bool, change: impl FnOnce(&mut Fetched)) -> Verdict {
         let t = topic("t", 1);
         let mut rig = Rig::<Transactions>::new();
@@ -273,20 +275,20 @@ mod tests {
         passes(rig.see(&Seen::Visited { left: &left }));
     }
 
-    fn said(given: &mut Fetched) {
+    fn list_aborted(given: &mut Fetched) {
         given.aborted = vec![(OF, 0)];
     }
 
     #[test]
-    fn what_was_committed_is_read_and_what_was_aborted_is_not() {
+    fn only_committed_records_are_read() {
         passes(given(true, |_| {}));
-        passes(given(false, said));
-        fires(given(true, said), "and are to be left out");
+        passes(given(false, list_aborted));
+        fires(given(true, list_aborted), "listed as aborted");
         fires(given(false, |_| {}), "a transaction that was aborted");
     }
 
     #[test]
-    fn nothing_is_read_from_where_a_transaction_is_open() {
+    fn open_transaction_is_not_read() {
         let open = |given: &mut Fetched| {
             let mut more = shown(&batch(2, 2), 3);
             more.attributes = 1 << 4;
@@ -296,25 +298,25 @@ mod tests {
         fires(given(true, open), "a transaction that is open");
         fires(
             given(true, |given| given.last_stable = 5),
-            "is 3, and a reader was told 5",
+            "is 3, but a fetch returned 5",
         );
         fires(
             given(true, |given| given.last_stable = 2),
-            "is 3, and a reader was told 2",
+            "is 3, but a fetch returned 2",
         );
     }
 
     #[test]
-    fn a_marker_was_left_there() {
+    fn fetched_marker_must_have_been_written() {
         let moved = |given: &mut Fetched| {
             given.batches.remove(0);
             given.batches[0].base_offset = 0;
         };
-        fires(given(true, moved), "a marker that nobody left");
+        fires(given(true, moved), "a marker that was never written");
     }
 
     #[test]
-    fn what_is_committed_ends_where_a_transaction_is_open() {
+    fn listed_offset_stops_at_an_open_transaction() {
         let listed = |told| {
             let t = topic("t", 1);
             let mut rig = Rig::<Transactions>::new();
@@ -328,9 +330,6 @@ mod tests {
             rig.answer(&asked, &Reply::ListOffsets { parts })
         };
         passes(listed(3));
-        fires(
-            listed(5),
-            "is open at 3, and committed records were said to end at 5",
-        );
+        fires(listed(5), "is open at 3, but ListOffsets returned 5");
     }
 }

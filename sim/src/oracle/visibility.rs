@@ -1,5 +1,5 @@
-//! A reader is shown only what was sent, unchanged and whole, below the high watermark (and, reading committed, below the last stable
-//! offset); the high watermark that readers are told never goes back.
+//! A consumer fetches only batches that were sent, intact and below the high watermark, or below
+//! the last stable offset with `read_committed`. The leader's high watermark never decreases.
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{
@@ -7,7 +7,6 @@ use crate::history::{
 };
 use crate::script::Nanos;
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct Visibility;
 
@@ -29,26 +28,26 @@ impl Oracle for Visibility {
             let partition = scene.ledger.sure(named);
             let batches = scene.sound(asked, named, fetched);
             let damaged = scene.damaged(named).is_some();
-            whole(
+            check_intact(
                 named,
                 batches,
                 fetched.garbled.as_ref().filter(|_| !damaged),
             )?;
-            below(named, fetched, *committed, batches)?;
+            check_bounds(named, fetched, *committed, batches)?;
             for batch in batches {
-                as_sent(scene, named, batch)?;
+                check_contents(scene, named, batch)?;
             }
             if let Some(partition) = partition
                 .filter(|_| fetched.error == 0 && !damaged && scene.is_from_leader(asked, named))
             {
-                forward(scene, asked.at, partition, fetched)?;
+                check_monotonic(scene, asked.at, partition, fetched)?;
             }
         }
         Ok(())
     }
 }
 
-fn whole(named: &Named, batches: &[BatchShown], garbled: Option<&String>) -> Verdict {
+fn check_intact(named: &Named, batches: &[BatchShown], garbled: Option<&String>) -> Verdict {
     let torn = batches.iter().find(|batch| !batch.crc_fits);
     let what = match (garbled, torn) {
         (Some(what), _) => what.clone(),
@@ -61,7 +60,12 @@ fn whole(named: &Named, batches: &[BatchShown], garbled: Option<&String>) -> Ver
     fired(NAME, format!("{}-{}: {what}", named.topic, named.index))
 }
 
-fn below(named: &Named, fetched: &Fetched, committed: bool, batches: &[BatchShown]) -> Verdict {
+fn check_bounds(
+    named: &Named,
+    fetched: &Fetched,
+    committed: bool,
+    batches: &[BatchShown],
+) -> Verdict {
     if fetched.error != 0 {
         return Ok(());
     }
@@ -79,7 +83,7 @@ fn below(named: &Named, fetched: &Fetched, committed: bool, batches: &[BatchShow
     fired(
         NAME,
         format!(
-            "{}-{}: shown up to {last} with high watermark {}, last stable offset {}, log start {}",
+            "{}-{}: fetched up to {last} with high watermark {}, last stable offset {}, log start {}",
             named.topic,
             named.index,
             fetched.high_watermark,
@@ -89,7 +93,12 @@ fn below(named: &Named, fetched: &Fetched, committed: bool, batches: &[BatchShow
     )
 }
 
-fn forward(scene: &Scene<'_>, asked: Nanos, partition: Partition, fetched: &Fetched) -> Verdict {
+fn check_monotonic(
+    scene: &Scene<'_>,
+    asked: Nanos,
+    partition: Partition,
+    fetched: &Fetched,
+) -> Verdict {
     let Some(book) = scene.ledger.books.get(&partition) else {
         return Ok(());
     };
@@ -101,7 +110,7 @@ fn forward(scene: &Scene<'_>, asked: Nanos, partition: Partition, fetched: &Fetc
         return fired(
             NAME,
             format!(
-                "{}: readers were told log start {start} and high watermark {high}, and now {} and {}",
+                "{}: clients saw log start {start} and high watermark {high}, and now {} and {}",
                 scene.name(partition),
                 fetched.log_start,
                 fetched.high_watermark
@@ -111,8 +120,8 @@ fn forward(scene: &Scene<'_>, asked: Nanos, partition: Partition, fetched: &Fetc
     Ok(())
 }
 
-/// Every record was sent to this partition, with these bytes and this time, in this order.
-fn as_sent(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdict {
+/// Checks that the records were sent to this partition, with these bytes, timestamps and order.
+fn check_contents(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdict {
     let wrong = |what: String| {
         fired(
             NAME,
@@ -127,7 +136,7 @@ fn as_sent(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdict {
         return Ok(());
     }
     let Some((_, _, Some(first), _)) = batch.records.first() else {
-        return wrong("a batch that no client made".to_owned());
+        return wrong("no client sent this batch".to_owned());
     };
     let Some(sent) = scene.ledger.sender(*first) else {
         return wrong(format!("{first:?} was never sent"));
@@ -141,20 +150,19 @@ fn as_sent(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdict {
     if named.by_id && !sent.by_name && !sent.ids.contains(&named.id) {
         return wrong(format!("{first:?} was sent to another topic of that name"));
     }
-    // A topic of that name that was made since knows nothing of the producer, and takes any sequence; so does a log that has lost some.
-    let anew = sent.by_name && scene.ledger.unsure.contains(&sent.topic);
+    // A recreated topic has no producer state and accepts any sequence. So may a log that lost
+    // data.
+    let recreated = sent.by_name && scene.ledger.unsure.contains(&sent.topic);
     let book = scene.ledger.sure(named);
     let book = book.and_then(|partition| scene.ledger.books.get(&partition));
     let struck = book.is_some_and(|book| book.struck.is_some());
-    let forbidden = |how: &Wrong| *how == Wrong::Corrupt || !(anew || struck);
+    let forbidden = |how: &Wrong| *how == Wrong::Corrupt || !(recreated || struck);
     if let Some(how) = sent.batch.wrong.filter(forbidden) {
-        return wrong(format!(
-            "{first:?} is of a batch that was made wrong ({how:?})"
-        ));
+        return wrong(format!("{first:?} is from an invalid batch ({how:?})"));
     }
     if compacted {
-        return match left_of(batch, &sent.batch) {
-            Some(odd) => wrong(format!("{odd:?} is not what was sent there")),
+        return match changed_record(batch, &sent.batch) {
+            Some(odd) => wrong(format!("{odd:?} differs from the record that was sent")),
             None => Ok(()),
         };
     }
@@ -174,14 +182,14 @@ fn as_sent(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdict {
         .all(|(_, time, ..)| *time == batch.records[0].1);
     if !appended.eq(stamped) && !by_broker {
         return wrong(format!(
-            "the timestamps of {first:?} are others than were sent"
+            "the timestamps of {first:?} differ from those sent"
         ));
     }
     Ok(())
 }
 
-/// A record that a compaction has left of a batch, and that is not where it was, or not as it was.
-fn left_of(batch: &BatchShown, sent: &Batch) -> Option<RecordShown> {
+/// A record of a compacted batch whose offset or content differs from what was sent.
+fn changed_record(batch: &BatchShown, sent: &Batch) -> Option<RecordShown> {
     let by_broker = batch
         .records
         .iter()
@@ -202,7 +210,7 @@ mod tests {
     use super::Visibility;
     use crate::history::{BatchShown, Fetched};
 
-    /// One batch of two records was sent, and lies at 0; a reader is given this.
+    /// Produces two records at offset 0, and fetches them with `change` applied.
     fn given(change: impl FnOnce(&mut Fetched)) -> super::Verdict {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let mut rig = Rig::<Visibility>::new();
@@ -212,29 +220,35 @@ mod tests {
         rig.fetch(&t, 0, given)
     }
 
-    fn spoilt(change: impl FnOnce(&mut BatchShown)) -> super::Verdict {
+    fn changed_batch(change: impl FnOnce(&mut BatchShown)) -> super::Verdict {
         given(|given| change(&mut given.batches[0]))
     }
 
     #[test]
-    fn what_was_sent_is_shown_as_it_was_sent() {
+    fn batch_is_fetched_as_it_was_sent() {
         passes(given(|_| {}));
-        fires(spoilt(|batch| batch.crc_fits = false), "the checksum");
+        fires(
+            changed_batch(|batch| batch.crc_fits = false),
+            "the checksum",
+        );
         let garbled = |given: &mut Fetched| given.garbled = Some("half a length".to_owned());
         fires(given(garbled), "half a length");
         fires(
-            spoilt(|batch| batch.records[1].3 += 1),
+            changed_batch(|batch| batch.records[1].3 += 1),
             "is not the one that was sent",
         );
-        fires(spoilt(|batch| batch.records[1].1 += 1), "the timestamps of");
         fires(
-            spoilt(|batch| batch.records[0].2 = None),
-            "that no client made",
+            changed_batch(|batch| batch.records[1].1 += 1),
+            "the timestamps of",
+        );
+        fires(
+            changed_batch(|batch| batch.records[0].2 = None),
+            "no client sent",
         );
     }
 
     #[test]
-    fn only_what_was_sent_there_is_shown() {
+    fn batch_is_fetched_only_from_its_partition() {
         let (t, u, one) = (topic("t", 1), topic("u", 2), batch(1, 2));
         let reading = |of| {
             let mut rig = Rig::<Visibility>::new();
@@ -247,9 +261,9 @@ mod tests {
         fires(unsent, "was never sent");
     }
 
-    /// No checksum covers where a batch says that it lies.
+    /// No checksum covers a batch's base offset.
     #[test]
-    fn where_a_damaged_batch_says_it_lies_proves_nothing() {
+    fn offset_of_a_corrupt_batch_is_ignored() {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let far = |damaged: bool| {
             let mut rig = Rig::<Visibility>::new();
@@ -259,19 +273,19 @@ mod tests {
             }
             rig.fetch(&t, 0, fetched(2, vec![shown(&one, 1 << 40)]))
         };
-        fires(far(false), "shown up to");
+        fires(far(false), "fetched up to");
         passes(far(true));
     }
 
     #[test]
-    fn nothing_is_shown_above_what_may_be_read() {
-        fires(given(|given| given.high_watermark = 1), "shown up to 1");
+    fn fetch_stays_below_the_high_watermark() {
+        fires(given(|given| given.high_watermark = 1), "fetched up to 1");
         fires(given(|given| given.last_stable = 3), "last stable offset 3");
         fires(given(|given| given.log_start = 3), "log start 3");
     }
 
     #[test]
-    fn the_high_watermark_that_readers_are_told_never_goes_back() {
+    fn high_watermark_never_decreases() {
         let t = topic("t", 1);
         let then = |second| {
             let mut rig = Rig::<Visibility>::new();
@@ -280,7 +294,7 @@ mod tests {
         };
         passes(then(5));
         fires(then(4), "high watermark 5, and now 0 and 4");
-        // An answer is judged by what was known when it was asked for.
+        // A response is compared with the state when its request was sent.
         let mut rig = Rig::<Visibility>::new();
         let early = rig.ask(super::super::rig::fetch(&t, 0));
         passes(rig.fetch(&t, 0, fetched(5, Vec::new())));

@@ -1,33 +1,33 @@
-//! The members of a generation, as its leader was shown them, and what cannot be while one of them is well in it: such a generation goes on.
+//! The members of a generation, from its leader's JoinGroup response, and the rules that apply
+//! while their requests succeed.
 //!
-//! Members are known by their ids, which nobody has twice: whoever is among those shown and is well in a generation of that number is in the
-//! very generation that was shown, although a group that was forgotten counts anew.
+//! Member ids are unique. A listed member that succeeds with this generation number is therefore in
+//! this generation, even if the group was removed and its numbers were reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::super::{Scene, excuses};
-use super::{Member, Of};
+use super::{Member, MemberKey};
 use crate::groups::MemberShown;
 use crate::history::Asked;
 use crate::script::{MS, Nanos};
 
-/// See above.
 #[derive(Clone, Debug)]
 pub(super) struct Shown {
     generation: i32,
     members: BTreeSet<Arc<str>>,
-    /// When the leader's join left, and when it was answered.
+    /// When the leader's request was sent. `at` is the time of the response.
     asked: Nanos,
     at: Nanos,
-    /// Somebody has synced in it: it outlives the coordinator.
+    /// Whether a member has synced, so that the generation survives a failover.
     stored: bool,
-    /// Somebody was given an id although there was no room: which request, and when it was answered.
+    /// A request that got a member id although the group was full, and the time of its response.
     let_in: Option<(u64, Nanos)>,
 }
 
 impl Shown {
-    /// A leader was shown these.
+    /// The generation in a leader's JoinGroup response.
     pub fn new(generation: i32, asked: Nanos, at: Nanos, members: &[MemberShown]) -> Shown {
         let members = members.iter().map(|shown| Arc::clone(&shown.member));
         Shown {
@@ -40,36 +40,36 @@ impl Shown {
         }
     }
 
-    /// Whether this is of the same generation.
+    /// Whether it has this number.
     pub fn is_of(&self, generation: i32) -> bool {
         self.generation == generation
     }
 
-    /// Somebody has joined a generation: whoever was let in may be in it.
+    /// Records a successful JoinGroup. The new member may have joined a later generation.
     pub fn joined(&mut self) {
         self.let_in = None;
     }
 
-    /// Somebody has synced in it.
+    /// Records a successful SyncGroup.
     pub fn synced(&mut self, by: &Arc<str>) {
         self.stored |= self.members.contains(by);
     }
 
-    /// N6: somebody was given an id to join with.
-    pub fn lets_in(&mut self, scene: &Scene<'_>, asked: &Asked) {
+    /// Records a MEMBER_ID_REQUIRED response.
+    pub fn on_member_id(&mut self, scene: &Scene<'_>, asked: &Asked) {
         let most = excuses::setting(scene, "group.max.size", u64::MAX);
         if self.members.len() as u64 >= most && asked.at > self.at {
             self.let_in.get_or_insert((asked.number, scene.at));
         }
     }
 
-    /// N5, N6: one of its members is well in it. What cannot be then, in words.
-    pub fn goes_on(
+    /// Checks that the generation may still exist when a member's request succeeds in it.
+    pub fn check(
         &self,
         scene: &Scene<'_>,
         asked: &Asked,
-        (group, by): &Of,
-        members: &BTreeMap<Of, Member>,
+        (group, by): &MemberKey,
+        members: &BTreeMap<MemberKey, Member>,
         loaded: Option<Nanos>,
     ) -> Result<(), String> {
         if !self.members.contains(by) {
@@ -77,7 +77,7 @@ impl Shown {
         }
         let name = |why: String| {
             let (number, generation) = (asked.number, self.generation);
-            format!("#{number}: generation {generation} of {group} goes on, and {why}")
+            format!("#{number}: generation {generation} of {group} continues, but {why}")
         };
         let ended = excuses::tenure_ended_since(scene, self.asked);
         if let Some((number, at)) = self.let_in
@@ -85,7 +85,7 @@ impl Shown {
             && !ended
         {
             let many = self.members.len();
-            let why = format!("has {many} members, but #{number} was given an id to join it with");
+            let why = format!("it has {many} members and #{number} got a new member id");
             return Err(name(why));
         }
         let lost = excuses::undone_since(scene, self.asked)
@@ -99,10 +99,10 @@ impl Shown {
                 continue;
             };
             let since = member.ended.max(self.at).max(loaded);
-            if !member.doomed && member.is_silent(scene, since, asked.at) {
+            if !member.may_be_removed && member.is_silent(scene, since, asked.at) {
                 let (silent, session) = ((asked.at - member.ended) / MS, member.session / MS);
                 let why = format!(
-                    "its member {id} was silent for {silent} ms, in a session of {session}"
+                    "its member {id} was silent for {silent} ms with a session timeout of {session} ms"
                 );
                 return Err(name(why));
             }
@@ -123,7 +123,7 @@ mod tests {
     use crate::history::{Ask, Death};
     use crate::script::MS;
 
-    /// `a` leads a generation of `a` and `b`, and both have synced.
+    /// A generation of `a` and `b` with leader `a`, in which both have synced.
     fn two(settings: &[(&str, &str)]) -> Rig<Membership> {
         let mut rig = Rig::new();
         for (name, value) in settings {
@@ -139,42 +139,42 @@ mod tests {
         rig
     }
 
-    fn knock() -> Ask {
+    fn join_without_id() -> Ask {
         join(&who("", -1))
     }
 
     #[test]
-    fn a_full_group_lets_nobody_in() {
+    fn full_group_assigns_no_member_id() {
         let of = |most: &str| {
             let mut rig = two(&[("group.max.size", most)]);
-            passes(rig.exchange(knock(), &required("c")));
+            passes(rig.exchange(join_without_id(), &required("c")));
             rig
         };
         let a = who("a", 3);
         passes(of("3").exchange(heartbeat(&a), &heard(0)));
         passes(of("2").exchange(heartbeat(&a), &heard(27)));
         fires(of("2").exchange(heartbeat(&a), &heard(0)), "has 2 members");
-        // Whoever was let in may have ended the generation, and another began.
+        // The new member may have started another generation.
         let mut rig = of("2");
         passes(rig.exchange(join(&a), &joined(&who("a", 4), &[])));
         passes(rig.exchange(heartbeat(&who("a", 4)), &heard(0)));
-        // It was another coordinator that let it in.
+        // A different coordinator assigned the id.
         let mut rig = two(&[("group.max.size", "2")]);
         rig.die(Death::Kill);
         rig.start();
-        passes(rig.exchange(knock(), &required("c")));
+        passes(rig.exchange(join_without_id(), &required("c")));
         passes(rig.exchange(heartbeat(&a), &heard(0)));
     }
 
     #[test]
-    fn a_generation_ends_with_the_silence_of_a_member() {
+    fn generation_ends_when_a_session_expires() {
         let after = |ms: u64, dies: bool, alive: bool| {
             let mut rig = two(&[]);
             let (a, b) = (who("a", 3), who("b", 3));
             if dies {
                 rig.die(Death::PowerCut);
                 rig.start();
-                // Now it is known again.
+                // This shows that the coordinator has loaded the group.
                 passes(rig.exchange(heartbeat(&a), &heard(22)));
             }
             for _ in 0..ms / 400 {

@@ -1,14 +1,15 @@
-//! Transactions of clients: what became of each in every log, as readers were shown it in the end, against what its client was told of it and
-//! what readers of committed records saw on the way.
+//! Compares the outcome of each client transaction in the final logs with its EndTxn response, and
+//! with what `read_committed` consumers saw during the run.
 //!
-//! Y1: all that a transaction wrote ends alike: as the answer to EndTxn said, without one either way, and aborted if nobody asked for anything
-//! else or whoever did was refused. Y2: in the end it has ended.
-//! Y3: a marker ends one transaction.
-//! Y4: readers of committed records are shown what was committed, and leave out what was not.
-//! Y5: the last stable offset is where the first transaction begins whose marker is not below the high watermark.
-//! Y6: no two producers get one id and epoch, and an epoch never goes back.
-//! Y7: a group has the offsets of committed transactions, and whoever asks for stable ones those of the last.
-//! Y8: whoever asks for stable ones is told to wait while a transaction is open that has committed some.
+//! - A transaction has the same outcome in all partitions, which matches its EndTxn response. It
+//!   may commit only if a commit was requested and not rejected.
+//! - Every transaction has ended by the end of the run, and a marker ends only one.
+//! - A `read_committed` consumer reads exactly the committed records.
+//! - The last stable offset is the first offset of the earliest transaction whose marker is not
+//!   below the high watermark.
+//! - No producer id and epoch is assigned twice, and an epoch never decreases.
+//! - OffsetFetch returns only offsets of committed transactions. With `require_stable` it returns
+//!   the latest, and fails while an open transaction has pending offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,31 +22,31 @@ use crate::history::{Ask, Asked, Fetched, Named, Partition, Reply, Seen};
 use crate::script::{Fault, MS, Nanos, TimedFault};
 use crate::transactions::{Epoch, Name, TransactionAsk, TransactionReply};
 
-/// Answers about last stable offsets that are kept.
-const KEPT: usize = 20_000;
+/// The most last stable offsets to keep.
+const MAX_STABLE_OFFSETS: usize = 20_000;
 
-/// A partition, as a group commits to it.
+/// A group, a topic and a partition.
 type Key = (Arc<str>, Arc<str>, i32);
 
-/// What a client was told of its transaction.
+/// A transaction as its client sees it.
 #[derive(Clone, Debug, Default)]
-struct Made {
-    /// Requests to commit it that were not refused for good.
+struct ClientTransaction {
+    /// The EndTxn requests to commit it that got no fatal error.
     commits: BTreeSet<u64>,
-    /// How it has ended, and when its client heard it.
+    /// Whether it was committed, and when the client received that response.
     told: Option<(bool, Nanos)>,
-    /// What it has committed of groups, and when that was asked for first.
+    /// The offsets that it commits. `asked` is the time of the first such request.
     offsets: BTreeMap<Key, i64>,
     asked: Nanos,
-    /// Somebody was shown an offset of it.
+    /// Whether OffsetFetch has returned one of them.
     counts: bool,
-    /// Its offsets were taken, at this time, and so long it may be open after that.
+    /// When its offsets were acknowledged, and until when it certainly does not time out.
     open: Option<(Nanos, Nanos)>,
     id: Arc<str>,
 }
 
-impl Made {
-    fn may_hold(&self) -> bool {
+impl ClientTransaction {
+    fn may_commit(&self) -> bool {
         match self.told {
             Some((held, _)) => held,
             None => !self.commits.is_empty(),
@@ -53,19 +54,18 @@ impl Made {
     }
 }
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Decided {
-    made: BTreeMap<Name, Made>,
-    /// Whether readers of committed records were shown the batch there, or left it out.
+    made: BTreeMap<Name, ClientTransaction>,
+    /// Whether `read_committed` consumers kept or discarded the batch at each offset.
     read: BTreeMap<(Partition, i64), bool>,
-    /// Last stable offsets by the high watermarks that were told with them.
+    /// The high watermark and last stable offset of each fetch.
     stable: BTreeSet<(Partition, i64, i64)>,
-    /// To which question a producer id and epoch were the answer.
+    /// The request that was assigned each producer id and epoch.
     given: BTreeMap<Epoch, u64>,
-    /// The last of each transactional id, and when it was told.
+    /// The latest of those for each transactional id, and when it was returned.
     last: BTreeMap<Arc<str>, (Nanos, Epoch)>,
-    /// When each transaction began at the earliest, and how long those of an id may last.
+    /// When each transaction's first request was sent. `timeouts` has the timeout of each id.
     begun: BTreeMap<Name, Nanos>,
     timeouts: BTreeMap<Arc<str>, Nanos>,
 }
@@ -108,7 +108,7 @@ impl Decided {
             Ask::Transaction(TransactionAsk::Init { id, timeout_ms, .. }) => {
                 let lasts = Nanos::try_from(*timeout_ms).unwrap_or(0) * MS;
                 self.timeouts.insert(Arc::clone(id), lasts);
-                // Whoever had the id has nothing open any more.
+                // This aborts any open transaction of the id.
                 let of_id = self.made.values_mut().filter(|made| made.id == *id);
                 of_id.for_each(|made| made.open = None);
             }
@@ -150,7 +150,7 @@ impl Decided {
                 let made = self.made.entry(of.name).or_default();
                 made.id = Arc::clone(&of.id);
                 let is_taken = parts.iter().all(|(_, error)| *error == 0);
-                // Half of its time: the node has a clock of its own.
+                // Use half of the timeout, because the coordinator has its own clock.
                 made.open = is_taken.then_some((scene.at, begun + lasts / 2));
                 Ok(())
             }
@@ -171,7 +171,7 @@ impl Decided {
         }
     }
 
-    /// Y6.
+    /// Checks a newly assigned producer id and epoch.
     fn given(&mut self, scene: &Scene<'_>, asked: &Asked, id: &Arc<str>, to: Epoch) -> Verdict {
         let (number, (producer, epoch)) = (asked.number, to);
         if let Some(before) = self.given.insert(to, number) {
@@ -200,7 +200,9 @@ impl Decided {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
-        if !scene.ledger.is_written_in_transactions(named) || self.stable.len() >= KEPT {
+        if !scene.ledger.is_written_in_transactions(named)
+            || self.stable.len() >= MAX_STABLE_OFFSETS
+        {
             return Ok(());
         }
         let told = (partition, fetched.high_watermark, fetched.last_stable);
@@ -208,14 +210,14 @@ impl Decided {
         for (batch, hidden) in read(fetched, &fetched.batches).filter(|_| committed) {
             let at = (partition, batch.base_offset);
             if self.read.insert(at, !hidden) == Some(hidden) {
-                let what = "was shown to one reader of committed records and not to another";
+                let what = "was read by one read_committed consumer and discarded by another";
                 return fired(NAME, format!("{}: {} {what}", scene.name(partition), at.1));
             }
         }
         Ok(())
     }
 
-    /// Y7.
+    /// Checks an offset that OffsetFetch has returned.
     fn offset(
         &mut self,
         scene: &Scene<'_>,
@@ -229,16 +231,16 @@ impl Decided {
             let number = asked.number;
             fired(
                 NAME,
-                format!("#{number}: {group} has for {topic}-{index} {what}"),
+                format!("#{number}: the offset of {group} for {topic}-{index} is {what}"),
             )
         };
-        let is_open = |made: &&Made| {
+        let is_open = |made: &&ClientTransaction| {
             let since = made.open.filter(|(_, until)| scene.at < *until);
             since.is_some_and(|(since, _)| since < asked.at) && made.offsets.contains_key(key)
         };
         if stable && !clock_jumps(scene) && self.made.values().any(|made| is_open(&made)) {
             return wrong(format!(
-                "{commit:?}, while a transaction is open that has others"
+                "{commit:?}, while an open transaction has a pending offset"
             ));
         }
         let name = (commit.offset >= 0).then(|| name_of(&commit.metadata));
@@ -247,8 +249,8 @@ impl Decided {
             let made = shown.filter(|made| made.offsets.get(key) == Some(&commit.offset));
             match made {
                 None => return wrong(format!("{commit:?}, which no transaction has committed")),
-                Some(made) if !made.may_hold() => {
-                    let what = "which is of a transaction that was not committed";
+                Some(made) if !made.may_commit() => {
+                    let what = "which is from a transaction that was not committed";
                     return wrong(format!("{commit:?}, {what}"));
                 }
                 Some(made) => made.counts = true,
@@ -256,7 +258,7 @@ impl Decided {
         }
         let name = name.flatten();
         let shown = name.and_then(|name| self.made.get(&name));
-        let is_later = |other: &Name, of: &Made| match (name, shown) {
+        let is_later = |other: &Name, of: &ClientTransaction| match (name, shown) {
             (Some(name), Some(shown)) => {
                 let in_a_row = name.0 == other.0 && name.1 < other.1;
                 in_a_row || shown.told.is_some_and(|(_, told)| told < of.asked)
@@ -269,7 +271,7 @@ impl Decided {
         });
         match newer {
             Some((newer, _)) if !scene.ledger.unsure.contains(topic) => wrong(format!(
-                "{commit:?}, and transaction {newer:?} was committed"
+                "{commit:?}, but the later transaction {newer:?} was committed"
             )),
             _ => Ok(()),
         }
@@ -294,8 +296,8 @@ impl Decided {
                 let what = format!("the marker at {at} ends transactions {one:?} and {other:?}");
                 return fired(NAME, format!("{}: {what}", scene.name(*partition)));
             }
-            self.was_read(scene, *partition, &log)?;
-            self.was_stable(scene, *partition, &log)?;
+            self.check_reads(scene, *partition, &log)?;
+            self.check_last_stable(scene, *partition, &log)?;
             for written in log.written {
                 let place = format!("{} at {}", scene.name(*partition), written.base);
                 let end = written.end.map(|(_, held)| held);
@@ -304,20 +306,20 @@ impl Decided {
         }
         for (name, ends) in &ends {
             let made = self.made.get(name).cloned().unwrap_or_default();
-            ended(*name, &made, ends)?;
+            check_outcome(*name, &made, ends)?;
         }
         Ok(())
     }
 
-    /// Y4.
-    fn was_read(&self, scene: &Scene<'_>, partition: Partition, log: &Log) -> Verdict {
+    /// Checks that `read_committed` consumers read exactly the committed batches.
+    fn check_reads(&self, scene: &Scene<'_>, partition: Partition, log: &Log) -> Verdict {
         for written in &log.written {
             let shown = self.read.get(&(partition, written.base));
             let held = written.end.map(|(_, held)| held);
             let what = match (shown, held) {
-                (Some(true), Some(false)) => "was shown, and was aborted",
-                (Some(true), None) => "was shown, and is open",
-                (Some(false), Some(true)) => "was left out, and was committed",
+                (Some(true), Some(false)) => "was read, but was aborted",
+                (Some(true), None) => "was read, but is open",
+                (Some(false), Some(true)) => "was discarded, but was committed",
                 _ => continue,
             };
             let (name, base) = (scene.name(partition), written.base);
@@ -326,8 +328,8 @@ impl Decided {
         Ok(())
     }
 
-    /// Y5.
-    fn was_stable(&self, scene: &Scene<'_>, partition: Partition, log: &Log) -> Verdict {
+    /// Checks the last stable offsets that fetches returned.
+    fn check_last_stable(&self, scene: &Scene<'_>, partition: Partition, log: &Log) -> Verdict {
         let all = (partition, 0, i64::MIN)..=(partition, log.next, i64::MAX);
         for (_, high, told) in self.stable.range(all).filter(|_| log.is_whole) {
             let open = |(first, end): &&(i64, Option<i64>)| {
@@ -338,7 +340,7 @@ impl Decided {
             if *told != expected {
                 let name = scene.name(partition);
                 let what = format!(
-                    "{name}: with high watermark {high} the last stable offset is {expected}, and a reader was told {told}"
+                    "{name}: with high watermark {high} the last stable offset is {expected}, but a fetch returned {told}"
                 );
                 return fired(NAME, what);
             }
@@ -347,7 +349,7 @@ impl Decided {
     }
 }
 
-/// The transaction that this may begin.
+/// The transaction that this request may start.
 fn begins(ask: &Ask) -> Option<Name> {
     match ask {
         Ask::Produce { parts, .. } => {
@@ -365,7 +367,7 @@ fn begins(ask: &Ask) -> Option<Name> {
     }
 }
 
-/// The node tells by its clock how long a transaction has lasted.
+/// Whether the wall clock, which times transactions, jumps or freezes.
 fn clock_jumps(scene: &Scene<'_>) -> bool {
     let jumps = |fault: &TimedFault| {
         matches!(
@@ -376,14 +378,14 @@ fn clock_jumps(scene: &Scene<'_>) -> bool {
     scene.script.faults.iter().any(jumps)
 }
 
-/// The transaction that is named beside an offset.
+/// The transaction that a commit's metadata names.
 fn name_of(metadata: &str) -> Option<Name> {
     let (client, op) = metadata.strip_prefix('x')?.split_once('.')?;
     Some((client.parse().ok()?, op.parse().ok()?))
 }
 
-/// Y1 and Y2.
-fn ended(name: Name, made: &Made, ends: &[(Option<bool>, String)]) -> Verdict {
+/// Checks that a transaction has ended, with the same allowed outcome everywhere.
+fn check_outcome(name: Name, made: &ClientTransaction, ends: &[(Option<bool>, String)]) -> Verdict {
     let find = |wanted: Option<bool>| ends.iter().find(|(end, _)| *end == wanted);
     let place = |of: Option<&(Option<bool>, String)>| of.map(|(_, place)| place.clone());
     let (open, held, aborted) = (
@@ -392,18 +394,18 @@ fn ended(name: Name, made: &Made, ends: &[(Option<bool>, String)]) -> Verdict {
         place(find(Some(false))),
     );
     let what = match (open, held, aborted) {
-        (Some(open), ..) => format!("is open still in {open}"),
+        (Some(open), ..) => format!("is still open in {open}"),
         (_, Some(held), Some(aborted)) => {
             format!("was committed in {held} and aborted in {aborted}")
         }
-        (_, Some(held), _) if !made.may_hold() => {
-            format!("was committed in {held}, and nobody was to commit it")
+        (_, Some(held), _) if !made.may_commit() => {
+            format!("was committed in {held}, but its client did not commit it")
         }
         (.., Some(aborted)) if made.told.is_some_and(|(held, _)| held) => {
-            format!("was aborted in {aborted}, and its client was told that it was committed")
+            format!("was aborted in {aborted}, but its commit was acknowledged")
         }
         (.., Some(aborted)) if made.counts => {
-            format!("was aborted in {aborted}, and a group has its offsets")
+            format!("was aborted in {aborted}, but OffsetFetch returned its offsets")
         }
         _ => return Ok(()),
     };

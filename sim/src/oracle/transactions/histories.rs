@@ -1,4 +1,4 @@
-//! Histories of one transaction: two records at 0 of a partition, and how they end.
+//! Tests of client transactions. Each has one transaction with two records at offset 0.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ struct History {
 }
 
 impl History {
-    /// The records are written, and the end is asked for and answered.
+    /// Writes the records, and ends the transaction with this response.
     fn new(commit: bool, error: i16) -> History {
         let mut rig = Rig::new();
         let to = topic("t", 1);
@@ -49,8 +49,8 @@ impl History {
             .exchange(Ask::Transaction(ask), &Reply::Transaction(reply))
     }
 
-    /// Somebody takes the transactional id.
-    fn take(&mut self, producer: Epoch) -> Verdict {
+    /// Sends InitProducerId for the transactional id.
+    fn init(&mut self, producer: Epoch) -> Verdict {
         let ask = TransactionAsk::Init {
             id: "x".into(),
             known: None,
@@ -61,7 +61,7 @@ impl History {
             .exchange(Ask::Transaction(ask), &Reply::Transaction(reply))
     }
 
-    /// In the end everything is read: the records and, if it is there, the marker.
+    /// Performs the final read, which returns the records and the marker, if any.
     fn read(&mut self, marker: Option<bool>, last_stable: i64) -> Verdict {
         let mut records = shown(&batch(1, 2), 0);
         records.attributes = 1 << 4;
@@ -98,7 +98,7 @@ impl History {
         self.rig.over()
     }
 
-    /// The transaction commits an offset of a group, and the group is asked for it.
+    /// Commits a group's offset in the transaction, and fetches it.
     fn offset(&mut self, committed: bool) -> Verdict {
         let group: Arc<str> = "g".into();
         let commit = Commit {
@@ -128,37 +128,37 @@ impl History {
 }
 
 #[test]
-fn a_transaction_ends_as_its_client_was_told() {
+fn outcome_matches_the_end_txn_response() {
     passes(History::new(true, 0).read(Some(true), 3));
     passes(History::new(false, 0).read(Some(false), 3));
-    // Without an answer it may go either way.
+    // After a retriable error, either outcome is allowed.
     let retriable = 15;
     passes(History::new(true, retriable).read(Some(true), 3));
     passes(History::new(true, retriable).read(Some(false), 3));
     fires(
         History::new(true, 0).read(Some(false), 3),
-        "was told that it was committed",
+        "its commit was acknowledged",
     );
     fires(
         History::new(false, 0).read(Some(true), 3),
-        "nobody was to commit it",
+        "its client did not commit it",
     );
 }
 
 #[test]
-fn a_transaction_ends_and_holds_up_the_last_stable_offset_until_then() {
-    fires(History::new(true, 0).read(None, 0), "is open still");
+fn transaction_must_end_and_release_the_last_stable_offset() {
+    fires(History::new(true, 0).read(None, 0), "is still open");
     fires(
         History::new(true, 0).read(Some(true), 0),
-        "the last stable offset is 3, and a reader was told 0",
+        "the last stable offset is 3, but a fetch returned 0",
     );
 }
 
 #[test]
-fn an_epoch_is_given_once_and_never_goes_back() {
-    passes(History::new(true, 0).take((7, 5)));
-    fires(History::new(true, 0).take((7, 4)), "were both given 7/4");
-    fires(History::new(true, 0).take((7, 2)), "was at epoch 4");
+fn epoch_is_assigned_once_and_never_decreases() {
+    passes(History::new(true, 0).init((7, 5)));
+    fires(History::new(true, 0).init((7, 4)), "were both given 7/4");
+    fires(History::new(true, 0).init((7, 2)), "was at epoch 4");
 }
 
 #[test]
@@ -166,6 +166,6 @@ fn a_group_has_the_offsets_of_committed_transactions() {
     passes(History::new(true, 15).offset(true));
     fires(
         History::new(false, 0).offset(false),
-        "of a transaction that was not committed",
+        "from a transaction that was not committed",
     );
 }

@@ -1,4 +1,4 @@
-//! The transactions of a log, as readers were shown it: which batches belong to each, and its marker.
+//! Reconstructs the transactions of a log from its fetched batches.
 
 use std::collections::BTreeMap;
 
@@ -11,21 +11,21 @@ use crate::transactions::Name;
 pub(super) struct Written {
     pub base: i64,
     pub name: Name,
-    /// Its marker's offset, and whether it holds.
+    /// Its marker's offset, and whether that is a commit.
     pub end: Option<(i64, bool)>,
 }
 
-/// The transactions of a log, as readers were shown it.
+/// The fetched transactions of a log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     pub written: Vec<Written>,
-    /// Each with its first offset and its marker's.
+    /// The first offset and the marker offset of each transaction.
     pub spans: Vec<(i64, Option<i64>)>,
     /// The offset after the last batch.
     pub next: i64,
-    /// Whether somebody was shown all of it.
+    /// Whether every offset was fetched.
     pub is_whole: bool,
-    /// Y3: a marker that ends two, and which.
+    /// A marker that ends two transactions: its offset and their names.
     pub mixed: Option<(i64, Name, Name)>,
 }
 
@@ -38,7 +38,7 @@ impl Log {
         let mut open: BTreeMap<i64, Vec<Written>> = BTreeMap::new();
         for (base, shown) in &book.shown {
             if *base != log.next {
-                // What nobody was shown may have ended them.
+                // The missing batches may have ended the open transactions.
                 log.is_whole = false;
                 open.clear();
             }
