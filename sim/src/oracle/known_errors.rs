@@ -12,11 +12,9 @@ use ottla_protocol::ErrorCode;
 use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
 use crate::groups::{GroupAsk, GroupReply};
-use crate::history::{Ask, Reply, Seen};
-use crate::history::{Asked, Named};
+use crate::history::{Ask, Asked, Named, Reply, Seen};
 use crate::transactions::{TransactionAsk, TransactionReply};
 
-/// See above.
 #[derive(Clone, Debug, Default)]
 pub struct KnownErrors {
     producers: fenced::Producers,
@@ -24,7 +22,7 @@ pub struct KnownErrors {
 
 const NAME: &str = "known-errors";
 
-/// Known for every request to a coordinator.
+/// The codes that clients handle for every group API.
 const EVERYWHERE: &[ErrorCode] = &[
     ErrorCode::None,
     ErrorCode::CoordinatorNotAvailable,
@@ -72,7 +70,7 @@ impl Oracle for KnownErrors {
             return Ok(());
         };
         if let (Ask::Group(ask), Reply::Group(reply)) = (&asked.ask, reply) {
-            return of_group(ask, reply);
+            return check_group(ask, reply);
         }
         for (named, code) in errors(reply).into_iter().filter(|(_, code)| *code != 0) {
             let error = ErrorCode::from_code(code);
@@ -192,44 +190,51 @@ fn is_handled(scene: &Scene<'_>, asked: &Asked, error: ErrorCode) -> bool {
         || error == E::UnknownServerError && scene.atlas.entries().any(has_failed)
 }
 
-fn of_group(ask: &GroupAsk, reply: &GroupReply) -> Verdict {
+fn check_group(ask: &GroupAsk, reply: &GroupReply) -> Verdict {
     match (ask, reply) {
-        (GroupAsk::Join { .. }, GroupReply::Join { error, .. }) => knows("Join", JOIN, *error),
-        (GroupAsk::Sync { .. }, GroupReply::Sync { error, .. }) => knows("Sync", SYNC, *error),
+        (GroupAsk::Join { .. }, GroupReply::Join { error, .. }) => {
+            check_code("JoinGroup", JOIN, *error)
+        }
+        (GroupAsk::Sync { .. }, GroupReply::Sync { error, .. }) => {
+            check_code("SyncGroup", SYNC, *error)
+        }
         (GroupAsk::Heartbeat { .. }, GroupReply::Heartbeat { error }) => {
-            knows("Heartbeat", SYNC, *error)
+            check_code("Heartbeat", SYNC, *error)
         }
         (GroupAsk::Commit { .. }, GroupReply::Commit { parts }) => parts
             .iter()
-            .try_for_each(|(_, error)| knows("Commit", COMMIT, *error)),
+            .try_for_each(|(_, error)| check_code("OffsetCommit", COMMIT, *error)),
         (GroupAsk::Fetch { .. }, GroupReply::Fetch { error, parts }) => {
-            knows("Fetch", FETCH, *error)?;
+            check_code("OffsetFetch", FETCH, *error)?;
             let mut parts = parts.iter();
-            parts.try_for_each(|(.., error)| knows("Fetch", FETCH, *error))
+            parts.try_for_each(|(.., error)| check_code("OffsetFetch", FETCH, *error))
         }
         _ => Ok(()),
     }
 }
 
-fn knows(request: &str, also: &[ErrorCode], error: i16) -> Verdict {
+fn check_code(request: &str, also: &[ErrorCode], error: i16) -> Verdict {
     let known = |it: ErrorCode| EVERYWHERE.contains(&it) || also.contains(&it);
     match ErrorCode::from_code(error) {
         Some(it) if known(it) => Ok(()),
         _ => fired(
             NAME,
-            format!("a member's {request} is refused with {error}, which no client knows there"),
+            format!(
+                "{request} failed with error {error}, which clients do not handle for that API"
+            ),
         ),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, fires, passes};
+    use super::super::rig::{self, Rig, fires, passes};
     use super::super::rig_groups as groups;
-    use super::{ErrorCode, GroupReply, KnownErrors, Reply};
+    use super::*;
+    use crate::transactions::Of;
 
     #[test]
-    fn a_member_hears_what_it_knows() {
+    fn group_apis_return_only_codes_that_consumers_handle() {
         let who = groups::who("m", 1);
         let sync = |error: ErrorCode| {
             let reply = Reply::Group(GroupReply::Sync {
@@ -242,7 +247,7 @@ mod tests {
         passes(sync(ErrorCode::RebalanceInProgress));
         fires(
             sync(ErrorCode::CoordinatorLoadInProgress),
-            "Sync is refused with 14",
+            "SyncGroup failed with error 14",
         );
         let commit = |error: ErrorCode| {
             let ask = groups::commit(&who, 7, "");
@@ -251,7 +256,7 @@ mod tests {
         passes(commit(ErrorCode::CoordinatorLoadInProgress));
         fires(
             commit(ErrorCode::KafkaStorageError),
-            "Commit is refused with 56",
+            "OffsetCommit failed with error 56",
         );
         let heartbeat = |error: ErrorCode| {
             let ask = groups::heartbeat(&who);
@@ -260,7 +265,40 @@ mod tests {
         passes(heartbeat(ErrorCode::IllegalGeneration));
         fires(
             heartbeat(ErrorCode::CoordinatorLoadInProgress),
-            "Heartbeat is refused with 14",
+            "Heartbeat failed with error 14",
         );
+    }
+
+    #[test]
+    fn fatal_error_needs_a_matching_request_or_a_disk_fault() {
+        let fetch = |rig: &mut Rig<KnownErrors>, error: ErrorCode| {
+            let mut fetched = rig::fetched(0, Vec::new());
+            fetched.error = error.code();
+            rig.fetch(&groups::part(), 0, fetched)
+        };
+        let rig = &mut Rig::new();
+        passes(fetch(rig, ErrorCode::NotLeaderOrFollower));
+        passes(fetch(rig, ErrorCode::OffsetOutOfRange));
+        fires(fetch(rig, ErrorCode::MessageTooLarge), "MessageTooLarge");
+        fires(fetch(rig, ErrorCode::UnknownServerError), "is fatal");
+        rig.atlas.note(rig.at, Entry::Full { until: rig.at });
+        passes(fetch(rig, ErrorCode::UnknownServerError));
+    }
+
+    #[test]
+    fn txn_offset_commit_returns_only_codes_that_its_version_retries() {
+        let commit = |version, error: ErrorCode| {
+            let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
+            let (of, group, parts) = (Of { id, producer, name }, "g1".into(), Vec::new());
+            let ask = Ask::Transaction(TransactionAsk::Commit { of, group, parts });
+            let parts = vec![(groups::part(), error.code())];
+            let mut rig = Rig::<KnownErrors>::new();
+            rig.version = version;
+            rig.exchange(ask, &Reply::Transaction(TransactionReply::Commit { parts }))
+        };
+        passes(commit(4, ErrorCode::NotCoordinator));
+        passes(commit(5, ErrorCode::ConcurrentTransactions));
+        fires(commit(4, ErrorCode::ConcurrentTransactions), "is fatal");
+        fires(commit(5, ErrorCode::NotEnoughReplicas), "is fatal");
     }
 }

@@ -206,3 +206,97 @@ fn batch_for<'a>(asked: &'a Asked, named: &Named) -> Option<&'a Batch> {
         .find(|(of, _)| same(of, named))
         .map(|(_, batch)| &**batch)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Death;
+    use crate::oracle::Verdict;
+    use crate::oracle::known_errors::KnownErrors;
+    use crate::oracle::rig::{self, Rig, fires, passes};
+    use crate::script::{SECOND, TimedFault};
+    use crate::transactions::Of;
+
+    type TestRig = Rig<KnownErrors>;
+
+    fn init() -> Ask {
+        let (id, known, timeout_ms) = ("x".into(), None, 1_000);
+        Ask::Transaction(TransactionAsk::Init {
+            id,
+            known,
+            timeout_ms,
+        })
+    }
+
+    /// A producer with a transaction timeout of one second.
+    fn initialized() -> TestRig {
+        let mut rig = Rig::new();
+        let (error, producer) = (0, (7, 0));
+        let reply = TransactionReply::Init { error, producer };
+        passes(rig.exchange(init(), &Reply::Transaction(reply)));
+        rig
+    }
+
+    /// Sends two transactional records.
+    fn produce(rig: &mut TestRig, sequence: i32, error: ErrorCode) -> Verdict {
+        let (topic, mut produced) = (rig::topic("t", 1), rig::taken(sequence.into()));
+        produced.error = error.code();
+        let mut batch = rig::in_sequence(&rig::batch(1, 2), 7, sequence);
+        Arc::make_mut(&mut batch).transactional = true;
+        let ask = rig::produce(&topic, &batch, -1);
+        let parts = vec![(topic, produced)];
+        rig.exchange(ask, &Reply::Produce { parts })
+    }
+
+    fn end(commit: bool) -> Ask {
+        let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
+        let of = Of { id, producer, name };
+        Ask::Transaction(TransactionAsk::End { of, commit })
+    }
+
+    fn ended(error: ErrorCode) -> Reply {
+        let (error, next) = (error.code(), None);
+        Reply::Transaction(TransactionReply::End { error, next })
+    }
+
+    #[test]
+    fn fencing_needs_a_cause() {
+        let fenced = |cause: fn(&mut TestRig)| {
+            let mut rig = initialized();
+            passes(produce(&mut rig, 0, ErrorCode::None));
+            cause(&mut rig);
+            rig.exchange(end(true), &ended(ErrorCode::ProducerFenced))
+        };
+        fires(fenced(|rig| rig.at += SECOND / 2), "ProducerFenced");
+        passes(fenced(|rig| rig.at += SECOND));
+        passes(fenced(|rig| drop(rig.ask(init()))));
+        passes(fenced(|rig| {
+            let lost = rig.ask(end(false));
+            passes(rig.see(&Seen::Lost(&lost)));
+        }));
+        passes(fenced(|rig| {
+            let jump = TimedFault::new(0, Fault::WallJump { ms: 5_000 });
+            Arc::make_mut(&mut rig.script).faults.push(jump);
+        }));
+    }
+
+    #[test]
+    fn only_the_abort_of_an_empty_transaction_may_be_invalid() {
+        let (mut rig, invalid) = (initialized(), ended(ErrorCode::InvalidTxnState));
+        passes(rig.exchange(end(false), &invalid));
+        fires(rig.exchange(end(true), &invalid), "InvalidTxnState");
+        passes(produce(&mut rig, 0, ErrorCode::None));
+        fires(rig.exchange(end(false), &invalid), "InvalidTxnState");
+    }
+
+    #[test]
+    fn next_sequence_is_out_of_order_only_after_a_failover() {
+        let (mut rig, error) = (initialized(), ErrorCode::OutOfOrderSequenceNumber);
+        fires(produce(&mut rig, 0, error), "OutOfOrder");
+        passes(produce(&mut rig, 2, error));
+        passes(produce(&mut rig, 0, ErrorCode::None));
+        fires(produce(&mut rig, 2, error), "OutOfOrder");
+        rig.die(Death::Kill);
+        passes(produce(&mut rig, 2, error));
+    }
+}
