@@ -103,7 +103,7 @@ pub enum Slow {
 /// The record of all injected faults.
 #[derive(Clone, Debug, Default)]
 pub struct Atlas {
-    /// Whether acknowledged data survives every fault. A cluster gets only faults that it tolerates.
+    /// Whether acknowledged data survives every fault. A cluster gets only those it tolerates.
     pub flush_on_ack: bool,
     /// How long the nodes may take to recover after a fault: in a cluster, to fail over.
     pub recovery: Nanos,

@@ -230,8 +230,7 @@ mod tests {
     use super::{Atlas, Death, may_end, may_stop};
     use crate::atlas::Entry;
     use crate::history::Partition;
-    use crate::oracle::rig::{fires, passes};
-    use crate::script::{Damage, DamageKind, Target};
+    use crate::oracle::rig::{self, fires, passes};
 
     fn atlas(entries: &[Entry]) -> Atlas {
         let mut atlas = Atlas::new(true);
@@ -248,11 +247,7 @@ mod tests {
 
     fn damaged() -> Entry {
         Entry::Damaged {
-            damage: Damage {
-                target: Target::Segment,
-                place: 0,
-                kind: DamageKind::Rot,
-            },
+            damage: rig::SEGMENT_ROT,
             path: "t0-0/00000000000000000000.log".to_owned(),
             from: 0,
             partition: Some(Partition {

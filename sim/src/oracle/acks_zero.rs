@@ -52,7 +52,7 @@ mod tests {
 
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
-    use crate::history::{Asked, Batch, Reply};
+    use crate::history::{Asked, Batch};
 
     /// Sends a corrupt batch between two requests, and returns the verdicts on their responses.
     fn history(acks: i16) -> [Verdict; 2] {
@@ -62,10 +62,7 @@ mod tests {
             ..(*rig::batch(1, 3)).clone()
         });
         let mut rig = Rig::<AcksZero>::new();
-        let versions = Reply::ApiVersions {
-            error: 0,
-            ranges: Vec::new(),
-        };
+        let versions = rig::VERSIONS;
         let before = rig.ask(Ask::ApiVersions);
         rig.ask(rig::produce(&topic, &batch, acks));
         let after = rig.ask(Ask::ApiVersions);

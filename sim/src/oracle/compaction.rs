@@ -144,9 +144,9 @@ impl Compaction {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, batch, fires, keyed, passes, topic};
+    use super::super::rig::{self, Rig, batch, fires, keyed, passes, topic};
     use super::{Compaction, Newest, Verdict};
-    use crate::history::{Ask, Partition, Reply};
+    use crate::history::{Ask, Reply};
     use crate::script::SECOND;
 
     /// Writes keys 1 and 2 twice, deletes key 9, and checks a disk that has `there` after `later`.
@@ -170,10 +170,7 @@ mod tests {
         passes(rig.produce(&t, &keyed(&batch(3, 1), &[None]), 4));
         rig.at += later;
         let there: Newest = there.iter().map(|(key, at)| (*key, (*at, None))).collect();
-        let partition = Partition {
-            topic: t.id,
-            index: 0,
-        };
+        let partition = rig::partition(&t);
         rig.judge(None, |oracle, scene| {
             oracle.check(scene, partition, 0, &there)
         })

@@ -274,11 +274,10 @@ pub(super) fn lossy_since(scene: &Scene<'_>, since: Nanos) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, passes, topic};
+    use super::super::rig::{self, Rig, passes, topic};
     use super::super::{Oracle, Verdict};
     use super::*;
     use crate::groups::Commit;
-    use crate::script::{Damage, DamageKind, Target};
 
     #[derive(Default)]
     struct NoRules;
@@ -335,11 +334,7 @@ mod tests {
         assert_ne!(partition_of("g2", 2), index);
         rig.die(Death::Kill);
         let damaged = Entry::Damaged {
-            damage: Damage {
-                target: Target::Segment,
-                place: 0,
-                kind: DamageKind::Rot,
-            },
+            damage: rig::SEGMENT_ROT,
             path: format!("{TOPIC}-{index}/00000000000000000000.log"),
             from: 0,
             partition: None,

@@ -135,18 +135,13 @@ mod tests {
     use super::super::rig_groups::{commit, who};
     use super::*;
     use crate::atlas::{Entry, Slow};
-    use crate::history::{Death, Reply};
+    use crate::history::Death;
     use crate::script::{Chance, SECOND};
-
-    const VERSIONS: Reply = Reply::ApiVersions {
-        error: 0,
-        ranges: Vec::new(),
-    };
 
     /// Closes a connection whose fetch is `age` old, after `meanwhile`.
     fn hung_up(age: Nanos, meanwhile: impl FnOnce(&mut Rig<HangUps>)) -> Verdict {
         let mut rig = Rig::new();
-        passes(rig.exchange(Ask::ApiVersions, &VERSIONS));
+        passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
         let asked = rig.ask(rig::fetch(&rig::topic("t0", 1), 0));
         meanwhile(&mut rig);
         rig.at += age;
@@ -170,7 +165,7 @@ mod tests {
         // The request may have crossed the close.
         passes(hung_up(MS, |rig| set_max_idle(rig, "50")));
         let mut rig = Rig::<HangUps>::new();
-        passes(rig.exchange(Ask::ApiVersions, &VERSIONS));
+        passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
         rig.at += SECOND;
         let idle = Seen::HungUp {
             client: 1,
@@ -186,7 +181,7 @@ mod tests {
             set_max_idle(&mut rig, "1000");
             let weather = &mut Arc::make_mut(&mut rig.script).weather;
             (weather.latency.least, weather.socket) = (MS, 1_000);
-            passes(rig.exchange(Ask::ApiVersions, &VERSIONS));
+            passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
             let asked = rig.ask(commit(&who("a", 1), 7, &"x".repeat(words)));
             rig.at += SECOND;
             let open = [Arc::new(asked)];

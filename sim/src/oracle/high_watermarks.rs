@@ -114,12 +114,7 @@ mod tests {
     use crate::history::{Death, Listed};
 
     fn latest(offset: i64) -> Listed {
-        Listed {
-            error: 0,
-            timestamp: -1,
-            offset,
-            leader_epoch: 0,
-        }
+        rig::offset(offset, -1)
     }
 
     fn told(flush: &str) -> Rig<HighWatermarks> {
@@ -147,11 +142,7 @@ mod tests {
         let topic = rig::topic("t0", 1);
         for link in [1, 2] {
             let mut rig = Rig::<HighWatermarks>::new();
-            let ask = Ask::ListOffsets {
-                committed: false,
-                parts: vec![(topic.clone(), LATEST)],
-                epochs: vec![-1],
-            };
+            let ask = rig::list_offsets(&topic, LATEST);
             let list = rig.ask(ask);
             let fetch = rig.ask(rig::fetch(&topic, 0));
             let fetch = Asked { link, ..fetch };
@@ -159,11 +150,7 @@ mod tests {
                 parts: vec![(topic.clone(), latest(5))],
             };
             passes(rig.answer(&list, &told));
-            let shown = Reply::Fetch {
-                error: 0,
-                session: 0,
-                parts: vec![(topic.clone(), rig::fetched(4, Vec::new()))],
-            };
+            let shown = rig::fetch_reply(&topic, rig::fetched(4, Vec::new()));
             match link {
                 1 => fires(rig.answer(&fetch, &shown), "offset was 5"),
                 _ => passes(rig.answer(&fetch, &shown)),

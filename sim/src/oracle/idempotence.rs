@@ -57,7 +57,7 @@ impl Oracle for Idempotence {
                             ),
                         );
                     }
-                    // A replaced leader may acknowledge with acks=1 at offsets that its successor has used.
+                    // With acks=1, a deposed leader may acknowledge its successor's offsets.
                     if *acks == -1 || !scene.script.is_cluster() {
                         check_offset(scene, named, batch, produced.base_offset)?;
                     }

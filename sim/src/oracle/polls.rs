@@ -272,11 +272,7 @@ mod tests {
     }
 
     fn empty(topic: &Named) -> Reply {
-        Reply::Fetch {
-            error: 0,
-            session: 0,
-            parts: vec![(topic.clone(), rig::fetched(0, Vec::new()))],
-        }
+        rig::fetch_reply(topic, rig::fetched(0, Vec::new()))
     }
 
     #[test]
@@ -420,11 +416,7 @@ mod tests {
                 *max_bytes = room;
             }
             let found = rig::fetched(3, vec![rig::shown(&rig::batch(1, 3), 0)]);
-            let reply = Reply::Fetch {
-                error: 0,
-                session: 0,
-                parts: vec![(one.clone(), found)],
-            };
+            let reply = rig::fetch_reply(&one, found);
             rig.exchange(ask, &reply)
         };
         let (all, most) = (2 << 20, 1 << 20);

@@ -49,9 +49,7 @@ mod tests {
                 topic.clone(),
                 Produced {
                     error,
-                    base_offset,
-                    log_append_time: -1,
-                    log_start: -1,
+                    ..rig::taken(base_offset)
                 },
             )],
         };

@@ -237,8 +237,8 @@ mod tests {
 
     use std::sync::Arc;
 
-    use super::super::rig::{Rig, batch, create, fires, node, passes, script, topic, write};
-    use super::{Partition, Producer, Recovery, acknowledged, producers};
+    use super::super::rig::{self, Rig, batch, create, fires, node, passes, script, topic, write};
+    use super::{Producer, Recovery, acknowledged, producers};
     use crate::on_disk;
     use crate::script::Operation;
 
@@ -326,10 +326,7 @@ mod tests {
         one.producer = Some(producer);
         let mut rig = Rig::<Recovery>::new();
         passes(rig.produce(&t, &Arc::new(one), 0));
-        let partition = Partition {
-            topic: t.id,
-            index: t.index,
-        };
+        let partition = rig::partition(&t);
         let mut known = |last: Option<(i16, i32)>| {
             let known = last.map(|last| (7, last)).into_iter().collect();
             rig.judge(None, |_, scene| {

@@ -162,10 +162,10 @@ impl Refusal {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, fetched, fires, passes, topic};
+    use super::super::rig::{self, Rig, fetched, fires, passes, topic};
     use super::{LATEST, Refusal, Verdict};
     use crate::atlas::Entry;
-    use crate::history::{Ask, Death, Listed, Partition, Reply};
+    use crate::history::{Ask, Death, Partition, Reply};
     use crate::on_disk::made::put;
     use crate::script::{Damage, DamageKind, Target};
 
@@ -195,7 +195,7 @@ mod tests {
         rig.atlas.note(rig.at, entry);
         // Add the topic to the ledger before the restart.
         let t = topic("t1", 1);
-        passes(rig.produce(&t, &super::super::rig::batch(1, 2), 0));
+        passes(rig.produce(&t, &rig::batch(1, 2), 0));
         rig.start();
         rig
     }
@@ -217,12 +217,7 @@ mod tests {
 
     #[test]
     fn list_offsets_is_checked_too() {
-        let listed = |offset| Listed {
-            error: 0,
-            timestamp: -1,
-            offset,
-            leader_epoch: 0,
-        };
+        let listed = |offset| rig::offset(offset, -1);
         let ask = |timestamp, offset, committed| {
             let mut rig = damaged(DamageKind::Misdirected, 10);
             let t = topic("t1", 1);

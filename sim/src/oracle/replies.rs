@@ -108,7 +108,7 @@ fn all<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, batch, fetched, fires, passes, produce, taken, topic};
+    use super::super::rig::{self, Rig, batch, fetched, fires, passes, produce, taken, topic};
     use super::{Ask, ErrorCode, Named, Replies, Reply, Seen};
     use crate::history::Produced;
 
@@ -150,12 +150,8 @@ mod tests {
     #[test]
     fn fetch_response_has_only_requested_partitions() {
         let reading = |of| {
-            let ask = super::super::rig::fetch(&topic("t", 1), 0);
-            let reply = Reply::Fetch {
-                error: 0,
-                session: 0,
-                parts: vec![(of, fetched(0, Vec::new()))],
-            };
+            let ask = rig::fetch(&topic("t", 1), 0);
+            let reply = rig::fetch_reply(&of, fetched(0, Vec::new()));
             Rig::<Replies>::new().exchange(ask, &reply)
         };
         passes(reading(topic("t", 1)));
@@ -181,12 +177,8 @@ mod tests {
         passes(epoch(&t));
         fires(epoch(&u), "t-0 is in the response 0 times");
         let offset = |of: &Named| {
-            let ask = Ask::ListOffsets {
-                committed: false,
-                parts: vec![(t.clone(), -1)],
-                epochs: vec![-1],
-            };
-            let parts = vec![(of.clone(), super::super::rig::offset(0, -1))];
+            let ask = rig::list_offsets(&t, -1);
+            let parts = vec![(of.clone(), rig::offset(0, -1))];
             Rig::<Replies>::new().exchange(ask, &Reply::ListOffsets { parts })
         };
         passes(offset(&t));

@@ -238,7 +238,7 @@ mod tests {
     use ottla_media::Media;
     use ottla_protocol::Uuid;
 
-    use super::super::rig::{Rig, fetched, fires, passes, topic};
+    use super::super::rig::{self, Rig, fetched, fires, passes, topic};
     use super::{Retention, Verdict};
     use crate::history::{Ask, Death, Reply, Seen};
     use crate::on_disk::made::{put, segment};
@@ -335,11 +335,7 @@ mod tests {
                 checkpoint.as_bytes(),
             );
             rig.start();
-            let ask = Ask::CreateTopic {
-                name: Arc::from("t1"),
-                partitions: 1,
-                settings: Vec::new(),
-            };
+            let ask = rig::create_topic(&topic("t1", 1));
             let id = Some([1; 16]);
             passes(rig.exchange(ask, &Reply::CreateTopic { error: 0, id }));
             rig.media

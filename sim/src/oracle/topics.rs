@@ -138,18 +138,14 @@ impl Topics {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, fires, listed, passes, topic};
+    use super::super::rig::{self, Rig, fires, listed, passes, topic};
     use super::{Ask, Reply, TOPIC_ALREADY_EXISTS, Topics, UNKNOWN_TOPIC_OR_PARTITION};
     use crate::atlas::Entry;
     use crate::history::{Death, Named};
     use crate::script::MS;
 
     fn create(rig: &mut Rig<Topics>, of: &Named, error: i16) {
-        let ask = Ask::CreateTopic {
-            name: of.topic.clone(),
-            partitions: 1,
-            settings: Vec::new(),
-        };
+        let ask = rig::create_topic(of);
         let id = Some(of.id);
         passes(rig.exchange(ask, &Reply::CreateTopic { error, id }));
     }
@@ -185,11 +181,7 @@ mod tests {
     fn wipe_before_the_response_excuses_a_missing_topic() {
         let t = topic("t", 1);
         let mut rig = Rig::<Topics>::new();
-        let asked = rig.ask(Ask::CreateTopic {
-            name: t.topic.clone(),
-            partitions: 1,
-            settings: Vec::new(),
-        });
+        let asked = rig.ask(rig::create_topic(&t));
         rig.atlas.note(rig.at, Entry::Wiped);
         rig.at += MS;
         let id = Some(t.id);

@@ -211,7 +211,9 @@ pub(crate) fn read<'f>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, batch, fetch, fetched, fires, offset, passes, shown, topic};
+    use super::super::rig::{
+        self, Rig, batch, fetch, fetched, fires, offset, passes, shown, topic,
+    };
     use super::*;
     use crate::history::{Appended, What};
 
@@ -258,10 +260,7 @@ mod tests {
 
     fn visited(rig: &mut Rig<Transactions>, t: &Named, committed: bool) {
         let appended = |base, producer, what| Appended {
-            partition: Partition {
-                topic: t.id,
-                index: t.index,
-            },
+            partition: rig::partition(&t),
             topic: t.topic.clone(),
             base,
             producer,

@@ -206,7 +206,7 @@ fn changed_record(batch: &BatchShown, sent: &Batch) -> Option<RecordShown> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, batch, fetched, fires, passes, shown, topic};
+    use super::super::rig::{self, Rig, batch, fetched, fires, passes, shown, topic};
     use super::Visibility;
     use crate::history::{BatchShown, Fetched};
 
@@ -296,13 +296,9 @@ mod tests {
         fires(then(4), "high watermark 5, and now 0 and 4");
         // A response is compared with the state when its request was sent.
         let mut rig = Rig::<Visibility>::new();
-        let early = rig.ask(super::super::rig::fetch(&t, 0));
+        let early = rig.ask(rig::fetch(&t, 0));
         passes(rig.fetch(&t, 0, fetched(5, Vec::new())));
-        let reply = super::Reply::Fetch {
-            error: 0,
-            session: 0,
-            parts: vec![(t.clone(), fetched(4, Vec::new()))],
-        };
+        let reply = rig::fetch_reply(&t, fetched(4, Vec::new()));
         passes(rig.answer(&early, &reply));
     }
 }

@@ -32,6 +32,15 @@ use crate::world::World;
 const HORIZON: Nanos = 100 * SECOND;
 /// The timestamp of each batch's first record.
 pub(crate) const TIME: i64 = 1_700_000_000_000;
+pub(crate) const VERSIONS: Reply = Reply::ApiVersions {
+    error: 0,
+    ranges: Vec::new(),
+};
+pub(crate) const SEGMENT_ROT: Damage = Damage {
+    target: Target::Segment,
+    place: 0,
+    kind: DamageKind::Rot,
+};
 
 /// An oracle and the state that it inspects.
 pub(crate) struct Rig<O> {
@@ -139,21 +148,13 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// Fetches from `offset`, and receives `fetched`.
     pub fn fetch(&mut self, of: &Named, offset: i64, fetched: Fetched) -> Verdict {
-        let reply = Reply::Fetch {
-            error: 0,
-            session: 0,
-            parts: vec![(of.clone(), fetched)],
-        };
+        let reply = fetch_reply(of, fetched);
         self.exchange(fetch(of, offset), &reply)
     }
 
     /// Sends ListOffsets for this timestamp, and receives `listed`.
     pub fn list(&mut self, of: &Named, timestamp: i64, listed: Listed) -> Verdict {
-        let ask = Ask::ListOffsets {
-            committed: false,
-            parts: vec![(of.clone(), timestamp)],
-            epochs: vec![-1],
-        };
+        let ask = list_offsets(of, timestamp);
         let reply = Reply::ListOffsets {
             parts: vec![(of.clone(), listed)],
         };
@@ -173,18 +174,14 @@ impl<O: Oracle + Default> Rig<O> {
     fn corrupt(&mut self, of: &Named, target: Target, offset: Option<i64>) {
         let damage = Damage {
             target,
-            place: 0,
-            kind: DamageKind::Rot,
+            ..SEGMENT_ROT
         };
-        let partition = Partition {
-            topic: of.id,
-            index: 0,
-        };
+
         let entry = Entry::Damaged {
             damage,
             path: String::new(),
             from: 0,
-            partition: Some(partition),
+            partition: Some(partition(of)),
             offset,
         };
         self.atlas.note(self.at, entry);
@@ -444,6 +441,38 @@ pub(crate) fn fetch(of: &Named, offset: i64) -> Ask {
         wanted: vec![(of.clone(), offset, 1 << 20)],
         epochs: vec![-1],
     }
+}
+
+/// A successful Fetch response for one partition.
+pub(crate) fn fetch_reply(of: &Named, fetched: Fetched) -> Reply {
+    Reply::Fetch {
+        error: 0,
+        session: 0,
+        parts: vec![(of.clone(), fetched)],
+    }
+}
+
+/// A `read_uncommitted` ListOffsets request.
+pub(crate) fn list_offsets(of: &Named, timestamp: i64) -> Ask {
+    Ask::ListOffsets {
+        committed: false,
+        parts: vec![(of.clone(), timestamp)],
+        epochs: vec![-1],
+    }
+}
+
+/// A CreateTopics request with one partition.
+pub(crate) fn create_topic(of: &Named) -> Ask {
+    Ask::CreateTopic {
+        name: Arc::clone(&of.topic),
+        partitions: 1,
+        settings: Vec::new(),
+    }
+}
+
+pub(crate) fn partition(of: &Named) -> Partition {
+    let (topic, index) = (of.id, of.index);
+    Partition { topic, index }
 }
 
 /// A script without faults, in which one client performs one operation per second.

@@ -6,7 +6,7 @@ use super::Transactions;
 use crate::groups::{Commit, GroupAsk, GroupReply};
 use crate::history::{Ask, Named, Producer, Reply};
 use crate::oracle::Verdict;
-use crate::oracle::rig::{Rig, batch, fetch, fetched, fires, passes, shown, topic};
+use crate::oracle::rig::{self, Rig, batch, fetch, fetched, fires, passes, shown, topic};
 use crate::transactions::{Epoch, Of, TransactionAsk, TransactionReply};
 
 const PRODUCER: Epoch = (7, 3);
@@ -89,11 +89,7 @@ impl History {
         if let Ask::Fetch { committed, .. } = &mut ask {
             *committed = marker.is_some();
         }
-        let reply = Reply::Fetch {
-            error: 0,
-            session: 0,
-            parts: vec![(self.to.clone(), given)],
-        };
+        let reply = rig::fetch_reply(&self.to, given);
         self.rig.exchange(ask, &reply)?;
         self.rig.over()
     }
