@@ -1,21 +1,21 @@
-//! A client as a member of a consumer group, as Kafka's clients do it: what it asks next, and what an answer makes of it.
+//! The state machine of a classic consumer group member, modeled on Kafka's clients.
 //!
-//! | state | on | becomes |
+//! | State | Event | Next state |
 //! |---|---|---|
 //! | Out | the script joins | Joining |
 //! | Joining | MEMBER_ID_REQUIRED | Joining, with the id |
-//! | Joining | answered | Syncing, when it has thought |
-//! | Syncing | answered | In |
-//! | In | REBALANCE_IN_PROGRESS, or other topics | Joining |
-//! | Joining, Syncing, In | ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID | Joining, the latter as somebody new |
-//! | Joining, Syncing, In | fenced, or refused for good | Out |
+//! | Joining | JoinGroup succeeds | Syncing, after the script's delay |
+//! | Syncing | SyncGroup succeeds | In |
+//! | In | REBALANCE_IN_PROGRESS, or a new subscription | Joining |
+//! | Joining, Syncing, In | ILLEGAL_GENERATION | Joining |
+//! | Joining, Syncing, In | UNKNOWN_MEMBER_ID | Joining, without an id |
+//! | Joining, Syncing, In | fencing or another fatal error | Out |
 //! | any but Out | the script leaves | Leaving |
-//! | Leaving | answered, or lost too often | Out |
+//! | Leaving | a response, or too many failures | Out |
 //!
-//! M1: one request of these is under way at a time; before any, the coordinator is looked for.
-//! M2: a member that is told to finish thinks no longer than it must: who is alive comes in.
-//! M3: while it thinks it sends heartbeats, as a client does that does so on a thread of its own.
-//! M4: a leader that was told to finish joins once more when all others were given time enough: a rebalance among those who are alive.
+//! The member finds its coordinator first, and has one request in flight at a time. It heartbeats
+//! while it delays SyncGroup, like a client with a heartbeat thread. Once finishing, it skips all
+//! delays, and a leader rejoins once after the dead members have had time to expire.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,13 +32,12 @@ const UNKNOWN_MEMBER_ID: i16 = 25;
 const REBALANCE_IN_PROGRESS: i16 = 27;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-/// So often a member says that it leaves.
-const LEAVES: u32 = 3;
+/// The maximum number of LeaveGroup attempts.
+const LEAVE_ATTEMPTS: u32 = 3;
 
-/// After so many sessions, or rebalances if they are longer, nobody is waited for who was gone before.
+/// After this many of the longest timeouts, the coordinator has expired every dead member.
 const RENEWAL: u64 = 3;
 
-/// Where a member stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Out,
@@ -48,21 +47,21 @@ pub(crate) enum State {
     Leaving,
 }
 
-/// What it asks next.
+/// The member's next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     FindCoordinator,
     Join,
     Sync,
-    /// What was committed of what it was assigned.
+    /// OffsetFetch for its assigned partitions.
     Fetch,
     Heartbeat,
     Leave,
 }
 
-/// On which terms it joins.
+/// The configuration with which it joins.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct JoinConfig {
     pub group: Arc<str>,
     pub instance: Option<Arc<str>>,
     pub topics: Vec<Arc<str>>,
@@ -72,40 +71,40 @@ pub(crate) struct Terms {
     pub dawdle: Nanos,
 }
 
-/// A member, or what may become one.
+/// A client's group membership.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub state: State,
-    pub terms: Option<Terms>,
+    pub config: Option<JoinConfig>,
     pub id: Arc<str>,
     pub generation: i32,
-    /// How the leader divides; known once the group has agreed.
+    /// The assignor that the coordinator has selected.
     pub assignor: Option<Assignor>,
-    /// Whom it leads, if it does.
+    /// The group's members, if this one is the leader.
     pub led: Vec<MemberShown>,
     pub owned: Vec<Owned>,
-    /// How far it has read what it owns.
+    /// Its positions in its assigned partitions.
     pub positions: BTreeMap<Place, i64>,
-    /// How far somebody has who is no member, by group.
-    pub alone: BTreeMap<(u32, Place), i64>,
-    /// A step is under way.
+    /// The offsets that it has committed as a non-member, by group.
+    pub standalone: BTreeMap<(u32, Place), i64>,
+    /// Whether a request is in flight.
     pub busy: bool,
-    /// The next step is not taken before.
+    /// The end of the backoff.
     pub not_before: Nanos,
-    /// Its sync is not sent before.
-    thinks: Nanos,
-    /// It does nothing before.
+    /// The earliest time for SyncGroup.
+    sync_at: Nanos,
+    /// The client is suspended until this time.
     pub frozen: Nanos,
-    /// Steps that failed in a row.
+    /// The number of consecutive failures.
     pub failures: u32,
     found: bool,
     fetched: bool,
     beat_at: Nanos,
     finishing: bool,
-    /// Since when a heartbeat proves that it is in.
+    /// When it started finishing. Only later heartbeats prove its membership.
     since: Nanos,
     proven: bool,
-    /// It has led a rebalance since: M4.
+    /// Whether it has started the leader's final rebalance.
     renewed: bool,
 }
 
@@ -113,17 +112,17 @@ impl Member {
     pub fn new() -> Member {
         Member {
             state: State::Out,
-            terms: None,
+            config: None,
             id: Arc::from(""),
             generation: NO_GENERATION,
             assignor: None,
             led: Vec::new(),
             owned: Vec::new(),
             positions: BTreeMap::new(),
-            alone: BTreeMap::new(),
+            standalone: BTreeMap::new(),
             busy: false,
             not_before: 0,
-            thinks: 0,
+            sync_at: 0,
             frozen: 0,
             failures: 0,
             found: false,
@@ -136,25 +135,24 @@ impl Member {
         }
     }
 
-    /// It becomes a member on these terms, whatever it was.
-    pub fn join(&mut self, now: Nanos, terms: Terms) {
+    /// Drops any previous membership, and joins.
+    pub fn join(&mut self, now: Nanos, config: JoinConfig) {
         self.vanish();
-        self.terms = Some(terms);
+        self.config = Some(config);
         self.state = State::Joining;
         self.not_before = now;
     }
 
-    /// It wants other topics.
+    /// Changes the subscription.
     pub fn subscribe(&mut self, topics: Vec<Arc<str>>) {
-        if let Some(terms) = &mut self.terms {
-            terms.topics = topics;
+        if let Some(config) = &mut self.config {
+            config.topics = topics;
             if let State::Syncing | State::In = self.state {
-                self.again();
+                self.rejoin();
             }
         }
     }
 
-    /// It leaves, if there is anything to leave.
     pub fn leave(&mut self) {
         match self.state {
             State::Out | State::Leaving => {}
@@ -166,31 +164,31 @@ impl Member {
         }
     }
 
-    /// It is no member any more, and nobody is told.
+    /// Drops the membership without notifying the coordinator.
     pub fn vanish(&mut self) {
         *self = Member {
             busy: self.busy,
             frozen: self.frozen,
-            alone: std::mem::take(&mut self.alone),
+            standalone: std::mem::take(&mut self.standalone),
             finishing: self.finishing,
             since: self.since,
             ..Member::new()
         };
     }
 
-    /// M2.
+    /// Cancels all delays, so that a live member gets into its group.
     pub fn finish(&mut self, now: Nanos) {
         self.finishing = true;
         self.frozen = self.frozen.min(now);
         self.not_before = self.not_before.min(now);
-        self.thinks = 0;
+        self.sync_at = 0;
         self.since = now;
         self.proven = false;
         self.renewed = false;
     }
 
-    /// Nothing is left to do: it is no member, or it is in, which a heartbeat has shown since it was told to finish.
-    pub fn is_content(&self) -> bool {
+    /// Whether it is not a member, or a heartbeat has proven its membership since `finish`.
+    pub fn is_idle(&self) -> bool {
         match self.state {
             State::Out => true,
             State::In => self.proven && (self.renewed || self.led.is_empty()),
@@ -199,35 +197,34 @@ impl Member {
     }
 
     /// Whether it needs a connection.
-    pub fn is_awake(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.state != State::Out
     }
 
-    /// Who it is.
     pub fn who(&self) -> Option<Who> {
-        let terms = self.terms.as_ref()?;
+        let config = self.config.as_ref()?;
         Some(Who {
-            group: Arc::clone(&terms.group),
+            group: Arc::clone(&config.group),
             generation: self.generation,
             member: Arc::clone(&self.id),
-            instance: terms.instance.clone(),
+            instance: config.instance.clone(),
         })
     }
 
-    /// When it wants to look at the clock.
+    /// The time of its next request.
     pub fn wake_at(&self) -> Option<Nanos> {
         if self.busy || self.state == State::Out {
             return None;
         }
         let at = match self.state {
             State::In if self.found && self.fetched => self.beat_at,
-            State::Syncing if self.found => self.thinks.min(self.beat_at),
+            State::Syncing if self.found => self.sync_at.min(self.beat_at),
             _ => 0,
         };
         Some(at.max(self.not_before).max(self.frozen))
     }
 
-    /// What to ask now: M1.
+    /// The request that is due now, if any.
     pub fn next(&self, now: Nanos) -> Option<Step> {
         if self.wake_at().is_none_or(|at| at > now) {
             return None;
@@ -236,7 +233,7 @@ impl Member {
             State::Out => return None,
             _ if !self.found => Step::FindCoordinator,
             State::Joining => Step::Join,
-            State::Syncing if self.thinks <= now => Step::Sync,
+            State::Syncing if self.sync_at <= now => Step::Sync,
             State::Syncing => Step::Heartbeat,
             State::In if !self.fetched => Step::Fetch,
             State::In => Step::Heartbeat,
@@ -244,9 +241,8 @@ impl Member {
         })
     }
 
-    /// What it says that it wants.
     pub fn subscription(&self, assignor: Assignor) -> Subscription {
-        let topics = self.terms.as_ref().map(|terms| terms.topics.clone());
+        let topics = self.config.as_ref().map(|config| config.topics.clone());
         let keeps = assignor == Assignor::Cooperative;
         Subscription {
             topics: topics.unwrap_or_default(),
@@ -258,15 +254,15 @@ impl Member {
         }
     }
 
-    /// The topics that those want whom it leads.
+    /// The topics that the group subscribes to, if this member is the leader.
     pub fn led_topics(&self) -> BTreeSet<Arc<str>> {
         let wants = self.led.iter();
         let wants = wants.filter_map(|member| Subscription::read(&member.bytes).ok());
         wants.flat_map(|wants| wants.topics).collect()
     }
 
-    /// What those get whom it leads, each marked.
-    pub fn divide(
+    /// Computes each member's assignment, with `mark` as its user data.
+    pub fn assign(
         &self,
         partitions: &BTreeMap<Arc<str>, i32>,
         mark: &bytes::Bytes,
@@ -275,7 +271,7 @@ impl Member {
         let wants = wants.map(|member| Subscription::read(&member.bytes).unwrap_or_default());
         let wants: Vec<Subscription> = wants.collect();
         let given = self.assignor.unwrap_or(Assignor::Range);
-        let given = given.divide(&wants, partitions);
+        let given = given.assign(&wants, partitions);
         let given = self.led.iter().zip(given);
         let given = given.map(|(member, owned)| {
             let mark = mark.clone();
@@ -285,8 +281,7 @@ impl Member {
         given.collect()
     }
 
-    /// It joins again.
-    fn again(&mut self) {
+    fn rejoin(&mut self) {
         self.state = State::Joining;
         self.led.clear();
         self.proven = false;
@@ -295,20 +290,20 @@ impl Member {
         }
     }
 
-    fn anew(&mut self) {
+    fn rejoin_as_new(&mut self) {
         self.id = Arc::from("");
         self.generation = NO_GENERATION;
         self.owned.clear();
-        self.again();
+        self.rejoin();
     }
 
-    /// An answer is of the member that it is now.
+    /// Whether `who` is the member's current identity.
     pub fn is(&self, who: &Who) -> bool {
         self.state != State::Out && self.who().as_ref() == Some(who)
     }
 
-    /// An error, whatever was asked. Whether the step is to be taken again, a while later.
-    pub fn refused(&mut self, error: i16) -> bool {
+    /// Handles an error in any response. Returns whether to retry after a backoff.
+    pub fn on_error(&mut self, error: i16) -> bool {
         let retriable = ErrorCode::from_code(error).is_some_and(ErrorCode::is_retriable);
         match error {
             COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR => {
@@ -321,11 +316,11 @@ impl Member {
                 false
             }
             REBALANCE_IN_PROGRESS | ILLEGAL_GENERATION => {
-                self.again();
+                self.rejoin();
                 false
             }
             UNKNOWN_MEMBER_ID => {
-                self.anew();
+                self.rejoin_as_new();
                 false
             }
             _ => {
@@ -335,13 +330,12 @@ impl Member {
         }
     }
 
-    /// The coordinator is there.
     pub fn on_found(&mut self) {
         self.found = true;
         self.failures = 0;
     }
 
-    /// A join was answered without an error, or with an id to join with.
+    /// Handles a JoinGroup response with no error or MEMBER_ID_REQUIRED.
     pub fn on_joined(&mut self, now: Nanos, joined: Joined<'_>) {
         self.failures = 0;
         self.id = Arc::clone(joined.member);
@@ -357,12 +351,11 @@ impl Member {
             Vec::new()
         };
         self.state = State::Syncing;
-        let dawdle = self.terms.as_ref().map_or(0, |terms| terms.dawdle);
-        self.thinks = if self.finishing { 0 } else { now + dawdle };
+        let dawdle = self.config.as_ref().map_or(0, |config| config.dawdle);
+        self.sync_at = if self.finishing { 0 } else { now + dawdle };
         self.beat(now);
     }
 
-    /// It was given this.
     pub fn on_synced(&mut self, now: Nanos, assignment: Assignment) {
         self.failures = 0;
         let kept = |owned: &Owned| assignment.owned.contains(owned);
@@ -372,12 +365,12 @@ impl Member {
         self.fetched = self.owned.is_empty();
         self.beat(now);
         if gives_up {
-            // Others wait for what it has given up.
-            self.again();
+            // Other members are waiting for the partitions that it has revoked.
+            self.rejoin();
         }
     }
 
-    /// What was committed of what it owns; behind that it reads.
+    /// Sets the positions to the committed offsets.
     pub fn on_fetched(&mut self, committed: impl Iterator<Item = (Place, i64)>) {
         self.failures = 0;
         self.fetched = true;
@@ -385,7 +378,7 @@ impl Member {
         self.positions.extend(committed);
     }
 
-    /// Its heartbeat was heard, which was sent at this time.
+    /// Handles the success of a heartbeat that was sent at `sent`.
     pub fn on_heartbeat(&mut self, sent: Nanos, now: Nanos) {
         self.failures = 0;
         self.proven |= self.finishing && sent >= self.since && self.state == State::In;
@@ -393,7 +386,7 @@ impl Member {
         let due = self.finishing && now >= self.since + RENEWAL * self.longest();
         if due && self.state == State::In && !self.led.is_empty() && !self.renewed {
             self.renewed = true;
-            self.again();
+            self.rejoin();
         }
     }
 
@@ -402,28 +395,28 @@ impl Member {
     }
 
     fn session(&self) -> Nanos {
-        let session = self.terms.as_ref().map_or(0, |terms| terms.session_ms);
+        let session = self.config.as_ref().map_or(0, |config| config.session_ms);
         u64::from(session.unsigned_abs()) * MS
     }
 
-    /// The longest that somebody of its kind is waited for.
+    /// The longest that the coordinator waits for a member with this configuration.
     fn longest(&self) -> Nanos {
-        let rebalance = self.terms.as_ref().map_or(0, |terms| terms.rebalance_ms);
+        let rebalance = self.config.as_ref().map_or(0, |config| config.rebalance_ms);
         let rebalance = u64::from(rebalance.unsigned_abs()) * MS;
         rebalance.max(2 * self.session())
     }
 
-    /// A step failed, and is not taken again before then.
+    /// Backs off until `not_before`.
     pub fn failed(&mut self, not_before: Nanos) {
         self.failures += 1;
         self.not_before = self.not_before.max(not_before);
-        if self.state == State::Leaving && self.failures >= LEAVES {
+        if self.state == State::Leaving && self.failures >= LEAVE_ATTEMPTS {
             self.vanish();
         }
     }
 }
 
-/// The answer to a join.
+/// A JoinGroup response.
 pub(crate) struct Joined<'a> {
     pub error: i16,
     pub generation: i32,
@@ -434,7 +427,7 @@ pub(crate) struct Joined<'a> {
     pub members: &'a [MemberShown],
 }
 
-/// Whether an answer to a join gives an id to join with.
+/// Whether a JoinGroup response with this error carries a member id.
 pub(crate) fn takes_id(error: i16) -> bool {
     error == 0 || error == MEMBER_ID_REQUIRED
 }

@@ -1,45 +1,35 @@
-//! Clients: pure state machines over bytes. The script says what each does and when; what it says to the node is what Kafka's clients
-//! say, and what it is answered is told to the oracles, completely decoded.
+//! Simulated Kafka clients: pure state machines that turn time and network events into [`Act`]s.
 //!
-//! Inputs: time, what the network tells. Outputs: [`Act`]s. The files beside this one: `line` (the connection), `task` (what is begun and
-//! not ended), `operations` (what the script's operations begin), `sending` (what leaves, and when it may), `answers` (what an answer or a
-//! loss changes), `producing`, `fetching`, `grouping` and `transacting` (theirs), `everything` (what liveness is judged by); and what a client knows: `topics`, `producer`, `reader`, `member`, `transactor`;
-//! and bytes: `batch`, `speak`, `hear`, `group_frames`, `group_answers`, `transaction_frames`, `transaction_answers`.
+//! A client starts its script's operations in order, each once it is due and the in-flight limit
+//! allows. An operation becomes a `task`, which `sending` and the `*_requests` modules send and
+//! `responses` completes or retries. Its random choices depend only on the client and its number.
 //!
-//! C1: every request is told before its bytes leave, and ends as answered, lost or garbled, once. What has acks=0 is lost at once.
-//! C2: answers are those of the requests, in their order, and can be decoded to the last byte; else they are garbled, and the
-//! connection ends.
-//! C3: an operation begins when its time has come and there is room in flight, in the order of the script.
-//! C4: what is drawn for an operation depends on the client and its number alone.
+//! The client reports each request to the oracles before it sends it, and later reports exactly one
+//! decoded response or loss. A request with acks=0 counts as lost immediately. A response that is
+//! out of order or does not decode completely is reported as garbled, and closes the connection.
 
-mod admin;
-mod answers;
+mod admin_requests;
 mod assignor;
-mod everything;
-mod fetching;
-mod group_answers;
-mod group_frames;
-mod grouping;
-mod hear;
-mod line;
+mod connection;
+mod decode;
+mod encode;
+mod fetch_requests;
+mod group_requests;
 mod member;
 mod operations;
+mod produce_requests;
 mod producer;
-mod producing;
 mod reader;
+mod responses;
 mod routing;
 mod sending;
-mod speak;
-mod steps;
+mod sweep;
+mod sweep_requests;
 mod task;
 #[cfg(test)]
 mod tests;
 mod topics;
-#[cfg(test)]
-mod toy;
-mod transacting;
-mod transaction_answers;
-mod transaction_frames;
+mod transaction_requests;
 mod transactor;
 
 use std::collections::BTreeMap;
@@ -52,48 +42,48 @@ use crate::draw::{Domain, Draw, Stream, mix};
 use crate::history::{Asked, Reply};
 use crate::net::{ClientTell, Link, NodeId};
 use crate::script::{ClientScript, MS, Nanos, Script, Versions};
-use everything::Whole;
-use line::{Line, Seat, State};
+use connection::{Connection, InFlight, State};
 use member::Member;
 use producer::Producer;
 use reader::Reader;
-pub use steps::Hurt;
-use task::{OWN, Task, What};
+use sweep::Sweep;
+pub use sweep_requests::Hurt;
+use task::{INTERNAL, Task, TaskKind};
 use topics::Topics;
 use transactor::Transactor;
 
-/// As many batches of an idempotent producer as Kafka remembers.
+/// The number of batches that Kafka remembers per idempotent producer.
 const IDEMPOTENT_IN_FLIGHT: u32 = 5;
 
-/// As many tasks as may rest after a failure while others begin.
-const RESTING: usize = 8;
+/// Up to this many tasks can back off without counting toward the in-flight limit.
+const MAX_BACKING_OFF: usize = 8;
 
 /// How long a client of a cluster waits for a connection.
 const CONNECT_TIMEOUT: Nanos = 2_000 * MS;
 
-/// What a client does.
+/// An effect of a client.
 #[derive(Clone, Debug)]
 pub enum Act {
-    /// It wants a connection; the answer is [`Client::connecting`].
+    /// Opens a connection. The caller responds with [`Client::connecting`].
     Connect {
-        /// To which broker.
+        /// The broker.
         node: NodeId,
-        /// To which listener.
+        /// The index of its listener.
         listener: u16,
     },
-    /// Bytes leave.
+    /// Sends bytes.
     Send(Link, Bytes),
-    /// A connection is closed.
+    /// Closes a connection.
     Close(Link),
-    /// A request is about to leave.
+    /// Reports a request that is about to be sent.
     Asked(Arc<Asked>),
-    /// It was answered.
+    /// Reports a response.
     Answered(Arc<Asked>, Reply),
-    /// It will never be answered.
+    /// Reports that a request will get no response.
     Lost(Arc<Asked>),
-    /// The node has closed the connection over these, the oldest first; each is lost.
+    /// Reports that the node has closed a connection with these requests in flight, oldest first.
     HungUp(NodeId, Vec<Arc<Asked>>),
-    /// The node sent what is no answer.
+    /// Reports an invalid response.
     Garbled(NodeId, String),
 }
 
@@ -106,7 +96,7 @@ pub struct Client {
     now: Nanos,
     wall: i64,
     /// One connection per broker.
-    lines: Vec<Line>,
+    connections: Vec<Connection>,
     /// The connection that is being served, or on which the next request is sent.
     at: usize,
     /// The connection to try first for a request that any broker can serve.
@@ -120,29 +110,29 @@ pub struct Client {
     member: Member,
     transactor: Transactor,
     tasks: Vec<Task>,
-    whole: Option<Whole>,
+    sweep: Option<Sweep>,
     next_op: usize,
     finished: bool,
-    /// How many tasks were begun.
+    /// The number of tasks created.
     orders: u64,
-    /// How many were of no operation.
-    own: u64,
+    /// The number of random streams created for internal tasks.
+    internal: u64,
 }
 
-/// What is left of a task that was to be sent.
+/// The result of an attempt to send a task.
 enum Sent {
-    /// It left, or there is nothing of it to be sent any more.
-    Gone,
-    /// It has to wait.
-    Waits(Task),
+    /// It was sent, rescheduled or dropped.
+    Done,
+    /// It must wait.
+    Blocked(Task),
 }
 
 impl Client {
-    /// The client at this place of the script.
+    /// Creates the client with this index in the script.
     pub fn new(script: Arc<Script>, place: usize, draw: Draw) -> Client {
         Client {
             topics: Topics::new(&script),
-            lines: script.topology.brokers().map(Line::new).collect(),
+            connections: script.topology.brokers().map(Connection::new).collect(),
             at: 0,
             home: place,
             correlation: if script.aged { i32::MAX - 40 } else { 0 },
@@ -153,16 +143,15 @@ impl Client {
             draw,
             now: 0,
             wall: 0,
-
             reader: Reader::default(),
             member: Member::new(),
             transactor: Transactor::default(),
             tasks: Vec::new(),
-            whole: None,
+            sweep: None,
             next_op: 0,
             finished: false,
             orders: 0,
-            own: 0,
+            internal: 0,
         }
     }
 
@@ -170,28 +159,28 @@ impl Client {
         &self.script.clients[self.place]
     }
 
-    /// Its number in the script.
+    /// Its id in the script.
     pub fn id(&self) -> u32 {
         self.me().id
     }
 
-    /// When it wants to look at the clock.
+    /// The time of its next timer.
     pub fn wake_at(&self) -> Option<Nanos> {
         let me = self.me();
         let mut at: Option<Nanos> = None;
         let mut also = |when: Nanos| at = Some(at.map_or(when, |at| at.min(when)));
         let is_over = self.is_over();
-        for line in &self.lines {
-            match line.state {
-                State::Down { until } if line.wanted => also(until),
-                State::Wanted { since } | State::Connecting { since, .. } => {
+        for connection in &self.connections {
+            match connection.state {
+                State::Down { until } if connection.wanted => also(until),
+                State::Requested { since } | State::Connecting { since, .. } => {
                     also(self.connect_deadline(since))
                 }
                 State::Up { .. } if is_over => also(self.now),
                 State::Down { .. } | State::Up { .. } => {}
             }
-            if let Some(seat) = line.seats.front() {
-                also(seat.deadline);
+            if let Some(request) = connection.in_flight.front() {
+                also(request.deadline);
             }
         }
         for task in &self.tasks {
@@ -200,15 +189,15 @@ impl Client {
                 also(task.not_before);
             }
         }
-        if self.topics.wants() && self.topics.not_before > self.now {
+        if self.topics.needs_refresh() && self.topics.not_before > self.now {
             also(self.topics.not_before);
         }
-        if let Some(whole) = &self.whole {
+        if let Some(sweep) = &self.sweep {
             if self.finished {
-                also(whole.until);
+                also(sweep.until);
             }
-            if !whole.busy && whole.not_before > self.now {
-                also(whole.not_before);
+            if !sweep.busy && sweep.not_before > self.now {
+                also(sweep.not_before);
             }
         }
         if let Some(op) = me.ops.get(self.next_op)
@@ -229,69 +218,79 @@ impl Client {
         at
     }
 
-    /// Time has passed.
+    /// Handles the passage of time.
     pub fn on_time(&mut self, now: Nanos, wall_ms: i64, acts: &mut Vec<Act>) {
         (self.now, self.wall) = (now, wall_ms);
-        self.look_at_clock(acts);
-        self.go_on(acts);
+        self.expire_timeouts(acts);
+        self.advance(acts);
     }
 
-    /// The answer to [`Act::Connect`].
+    /// Receives the link for an [`Act::Connect`].
     pub fn connecting(&mut self, node: NodeId, link: Link) {
-        let line = self.lines.iter_mut().find(|line| line.node == node);
-        if let Some(line) = line
-            && let State::Wanted { since } = line.state
+        let connection = self
+            .connections
+            .iter_mut()
+            .find(|connection| connection.node == node);
+        if let Some(connection) = connection
+            && let State::Requested { since } = connection.state
         {
-            line.state = State::Connecting { link, since };
+            connection.state = State::Connecting { link, since };
         }
     }
 
-    /// The network has something to tell.
+    /// Handles a network event.
     pub fn on_net(&mut self, now: Nanos, wall_ms: i64, tell: ClientTell, acts: &mut Vec<Act>) {
         (self.now, self.wall) = (now, wall_ms);
         let (ClientTell::Connected(link)
         | ClientTell::Received(link, _)
         | ClientTell::HungUp(link)
         | ClientTell::Gone(link)) = tell;
-        let Some(at) = self.lines.iter().position(|line| line.link() == Some(link)) else {
+        let Some(at) = self
+            .connections
+            .iter()
+            .position(|connection| connection.link() == Some(link))
+        else {
             return;
         };
         self.choose(at);
-        let line = &mut self.lines[at];
+        let connection = &mut self.connections[at];
         match tell {
             ClientTell::Connected(_) => {
-                line.up(link);
-                self.greet(acts);
+                connection.up(link);
+                self.negotiate_versions(acts);
             }
             ClientTell::Received(_, bytes) => {
-                line.feed(bytes);
+                connection.feed(bytes);
                 self.read(acts);
             }
             ClientTell::HungUp(_) => {
-                let open = line.seats.iter().map(|seat| Arc::clone(&seat.asked));
-                acts.push(Act::HungUp(line.node, open.collect()));
+                let open = connection
+                    .in_flight
+                    .iter()
+                    .map(|request| Arc::clone(&request.asked));
+                acts.push(Act::HungUp(connection.node, open.collect()));
             }
-            ClientTell::Gone(_) => self.lose_line(acts),
+            ClientTell::Gone(_) => self.on_disconnected(acts),
         }
-        self.go_on(acts);
+        self.advance(acts);
     }
 
-    /// No further operations begin.
+    /// Stops starting operations.
     pub fn finish(&mut self) {
         self.finished = true;
         self.member.finish(self.now);
         self.transactor.finish();
-        if let Some(whole) = &mut self.whole {
-            whole.until = whole.until.max(
+        if let Some(sweep) = &mut self.sweep {
+            sweep.until = sweep.until.max(
                 self.now
                     .saturating_add(self.script.clients[self.place].patience),
             );
         }
     }
 
-    /// Every member is in: this one leaves, or just is one no longer.
+    /// Ends the membership, with or without LeaveGroup, once all members have joined.
     pub fn retire(&mut self) {
-        let entity = u64::from(self.id()) << 32 | u64::from(OWN);
+        let entity = u64::from(self.id()) << 32 | u64::from(INTERNAL);
         if self.draw.one_in(Domain::ClientThink, entity, u64::MAX, 2) {
             self.member.leave();
         } else {
@@ -299,30 +298,35 @@ impl Client {
         }
     }
 
-    /// Nothing is under way, and nothing will be; a member is in, and stays.
+    /// Whether it has no work left, other than the heartbeats of a stable member.
     pub fn is_idle(&self) -> bool {
-        let of_member = |seat: &Seat| matches!(seat.task.what, What::Member);
+        let of_member = |request: &InFlight| matches!(request.task.kind, TaskKind::Member);
         self.tasks.is_empty()
-            && self.seats().all(of_member)
-            && self.whole.is_none()
-            && self.member.is_content()
-            && self.transactor.is_content()
+            && self.in_flight().all(of_member)
+            && self.sweep.is_none()
+            && self.member.is_idle()
+            && self.transactor.is_idle()
             && (self.finished || self.next_op >= self.me().ops.len())
     }
 
-    /// It needs its connection no more.
+    /// Whether it no longer needs its connections.
     fn is_over(&self) -> bool {
-        self.finished && self.is_idle() && !self.member.is_awake() && self.seats().next().is_none()
+        self.finished
+            && self.is_idle()
+            && !self.member.is_active()
+            && self.in_flight().next().is_none()
     }
 
     /// The requests in flight, on all connections.
-    fn seats(&self) -> impl Iterator<Item = &Seat> {
-        self.lines.iter().flat_map(|line| &line.seats)
+    fn in_flight(&self) -> impl Iterator<Item = &InFlight> {
+        self.connections
+            .iter()
+            .flat_map(|connection| &connection.in_flight)
     }
 
-    /// When a connection attempt is given up. With other brokers to try, that is soon.
+    /// When a connection attempt times out. With other brokers to try, that is soon.
     fn connect_deadline(&self, since: Nanos) -> Nanos {
-        let most = if self.lines.len() > 1 {
+        let most = if self.connections.len() > 1 {
             CONNECT_TIMEOUT
         } else {
             Nanos::MAX
@@ -330,7 +334,7 @@ impl Client {
         since.saturating_add(self.me().patience.min(most))
     }
 
-    fn in_flight(&self) -> usize {
+    fn max_in_flight(&self) -> usize {
         let most = match self.me().idempotent {
             true => IDEMPOTENT_IN_FLIGHT,
             false => u32::MAX,
@@ -338,43 +342,45 @@ impl Client {
         self.me().in_flight.clamp(1, most) as usize
     }
 
-    /// Whether an operation may begin when its time has come: C3. What rests after a failure takes no room, but there is an end to it.
+    /// Whether an operation may start once it is due.
     fn may_begin(&self) -> bool {
-        let resting = self.tasks.iter().filter(|task| task.not_before > self.now);
-        let resting = resting.count().min(RESTING);
-        let under_way = self.tasks.len() - resting + self.seats().count();
+        let backing_off = self.tasks.iter().filter(|task| task.not_before > self.now);
+        let backing_off = backing_off.count().min(MAX_BACKING_OFF);
+        let in_flight = self.tasks.len() - backing_off + self.in_flight().count();
         !self.finished
             && self.member.frozen <= self.now
-            && self.whole.is_none()
-            && !self.lines.iter().any(|line| line.draining)
-            && under_way < self.in_flight() * self.lines.len()
+            && self.sweep.is_none()
+            && !self
+                .connections
+                .iter()
+                .any(|connection| connection.draining)
+            && in_flight < self.max_in_flight() * self.connections.len()
     }
 
-    /// How long a request may take.
-    fn patience(&self) -> Nanos {
+    /// The request timeout.
+    fn request_timeout(&self) -> Nanos {
         let patience = self.me().patience;
-        if self.whole.is_some() {
+        if self.sweep.is_some() {
             patience / 8
         } else {
             patience
         }
     }
 
-    /// What has taken too long is given up.
-    fn look_at_clock(&mut self, acts: &mut Vec<Act>) {
-        for at in 0..self.lines.len() {
-            let line = &self.lines[at];
-            let deadline = match line.state {
-                State::Wanted { since } | State::Connecting { since, .. } => {
+    fn expire_timeouts(&mut self, acts: &mut Vec<Act>) {
+        for at in 0..self.connections.len() {
+            let connection = &self.connections[at];
+            let deadline = match connection.state {
+                State::Requested { since } | State::Connecting { since, .. } => {
                     Some(self.connect_deadline(since))
                 }
                 State::Up { .. } | State::Down { .. } => {
-                    line.seats.front().map(|seat| seat.deadline)
+                    connection.in_flight.front().map(|request| request.deadline)
                 }
             };
             if deadline.is_some_and(|deadline| deadline <= self.now) {
                 self.choose(at);
-                self.end_line(acts);
+                self.close_connection(acts);
             }
         }
         let now = self.now;
@@ -385,17 +391,17 @@ impl Client {
         {
             self.give_up(task);
         }
-        if self.finished && self.whole.as_ref().is_some_and(|whole| whole.until <= now) {
-            self.whole = None;
+        if self.finished && self.sweep.as_ref().is_some_and(|sweep| sweep.until <= now) {
+            self.sweep = None;
         }
     }
 
-    /// Everything that can be done now is done.
-    fn go_on(&mut self, acts: &mut Vec<Act>) {
+    /// Does all the work that is possible now.
+    fn advance(&mut self, acts: &mut Vec<Act>) {
         loop {
             let begun = self.begin(acts);
             let sent = self.send(acts);
-            let closed = self.tend_lines(acts);
+            let closed = self.maintain_connections(acts);
             if !begun && !sent && !closed {
                 return;
             }
@@ -404,21 +410,23 @@ impl Client {
 
     /// Opens the connections that requests wait for, and closes those that are no longer needed.
     /// Returns whether it closed one.
-    fn tend_lines(&mut self, acts: &mut Vec<Act>) -> bool {
+    fn maintain_connections(&mut self, acts: &mut Vec<Act>) -> bool {
         let (now, listener, is_over) = (self.now, self.me().listener, self.is_over());
         let mut closed = false;
-        for line in &mut self.lines {
-            match line.state {
-                State::Up { link } if line.seats.is_empty() && (line.draining || is_over) => {
+        for connection in &mut self.connections {
+            match connection.state {
+                State::Up { link }
+                    if connection.in_flight.is_empty() && (connection.draining || is_over) =>
+                {
                     acts.push(Act::Close(link));
-                    line.failures = 0;
-                    line.down(now);
+                    connection.failures = 0;
+                    connection.down(now);
                     closed = true;
                 }
-                State::Down { until } if until <= now && std::mem::take(&mut line.wanted) => {
-                    line.state = State::Wanted { since: now };
+                State::Down { until } if until <= now && std::mem::take(&mut connection.wanted) => {
+                    connection.state = State::Requested { since: now };
                     acts.push(Act::Connect {
-                        node: line.node,
+                        node: connection.node,
                         listener,
                     });
                 }
@@ -428,76 +436,78 @@ impl Client {
         closed
     }
 
-    /// Answers are read as far as they are there.
+    /// Handles all complete frames on the current connection.
     fn read(&mut self, acts: &mut Vec<Act>) {
         loop {
-            match self.lines[self.at].frame() {
+            match self.connections[self.at].frame() {
                 Ok(None) => return,
                 Ok(Some(frame)) => {
-                    if let Err(what) = self.take(&frame, acts) {
-                        return self.garbled(what, acts);
+                    if let Err(error) = self.on_frame(&frame, acts) {
+                        return self.garbled(error, acts);
                     }
-                    if !matches!(self.lines[self.at].state, State::Up { .. }) {
+                    if !matches!(self.connections[self.at].state, State::Up { .. }) {
                         return;
                     }
                 }
-                Err(what) => return self.garbled(what, acts),
+                Err(error) => return self.garbled(error, acts),
             }
         }
     }
 
-    /// An answer is taken: C2.
-    fn take(&mut self, frame: &Bytes, acts: &mut Vec<Act>) -> Result<(), String> {
-        let Some(seat) = self.lines[self.at].seats.front() else {
-            return Err("an answer to nothing".to_owned());
+    /// Handles the response to the oldest in-flight request.
+    fn on_frame(&mut self, frame: &Bytes, acts: &mut Vec<Act>) -> Result<(), String> {
+        let Some(request) = self.connections[self.at].in_flight.front() else {
+            return Err("response without a request".to_owned());
         };
-        let (key, version) = (seat.key, seat.version);
-        let reply = hear::answer(key, version, seat.correlation, &seat.asked.ask, frame)?;
-        if let Some(seat) = self.lines[self.at].seats.pop_front() {
-            self.lines[self.at].failures = 0;
+        let (key, version) = (request.key, request.version);
+        let reply = decode::response(key, version, request.correlation, &request.asked.ask, frame)?;
+        if let Some(request) = self.connections[self.at].in_flight.pop_front() {
+            self.connections[self.at].failures = 0;
             let mut next = Vec::new();
-            self.learn_coordinator(&seat.asked.ask, &reply);
-            self.on_answer(seat.task, version, &seat.asked, &reply, &mut next);
-            acts.push(Act::Answered(seat.asked, reply));
+            self.learn_coordinator(&request.asked.ask, &reply);
+            self.on_answer(request.task, version, &request.asked, &reply, &mut next);
+            acts.push(Act::Answered(request.asked, reply));
             acts.append(&mut next);
         }
         Ok(())
     }
 
-    fn garbled(&mut self, what: String, acts: &mut Vec<Act>) {
-        acts.push(Act::Garbled(self.lines[self.at].node, what));
-        self.end_line(acts);
+    fn garbled(&mut self, error: String, acts: &mut Vec<Act>) {
+        acts.push(Act::Garbled(self.connections[self.at].node, error));
+        self.close_connection(acts);
     }
 
-    /// The connection is given up.
-    fn end_line(&mut self, acts: &mut Vec<Act>) {
-        if let Some(link) = self.lines[self.at].link() {
+    fn close_connection(&mut self, acts: &mut Vec<Act>) {
+        if let Some(link) = self.connections[self.at].link() {
             acts.push(Act::Close(link));
         }
-        self.lose_line(acts);
+        self.on_disconnected(acts);
     }
 
-    /// The connection is gone, and what was under way with it.
-    fn lose_line(&mut self, acts: &mut Vec<Act>) {
-        let rest = self.rest(self.lines[self.at].failures, self.lines[self.at].opened);
-        self.lines[self.at].failures += 1;
+    /// Backs off, and reports the connection's in-flight requests as lost.
+    fn on_disconnected(&mut self, acts: &mut Vec<Act>) {
+        let backoff = self.backoff(
+            self.connections[self.at].failures,
+            self.connections[self.at].opened,
+        );
+        self.connections[self.at].failures += 1;
         self.forget_routes();
-        for seat in self.lines[self.at].down(self.now + rest) {
-            acts.push(Act::Lost(seat.asked));
-            self.on_lost(seat.task);
+        for request in self.connections[self.at].down(self.now + backoff) {
+            acts.push(Act::Lost(request.asked));
+            self.on_lost(request.task);
         }
     }
 
-    /// How long to wait after something failed so often: longer each time, and never quite the same.
-    fn rest(&self, failures: u32, n: u64) -> Nanos {
-        let entity = u64::from(self.id()) << 32 | u64::from(OWN);
+    /// An exponential backoff with jitter.
+    fn backoff(&self, failures: u32, n: u64) -> Nanos {
+        let entity = u64::from(self.id()) << 32 | u64::from(INTERNAL);
         let most = (20 * MS) << failures.min(5);
         let n = mix(u64::from(failures)) ^ n;
         most / 4 + self.draw.below(Domain::ClientThink, entity, n, most)
     }
 
-    /// A task of this operation, or of the client's own.
-    fn task(&mut self, op: u32, until: Nanos, what: What) -> Task {
+    /// Creates a task for an operation, or an internal one.
+    fn task(&mut self, op: u32, until: Nanos, kind: TaskKind) -> Task {
         self.orders += 1;
         Task {
             order: self.orders,
@@ -507,31 +517,31 @@ impl Client {
             not_before: 0,
             until,
             raw: false,
-            what,
+            kind,
         }
     }
 
-    /// The draws of an operation, or of something of the client's own.
+    /// The random stream of an operation or of an internal task.
     fn stream(&mut self, op: u32) -> Stream {
         let mut entity = u64::from(self.id()) << 32 | u64::from(op);
-        if op == OWN {
-            self.own += 1;
-            entity = mix(entity ^ mix(self.own));
+        if op == INTERNAL {
+            self.internal += 1;
+            entity = mix(entity ^ mix(self.internal));
         }
         self.draw.stream(Domain::ClientThink, entity)
     }
 
-    /// A task waits for its turn, behind what was begun before it.
-    fn put(&mut self, task: Task) {
+    /// Queues a task in creation order.
+    fn enqueue(&mut self, task: Task) {
         let behind = |other: &Task| other.order < task.order;
         let at = self.tasks.partition_point(behind);
         self.tasks.insert(at, task);
     }
 
-    /// A version that both sides know, of those from `least` to `most` if there are any.
+    /// Chooses a version that both sides support, within `least..=most` if possible.
     fn version(&self, key: ApiKey, stream: &mut Stream, least: i16, most: i16) -> i16 {
         let own = ottla_protocol::versions(key);
-        let mut served = self.lines[self.at]
+        let mut served = self.connections[self.at]
             .ranges
             .iter()
             .flat_map(|ranges| ranges.iter());
@@ -546,7 +556,6 @@ impl Client {
     }
 }
 
-/// Whether a client may try again what was refused so.
 fn is_retriable(error: i16) -> bool {
     ErrorCode::from_code(error).is_some_and(ErrorCode::is_retriable)
 }

@@ -1,17 +1,17 @@
-//! What the script's operations begin.
+//! Starts the script's operations, most of them as tasks.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::everything::Whole;
-use super::line::State;
-use super::task::{List, Meant, Produce, What};
+use super::connection::State;
+use super::sweep::Sweep;
+use super::task::{Intent, List, Produce, TaskKind};
 use super::{Act, Client};
 use crate::script::{Nanos, Operation, Place};
 
 impl Client {
-    /// The next operation begins, if its time has come. Whether one did.
+    /// Starts the next operation if it is due. Returns whether it did.
     pub(super) fn begin(&mut self, acts: &mut Vec<Act>) -> bool {
         if !self.may_begin() {
             return false;
@@ -31,67 +31,67 @@ impl Client {
         match op.what {
             Operation::Reconnect => self.reconnect(op.number, acts),
             Operation::Transact { .. } => self.begin_transaction(op.number, &op.what),
-            Operation::ProduceEverywhere => self.whole = Some(Whole::write(op.number, until)),
-            Operation::ReadEverything => self.whole = Some(Whole::read(op.number, until)),
-            _ => match self.what(index, &op.what) {
-                Some(what) => self.begin_task(op.number, until, what),
-                None => self.begin_grouping(op.number, index, until, &op.what, acts),
+            Operation::ProduceEverywhere => self.sweep = Some(Sweep::write(op.number, until)),
+            Operation::ReadEverything => self.sweep = Some(Sweep::read(op.number, until)),
+            _ => match self.task_kind(index, &op.what) {
+                Some(kind) => self.begin_task(op.number, until, kind),
+                None => self.begin_group_op(op.number, index, until, &op.what, acts),
             },
         }
         true
     }
 
-    fn begin_task(&mut self, number: u32, until: Nanos, what: What) {
-        let mut task = self.task(number, until, what);
+    fn begin_task(&mut self, number: u32, until: Nanos, kind: TaskKind) {
+        let mut task = self.task(number, until, kind);
         task.raw = task.stream.one_in(32);
-        if matches!(task.what, What::Create(_)) && self.script.is_cluster() {
+        if matches!(task.kind, TaskKind::Create(_)) && self.script.is_cluster() {
             // Everything else needs the topic, and the cluster may still be starting.
             task.until = task.until.max(self.script.horizon);
         }
-        if let What::Produce(produce) = &mut task.what
-            && produce.meant == Meant::Corrupt
+        if let TaskKind::Produce(produce) = &mut task.kind
+            && produce.intent == Intent::Corrupt
             && !self.me().idempotent
             && task.stream.coin()
         {
-            // Nobody will tell this client that it was refused.
+            // The broker then has no response in which to report the rejection.
             produce.acks = 0;
         }
-        if let What::List(list) = &mut task.what {
-            // Reading by time goes on where the time was found.
+        if let TaskKind::List(list) = &mut task.kind {
+            // Sometimes seek to the offset that the lookup finds.
             list.seek |= list.timestamp >= 0 && task.stream.coin();
         }
-        self.put(task);
+        self.enqueue(task);
     }
 
-    /// The task that an operation is, if it is one, and has something to do.
-    fn what(&self, index: usize, operation: &Operation) -> Option<What> {
+    /// The task for an operation, unless it is a group operation or has nothing to do.
+    fn task_kind(&self, index: usize, operation: &Operation) -> Option<TaskKind> {
         Some(match operation {
-            Operation::CreateTopic { .. } => What::Create(index),
-            Operation::DeleteTopic { .. } => What::Delete(index),
-            Operation::Metadata { .. } => What::Metadata(index),
-            Operation::DescribeConfigs { .. } => What::Configs(index),
+            Operation::CreateTopic { .. } => TaskKind::Create(index),
+            Operation::DeleteTopic { .. } => TaskKind::Delete(index),
+            Operation::Metadata { .. } => TaskKind::Metadata(index),
+            Operation::DescribeConfigs { .. } => TaskKind::Configs(index),
             Operation::Reassign { .. }
             | Operation::ElectLeaders
-            | Operation::AlterConfig { .. } => What::Admin(index),
-            Operation::EpochEnd { .. } => What::EpochEnd(index),
-            Operation::DeleteRecords { .. } => What::DeleteRecords(index),
-            Operation::InitProducerId => What::ProducerId { anew: true },
+            | Operation::AlterConfig { .. } => TaskKind::Admin(index),
+            Operation::EpochEnd { .. } => TaskKind::EpochEnd(index),
+            Operation::DeleteRecords { .. } => TaskKind::DeleteRecords(index),
+            Operation::InitProducerId => TaskKind::ProducerId { renew: true },
             Operation::Produce { places, acks, .. } => {
                 let acks = if self.me().idempotent { -1 } else { *acks };
-                produce(index, Meant::Well, acks, places)
+                produce(index, Intent::Valid, acks, places)
             }
-            Operation::SequenceGap { place } => produce(index, Meant::Gap, -1, &[*place]),
-            Operation::CorruptBatch { place } => produce(index, Meant::Corrupt, -1, &[*place]),
+            Operation::SequenceGap { place } => produce(index, Intent::Gap, -1, &[*place]),
+            Operation::CorruptBatch { place } => produce(index, Intent::Corrupt, -1, &[*place]),
             Operation::Resend { back } => match self.producer.remembered(*back) {
-                Some((number, parcel)) => What::Produce(Produce {
+                Some((number, encoded)) => TaskKind::Produce(Produce {
                     index,
-                    meant: Meant::Twice,
+                    intent: Intent::Duplicate,
                     acks: -1,
                     places: Vec::new(),
                     first_batch: 0,
-                    parcels: vec![parcel.clone()],
+                    batches: vec![encoded.clone()],
                     first: Some(*number),
-                    life: 0,
+                    generation: 0,
                 }),
                 None => return None,
             },
@@ -103,14 +103,14 @@ impl Client {
                 if places.is_empty() {
                     return None;
                 }
-                What::Fetch { index, places }
+                TaskKind::Fetch { index, places }
             }
-            Operation::Seek { place, to_end } => What::List(List {
+            Operation::Seek { place, to_end } => TaskKind::List(List {
                 places: vec![*place],
                 timestamp: if *to_end { -1 } else { -2 },
                 seek: true,
             }),
-            Operation::ListOffsets { places, timestamp } => What::List(List {
+            Operation::ListOffsets { places, timestamp } => TaskKind::List(List {
                 places: sorted(places),
                 timestamp: if *timestamp < 0 {
                     *timestamp
@@ -120,12 +120,12 @@ impl Client {
                 seek: false,
             }),
             Operation::ListTaken { back, record, ms } => {
-                let (_, parcel) = self.producer.remembered(*back)?;
-                let records = &parcel.batch.records;
+                let (_, encoded) = self.producer.remembered(*back)?;
+                let records = &encoded.batch.records;
                 let (_, time) = records.get(*record as usize % records.len().max(1))?;
-                What::List(List {
-                    places: vec![parcel.place],
-                    // A record may have no time.
+                TaskKind::List(List {
+                    places: vec![encoded.place],
+                    // A record may have no timestamp.
                     timestamp: (time + ms).max(0),
                     seek: false,
                 })
@@ -134,9 +134,10 @@ impl Client {
         })
     }
 
-    /// At once, perhaps with the length of a frame that cannot be as last words, or when what is under way was answered.
+    /// Closes the connection after its last response, or immediately. An immediate close sometimes
+    /// sends an invalid frame length first.
     fn reconnect(&mut self, number: u32, acts: &mut Vec<Act>) {
-        let State::Up { link } = self.lines[self.at].state else {
+        let State::Up { link } = self.connections[self.at].state else {
             return;
         };
         let mut stream = self.stream(number);
@@ -146,27 +147,27 @@ impl Client {
                 let nonsense = Bytes::copy_from_slice(&length.to_be_bytes());
                 acts.push(Act::Send(link, nonsense));
             }
-            self.end_line(acts);
+            self.close_connection(acts);
         } else {
-            self.lines[self.at].draining = true;
+            self.connections[self.at].draining = true;
         }
     }
 }
 
-fn produce(index: usize, meant: Meant, acks: i16, places: &[Place]) -> What {
-    What::Produce(Produce {
+fn produce(index: usize, intent: Intent, acks: i16, places: &[Place]) -> TaskKind {
+    TaskKind::Produce(Produce {
         index,
-        meant,
+        intent,
         acks,
         places: sorted(places),
         first_batch: 0,
-        parcels: Vec::new(),
+        batches: Vec::new(),
         first: None,
-        life: 0,
+        generation: 0,
     })
 }
 
-/// Each once, those of a topic together.
+/// Sorts and deduplicates partitions, which also groups them by topic.
 fn sorted(places: &[Place]) -> Vec<Place> {
     let mut places = places.to_vec();
     places.sort_unstable();

@@ -1,61 +1,66 @@
-//! A producer as Kafka's clients are one: a producer id and, per partition, sequences in a row; what was lost or refused for now is sent
-//! again as it was before anything newer of its partition; what cannot go on begins anew with other numbers.
+//! The producer id and sequence numbers of an idempotent producer, modeled on Kafka's clients.
 //!
-//! | a batch of a partition is | on | becomes |
+//! | Batch | Event | Next state |
 //! |---|---|---|
-//! | (none) | it is made and sent | under way |
-//! | under way | lost, or refused for now | waiting |
-//! | waiting, first of its partition | sent again | under way |
-//! | under way | taken, or refused for good and the newest | (none) |
-//! | any | the producer begins anew | (none): nobody knows whether it was taken |
+//! | (none) | it is built and sent | in flight |
+//! | in flight | a loss or a retriable error | waiting |
+//! | waiting, oldest of its partition | it is resent unchanged | in flight |
+//! | in flight | an acknowledgment, or a fatal error if it is the newest | (none) |
+//! | any | the producer resets | (none), with an unknown outcome |
 //!
-//! I1: at most five batches of a partition are under way or waiting.
-//! I2: nothing newer of a partition is sent while something of it waits.
-//! I3: a sequence that may have been taken is never given to another batch of the same id and epoch.
+//! A partition has at most five open batches, and sends no new batch while one is waiting. A
+//! sequence that the broker may have appended is never reused with the same id and epoch.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_record::sequence_after;
 
-use super::task::Parcel;
-use crate::history::TopicId;
+use crate::history::{Batch, TopicId};
 use crate::script::Place;
 
-/// As many batches of a partition as Kafka remembers: I1.
-const MOST: usize = 5;
+/// The number of batches per partition that Kafka remembers.
+const MAX_OPEN: usize = 5;
 
-/// How many answered batches may be sent again to try the node.
+/// The number of acknowledged batches retained for sending duplicates.
 const REMEMBERED: usize = 7;
+
+/// An encoded batch and its partition.
+#[derive(Clone, Debug)]
+pub(crate) struct EncodedBatch {
+    pub place: Place,
+    pub batch: Arc<Batch>,
+    pub bytes: Bytes,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Open {
     order: u64,
     sequence: i32,
-    under_way: bool,
+    in_flight: bool,
 }
 
-/// One partition.
 #[derive(Clone, Debug, Default)]
-struct Lane {
+struct PartitionState {
     next: i32,
     open: VecDeque<Open>,
-    /// The topic that took the last batch, and the batch's time.
-    taken: Option<(TopicId, i64)>,
+    /// The topic id and timestamp of the last acknowledged batch.
+    last_ack: Option<(TopicId, i64)>,
 }
 
-/// A producer.
 #[derive(Clone, Debug)]
 pub(crate) struct Producer {
     /// Its id and epoch, once it has one.
     pub id: Option<(i64, i16)>,
-    /// One was asked for.
-    pub asking: bool,
-    /// Counts how often it began anew.
-    pub life: u32,
+    /// Whether it has requested an id.
+    pub pending: bool,
+    /// Increases whenever the id or the epoch changes.
+    pub generation: u32,
     /// The sequence at which a new producer id starts. A broker must accept any.
     first_sequence: i32,
-    lanes: BTreeMap<Place, Lane>,
-    answered: VecDeque<(u64, Parcel)>,
+    partitions: BTreeMap<Place, PartitionState>,
+    acked: VecDeque<(u64, EncodedBatch)>,
 }
 
 impl Producer {
@@ -63,52 +68,54 @@ impl Producer {
         Producer {
             first_sequence,
             id: None,
-            asking: false,
-            life: 0,
-            lanes: BTreeMap::new(),
-            answered: VecDeque::new(),
+            pending: false,
+            generation: 0,
+            partitions: BTreeMap::new(),
+            acked: VecDeque::new(),
         }
     }
 
-    /// Its id was given to it: everything begins at sequence 0.
-    pub fn begin(&mut self, id: i64, epoch: i16) {
-        self.asking = false;
-        self.life += 1;
-        self.lanes.clear();
+    /// Adopts a new id, and restarts all sequences.
+    pub fn set_id(&mut self, id: i64, epoch: i16) {
+        self.pending = false;
+        self.generation += 1;
+        self.partitions.clear();
         self.id = Some((id, epoch));
     }
 
-    /// It cannot go on: it takes the next epoch of its id, as Kafka's clients do, or asks for another id.
-    pub fn anew(&mut self, epoch: bool) {
-        self.life += 1;
-        self.lanes.clear();
+    /// Bumps the epoch, as Kafka's clients do, or else drops the id to request a new one.
+    pub fn reset(&mut self, epoch: bool) {
+        self.generation += 1;
+        self.partitions.clear();
         self.id = match self.id {
             Some((id, last)) if epoch && last < i16::MAX - 1 => Some((id, last + 1)),
             _ => None,
         };
     }
 
-    /// Nothing is under way or waiting.
-    pub fn is_quiet(&self) -> bool {
-        self.lanes.values().all(|lane| lane.open.is_empty())
+    /// Whether no batch is in flight or waiting.
+    pub fn is_idle(&self) -> bool {
+        self.partitions
+            .values()
+            .all(|partition| partition.open.is_empty())
     }
 
-    /// Whether a new batch may be sent: I1, I2.
-    pub fn may_begin(&self, place: Place) -> bool {
-        self.lanes.get(&place).is_none_or(|lane| {
-            lane.open.len() < MOST && lane.open.iter().all(|open| open.under_way)
+    /// Whether a new batch may be sent to this partition.
+    pub fn may_send(&self, place: Place) -> bool {
+        self.partitions.get(&place).is_none_or(|partition| {
+            partition.open.len() < MAX_OPEN && partition.open.iter().all(|open| open.in_flight)
         })
     }
 
-    /// The sequence of a batch that is about to be sent for the first time.
+    /// Opens a new batch, and returns its sequence.
     pub fn sequence(&mut self, place: Place, order: u64, records: usize) -> i32 {
         let sequence = self.next_sequence(place);
-        let lane = self.lanes.entry(place).or_default();
-        lane.next = sequence_after(sequence, i32::try_from(records).unwrap_or(i32::MAX));
-        lane.open.push_back(Open {
+        let partition = self.partitions.entry(place).or_default();
+        partition.next = sequence_after(sequence, i32::try_from(records).unwrap_or(i32::MAX));
+        partition.open.push_back(Open {
             order,
             sequence,
-            under_way: true,
+            in_flight: true,
         });
         sequence
     }
@@ -120,60 +127,65 @@ impl Producer {
         } else {
             0
         };
-        self.lanes.get(&place).map_or(first, |lane| lane.next)
+        self.partitions
+            .get(&place)
+            .map_or(first, |partition| partition.next)
     }
 
-    /// The topic that has taken batches of this producer, all of them, the newest from then: a gap behind it must be refused.
+    /// The last acknowledgment, if no batch is open. The broker must then reject a sequence gap.
     pub fn settled(&self, place: Place) -> Option<(TopicId, i64)> {
-        let lane = self.lanes.get(&place)?;
-        lane.taken.filter(|_| lane.open.is_empty())
+        let partition = self.partitions.get(&place)?;
+        partition.last_ack.filter(|_| partition.open.is_empty())
     }
 
-    /// Whether it is the oldest of its partition.
+    /// Whether this is the partition's oldest open batch.
     pub fn is_first(&self, place: Place, order: u64) -> bool {
-        let first = self.lanes.get(&place).and_then(|lane| lane.open.front());
+        let first = self
+            .partitions
+            .get(&place)
+            .and_then(|partition| partition.open.front());
         first.is_some_and(|first| first.order == order)
     }
 
-    /// A batch waits to be sent again, or is under way again.
-    pub fn under_way(&mut self, place: Place, order: u64, yes: bool) {
-        let lane = self.lanes.entry(place).or_default();
-        if let Some(open) = lane.open.iter_mut().find(|open| open.order == order) {
-            open.under_way = yes;
+    /// Marks a batch as in flight or as waiting.
+    pub fn set_in_flight(&mut self, place: Place, order: u64, in_flight: bool) {
+        let partition = self.partitions.entry(place).or_default();
+        if let Some(open) = partition.open.iter_mut().find(|open| open.order == order) {
+            open.in_flight = in_flight;
         }
     }
 
-    /// A batch was taken.
-    pub fn taken(&mut self, place: Place, order: u64, topic: TopicId, time: i64) {
-        let lane = self.lanes.entry(place).or_default();
-        lane.open.retain(|open| open.order != order);
-        lane.taken = Some((topic, time));
+    pub fn on_acked(&mut self, place: Place, order: u64, topic: TopicId, time: i64) {
+        let partition = self.partitions.entry(place).or_default();
+        partition.open.retain(|open| open.order != order);
+        partition.last_ack = Some((topic, time));
     }
 
-    /// A batch was refused for good: the next one has its sequence, I3. False: there are newer ones, and the producer must begin anew.
-    pub fn refused(&mut self, place: Place, order: u64) -> bool {
-        let lane = self.lanes.entry(place).or_default();
-        match lane.open.back() {
+    /// Frees the sequence of a batch after a fatal error. Returns false if newer batches are open,
+    /// in which case the producer must reset.
+    pub fn on_rejected(&mut self, place: Place, order: u64) -> bool {
+        let partition = self.partitions.entry(place).or_default();
+        match partition.open.back() {
             Some(last) if last.order == order => {
-                lane.next = last.sequence;
-                lane.open.pop_back();
+                partition.next = last.sequence;
+                partition.open.pop_back();
                 true
             }
             _ => false,
         }
     }
 
-    /// What was answered well may be sent again to try the node.
-    pub fn remember(&mut self, number: u64, parcel: Parcel) {
-        if self.answered.len() == REMEMBERED {
-            self.answered.pop_front();
+    /// Retains an acknowledged batch for sending duplicates.
+    pub fn remember(&mut self, number: u64, encoded: EncodedBatch) {
+        if self.acked.len() == REMEMBERED {
+            self.acked.pop_front();
         }
-        self.answered.push_back((number, parcel));
+        self.acked.push_back((number, encoded));
     }
 
-    /// A batch that was answered well, so many before the last one.
-    pub fn remembered(&self, back: u32) -> Option<&(u64, Parcel)> {
-        self.answered.iter().rev().nth(back as usize)
+    /// An acknowledged batch and its request's number. 0 is the last one.
+    pub fn remembered(&self, back: u32) -> Option<&(u64, EncodedBatch)> {
+        self.acked.iter().rev().nth(back as usize)
     }
 }
 
@@ -187,55 +199,55 @@ mod tests {
     };
 
     #[test]
-    fn sequences_are_in_a_row_and_five_are_open() {
+    fn sequences_are_consecutive_with_at_most_five_open() {
         let mut producer = Producer::new(0);
-        producer.begin(9, 0);
+        producer.set_id(9, 0);
         for order in 0..5 {
-            assert!(producer.may_begin(PLACE));
+            assert!(producer.may_send(PLACE));
             assert_eq!(producer.sequence(PLACE, order, 3), 3 * order as i32);
         }
-        assert!(!producer.may_begin(PLACE), "I1");
-        producer.taken(PLACE, 0, [1; 16], 7);
-        assert!(producer.may_begin(PLACE));
+        assert!(!producer.may_send(PLACE), "five batches are open");
+        producer.on_acked(PLACE, 0, [1; 16], 7);
+        assert!(producer.may_send(PLACE));
         assert_eq!(producer.settled(PLACE), None, "four are open");
     }
 
     #[test]
-    fn what_waits_goes_first() {
+    fn waiting_batch_blocks_newer_ones() {
         let mut producer = Producer::new(0);
-        producer.begin(9, 0);
+        producer.set_id(9, 0);
         producer.sequence(PLACE, 0, 1);
         producer.sequence(PLACE, 1, 1);
-        producer.under_way(PLACE, 0, false);
-        producer.under_way(PLACE, 1, false);
-        assert!(!producer.may_begin(PLACE), "I2");
+        producer.set_in_flight(PLACE, 0, false);
+        producer.set_in_flight(PLACE, 1, false);
+        assert!(!producer.may_send(PLACE), "a batch is waiting");
         assert!(producer.is_first(PLACE, 0) && !producer.is_first(PLACE, 1));
-        producer.under_way(PLACE, 0, true);
-        producer.taken(PLACE, 0, [1; 16], 7);
+        producer.set_in_flight(PLACE, 0, true);
+        producer.on_acked(PLACE, 0, [1; 16], 7);
         assert!(producer.is_first(PLACE, 1));
     }
 
     #[test]
-    fn the_sequence_of_what_was_refused_is_given_again_only_to_the_next() {
+    fn only_the_newest_rejected_batch_frees_its_sequence() {
         let mut producer = Producer::new(0);
-        producer.begin(9, 0);
+        producer.set_id(9, 0);
         producer.sequence(PLACE, 0, 4);
-        assert!(producer.refused(PLACE, 0));
+        assert!(producer.on_rejected(PLACE, 0));
         assert_eq!(producer.next_sequence(PLACE), 0);
         producer.sequence(PLACE, 1, 4);
         producer.sequence(PLACE, 2, 4);
-        assert!(!producer.refused(PLACE, 1), "I3: a newer one is under way");
+        assert!(!producer.on_rejected(PLACE, 1), "a newer one is open");
     }
 
     #[test]
-    fn it_begins_anew_with_another_epoch_or_id() {
+    fn reset_bumps_the_epoch_or_drops_the_id() {
         let mut producer = Producer::new(0);
-        producer.begin(9, 0);
+        producer.set_id(9, 0);
         producer.sequence(PLACE, 0, 4);
-        producer.anew(true);
-        assert_eq!((producer.id, producer.life), (Some((9, 1)), 2));
+        producer.reset(true);
+        assert_eq!((producer.id, producer.generation), (Some((9, 1)), 2));
         assert_eq!(producer.next_sequence(PLACE), 0);
-        producer.anew(false);
-        assert_eq!((producer.id, producer.life), (None, 3));
+        producer.reset(false);
+        assert_eq!((producer.id, producer.generation), (None, 3));
     }
 }

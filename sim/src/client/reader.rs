@@ -1,11 +1,11 @@
-//! Where a client's reading stands, and its fetch session (KIP-227): what a fetch must say so that the node serves what the client wants.
+//! A consumer's positions and fetch sessions (KIP-227).
 //!
-//! | session | on | becomes |
+//! | Session | Event | Next state |
 //! |---|---|---|
-//! | none | a full fetch is answered with an id | open, epoch 1 |
-//! | open | an incremental fetch is answered | open, next epoch |
-//! | open | it is refused, or lost | broken: the next fetch is full and closes it |
-//! | open | answered with id 0, or FETCH_SESSION_ID_NOT_FOUND | none |
+//! | none | a full fetch returns an id | open, epoch 1 |
+//! | open | an incremental fetch succeeds | open, next epoch |
+//! | open | a fetch fails or is lost | broken: the next fetch is full and closes it |
+//! | open | id 0, or FETCH_SESSION_ID_NOT_FOUND | none |
 
 use std::collections::BTreeMap;
 
@@ -16,63 +16,62 @@ use crate::topology::MAX_NODES;
 
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 
-/// A fetch says the leader's epoch and that of the last batch from this version on.
+/// The first Fetch version with both the current leader epoch and the last fetched epoch.
 const EPOCHS_SINCE: i16 = 12;
 
-/// Where reading stands in a partition.
+/// The position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     /// The next offset.
     pub offset: i64,
     /// The epoch of the last batch that was read, or -1.
     pub epoch: i32,
-    /// An offset to go on at was asked for.
-    pub asking: bool,
+    /// Whether an offset reset is in progress.
+    pub pending: bool,
 }
 
-/// A partition that is to be fetched, as a request says it.
+/// A partition in a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Want {
+pub(crate) struct FetchTarget {
     pub place: Place,
     pub named: Named,
     pub offset: i64,
-    /// -1: not known.
+    /// -1 if unknown.
     pub leader_epoch: i32,
-    /// -1: not known.
+    /// -1 if unknown.
     pub last_epoch: i32,
     pub max_bytes: i32,
 }
 
-/// What a fetch says.
+/// The content of a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub session: (i32, i32),
-    pub say: Vec<Want>,
+    pub send: Vec<FetchTarget>,
     pub forget: Vec<Named>,
-    /// All that the node must serve: partition, where from, the most bytes.
+    /// All that the broker must serve: partition, fetch offset and byte limit.
     pub all: Vec<(Named, i64, i32)>,
-    /// The leader epoch that the node was told for each of them.
+    /// The current leader epoch sent for each of them.
     pub epochs: Vec<i32>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Session {
     id: i32,
-    /// 0: the next fetch is full.
+    /// 0 if the next fetch is full.
     epoch: i32,
     version: i16,
-    kept: Vec<Want>,
+    cached: Vec<FetchTarget>,
     /// A fetch of the session is in flight.
     fetching: bool,
 }
 
-/// Positions and the session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reader {
     positions: BTreeMap<Place, Position>,
     /// One session per connection.
     sessions: [Session; MAX_NODES],
-    /// The connection whose session is meant.
+    /// The index of the current connection.
     at: usize,
 }
 
@@ -87,110 +86,111 @@ impl Reader {
         self.sessions[self.at].fetching
     }
 
-    /// Where reading stands, if it has begun.
     pub fn position(&self, place: Place) -> Option<Position> {
         self.positions.get(&place).copied()
     }
 
-    /// Reading goes on there.
     pub fn seek(&mut self, place: Place, offset: i64) {
         let position = Position {
             offset,
             epoch: -1,
-            asking: false,
+            pending: false,
         };
         self.positions.insert(place, position);
     }
 
-    /// Where to go on is being asked for.
-    pub fn ask(&mut self, place: Place) {
+    pub fn start_reset(&mut self, place: Place) {
         let position = self.positions.entry(place).or_insert(Position {
             offset: 0,
             epoch: -1,
-            asking: true,
+            pending: true,
         });
-        position.asking = true;
+        position.pending = true;
     }
 
-    /// No answer will come: reading goes on where it stood.
-    pub fn stop_asking(&mut self, place: Place) {
+    /// Abandons an offset reset, and keeps the old position.
+    pub fn cancel_reset(&mut self, place: Place) {
         if let Some(position) = self.positions.get_mut(&place) {
-            position.asking = false;
+            position.pending = false;
         }
     }
 
-    /// The partitions that the session remembers.
-    pub fn kept(&self) -> impl Iterator<Item = Place> {
-        self.sessions[self.at].kept.iter().map(|want| want.place)
+    /// The partitions that the session caches.
+    pub fn cached(&self) -> impl Iterator<Item = Place> {
+        self.sessions[self.at]
+            .cached
+            .iter()
+            .map(|target| target.place)
     }
 
-    /// What the session remembers of a partition from which nothing was read since. An older version may not be able to say it.
-    pub fn unmoved(&self, want: &Want, version: i16) -> Option<Want> {
+    /// The session's entry for a partition whose position has not moved. Returns `None` in versions
+    /// that might be unable to encode it.
+    pub fn unmoved(&self, target: &FetchTarget, version: i16) -> Option<FetchTarget> {
         if version < EPOCHS_SINCE {
             return None;
         }
-        let unmoved = |kept: &&Want| {
-            (kept.place, kept.offset) == (want.place, want.offset) && kept.named == want.named
+        let unmoved = |cached: &&FetchTarget| {
+            (cached.place, cached.offset) == (target.place, target.offset)
+                && cached.named == target.named
         };
-        self.sessions[self.at].kept.iter().find(unmoved).cloned()
+        self.sessions[self.at].cached.iter().find(unmoved).cloned()
     }
 
-    /// The version that the open session speaks.
+    /// The Fetch version of the open session.
     pub fn session_version(&self) -> Option<i16> {
         (self.sessions[self.at].epoch != 0).then_some(self.sessions[self.at].version)
     }
 
-    /// What to say without a session. `closing`: the one there is ends with it.
-    pub fn alone(&mut self, wants: Vec<Want>, closing: bool) -> Plan {
+    /// Plans a sessionless fetch. With `closing`, it also closes the current session.
+    pub fn sessionless(&mut self, targets: Vec<FetchTarget>, closing: bool) -> Plan {
         let mut id = 0;
         if closing {
             id = std::mem::take(&mut self.sessions[self.at]).id;
         }
         Plan {
             session: (id, -1),
-            all: all(&wants),
-            epochs: epochs(&wants),
-            say: wants,
+            all: all(&targets),
+            epochs: epochs(&targets),
+            send: targets,
             forget: Vec::new(),
         }
     }
 
-    /// What to say so that these partitions are served, and no other.
-    pub fn in_session(&mut self, wants: Vec<Want>, version: i16) -> Plan {
+    /// Plans a fetch after which the session holds exactly these partitions.
+    pub fn in_session(&mut self, targets: Vec<FetchTarget>, version: i16) -> Plan {
         self.sessions[self.at].fetching = true;
         let session = &mut self.sessions[self.at];
         let number = (session.id, session.epoch);
-        let kept = std::mem::take(&mut session.kept);
-        let whole = session.epoch == 0;
-        if whole {
+        let cached = std::mem::take(&mut session.cached);
+        let is_full = session.epoch == 0;
+        if is_full {
             session.version = version;
         }
         let mut forget = Vec::new();
-        let mut say = Vec::new();
-        for old in kept.iter().filter(|_| !whole) {
-            let new = wants.iter().find(|want| want.place == old.place);
-            // By name a topic that was made anew is the same: to forget it would forget what is said of it now.
+        let mut send = Vec::new();
+        for old in cached.iter().filter(|_| !is_full) {
+            let new = targets.iter().find(|target| target.place == old.place);
+            // By name, a recreated topic is the same; forgetting it would drop its new entry.
             if new.is_none_or(|new| !same(&new.named, &old.named)) {
                 forget.push(old.named.clone());
             }
         }
-        for want in &wants {
-            if whole || !kept.contains(want) {
-                say.push(want.clone());
+        for target in &targets {
+            if is_full || !cached.contains(target) {
+                send.push(target.clone());
             }
         }
-        session.kept = wants;
+        session.cached = targets;
         Plan {
             session: number,
-            say,
+            send,
             forget,
-            all: all(&session.kept),
-            epochs: epochs(&session.kept),
+            all: all(&session.cached),
+            epochs: epochs(&session.cached),
         }
     }
 
-    /// A fetch of the session was answered.
-    pub fn answered(&mut self, session: (i32, i32), error: i16, id: i32) {
+    pub fn on_response(&mut self, session: (i32, i32), error: i16, id: i32) {
         self.sessions[self.at].fetching = false;
         let own = &mut self.sessions[self.at];
         match error {
@@ -204,12 +204,12 @@ impl Reader {
                 };
             }
             FETCH_SESSION_ID_NOT_FOUND => *own = Session::default(),
-            _ => self.broken(),
+            _ => self.invalidate_session(),
         }
     }
 
-    /// What the node has of the session is not known any more.
-    pub fn broken(&mut self) {
+    /// Marks the broker's state of the session as unknown.
+    pub fn invalidate_session(&mut self) {
         self.sessions[self.at].fetching = false;
         self.sessions[self.at] = Session {
             id: self.sessions[self.at].id,
@@ -217,18 +217,18 @@ impl Reader {
         };
     }
 
-    /// Reading moves on with what a partition that was asked for from `from` was answered with. Whether an offset to go on at is needed.
-    pub fn moves(&mut self, place: Place, from: i64, fetched: &Fetched) -> bool {
+    /// Applies the response to a fetch from `from`. Returns whether the position needs a reset.
+    pub fn advance(&mut self, place: Place, from: i64, fetched: &Fetched) -> bool {
         const OFFSET_OUT_OF_RANGE: i16 = 1;
         let Some(position) = self.positions.get_mut(&place) else {
             return false;
         };
-        // It may have been moved meanwhile.
-        if position.offset != from || position.asking {
+        // The position may have moved since the request.
+        if position.offset != from || position.pending {
             return false;
         }
         if fetched.error == OFFSET_OUT_OF_RANGE {
-            position.asking = true;
+            position.pending = true;
             return true;
         }
         if let Some((epoch, end)) = fetched.diverging {
@@ -245,26 +245,26 @@ impl Reader {
     }
 }
 
-fn all(wants: &[Want]) -> Vec<(Named, i64, i32)> {
-    let all = wants.iter();
-    all.map(|want| (want.named.clone(), want.offset, want.max_bytes))
+fn all(targets: &[FetchTarget]) -> Vec<(Named, i64, i32)> {
+    let all = targets.iter();
+    all.map(|target| (target.named.clone(), target.offset, target.max_bytes))
         .collect()
 }
 
-fn epochs(wants: &[Want]) -> Vec<i32> {
-    wants.iter().map(|want| want.leader_epoch).collect()
+fn epochs(targets: &[FetchTarget]) -> Vec<i32> {
+    targets.iter().map(|target| target.leader_epoch).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn want(partition: i32, id: u8, offset: i64) -> Want {
+    fn target(partition: i32, id: u8, offset: i64) -> FetchTarget {
         let place = Place {
             topic: 1,
             partition,
         };
-        Want {
+        FetchTarget {
             place,
             named: Named {
                 topic: "t1".into(),
@@ -280,38 +280,38 @@ mod tests {
     }
 
     #[test]
-    fn a_session_says_what_has_changed() {
+    fn incremental_fetch_sends_only_changes() {
         let mut reader = Reader::default();
-        let plan = reader.in_session(vec![want(0, 1, 0), want(1, 1, 0)], 13);
+        let plan = reader.in_session(vec![target(0, 1, 0), target(1, 1, 0)], 13);
         assert_eq!(
-            (plan.session, plan.say.len(), plan.forget.len()),
+            (plan.session, plan.send.len(), plan.forget.len()),
             ((0, 0), 2, 0)
         );
-        reader.answered(plan.session, 0, 77);
+        reader.on_response(plan.session, 0, 77);
         assert_eq!(reader.session_version(), Some(13));
 
-        // One has moved on, one is the same.
-        let plan = reader.in_session(vec![want(0, 1, 5), want(1, 1, 0)], 13);
+        // One position has advanced, and the other has not.
+        let plan = reader.in_session(vec![target(0, 1, 5), target(1, 1, 0)], 13);
         assert_eq!(plan.session, (77, 1));
-        assert_eq!(plan.say, [want(0, 1, 5)]);
+        assert_eq!(plan.send, [target(0, 1, 5)]);
         assert_eq!(plan.all.len(), 2);
-        reader.answered(plan.session, 0, 77);
+        reader.on_response(plan.session, 0, 77);
 
-        // One is forgotten, one belongs to a topic that was made anew.
-        let plan = reader.in_session(vec![want(1, 2, 0)], 13);
+        // One partition is removed, and the other's topic was recreated.
+        let plan = reader.in_session(vec![target(1, 2, 0)], 13);
         assert_eq!(plan.session, (77, 2));
         let forgotten = plan.forget.iter().map(|named| (named.id[0], named.index));
         let forgotten: Vec<_> = forgotten.collect();
         assert_eq!(forgotten, [(1, 0), (1, 1)]);
-        assert_eq!(plan.say, [want(1, 2, 0)]);
-        reader.answered(plan.session, 71, 0);
+        assert_eq!(plan.send, [target(1, 2, 0)]);
+        reader.on_response(plan.session, 71, 0);
 
-        // It was refused: the next one is full, and closes the session.
-        let plan = reader.in_session(vec![want(1, 2, 0)], 13);
-        assert_eq!((plan.session, plan.say.len()), ((77, 0), 1));
-        reader.broken();
+        // After the error, the next fetch is full and closes the session.
+        let plan = reader.in_session(vec![target(1, 2, 0)], 13);
+        assert_eq!((plan.session, plan.send.len()), ((77, 0), 1));
+        reader.invalidate_session();
         assert_eq!(reader.in_session(vec![], 13).session, (77, 0));
-        reader.answered((77, 0), FETCH_SESSION_ID_NOT_FOUND, 0);
+        reader.on_response((77, 0), FETCH_SESSION_ID_NOT_FOUND, 0);
         assert_eq!(reader.in_session(vec![], 13).session, (0, 0));
     }
 }

@@ -1,9 +1,9 @@
 //! Chooses the broker for each request: a partition's leader, a coordinator, or any broker.
 //!
-//! Like a real client, this one routes by what it has last been told, and asks again after an error
-//! or a lost connection. With a single broker there is nothing to choose.
+//! Like a real client, this one routes by cached metadata, and refreshes it after an error or a
+//! lost connection. With a single broker there is nothing to choose.
 
-use super::line::State;
+use super::connection::State;
 use super::task::Task;
 use super::{Client, Sent};
 use crate::groups::{GroupAsk, GroupReply};
@@ -21,25 +21,30 @@ impl Client {
     /// Chooses a connection and returns whether it can take a request now. Connects if necessary.
     fn select_at(&mut self, at: usize) -> bool {
         self.choose(at);
-        let room = self.in_flight();
-        let line = &mut self.lines[at];
-        line.wanted |= matches!(line.state, State::Down { .. });
-        matches!(line.state, State::Up { .. })
-            && line.greeted
-            && !line.draining
-            && line.seats.len() < room
+        let room = self.max_in_flight();
+        let connection = &mut self.connections[at];
+        connection.wanted |= matches!(connection.state, State::Down { .. });
+        matches!(connection.state, State::Up { .. })
+            && connection.negotiated
+            && !connection.draining
+            && connection.in_flight.len() < room
     }
 
     /// As [`Client::select_at`], for a broker.
     pub(super) fn select(&mut self, node: NodeId) -> bool {
-        let at = self.lines.iter().position(|line| line.node == node);
-        self.select_at(at.expect("a broker names only brokers"))
+        let at = self
+            .connections
+            .iter()
+            .position(|connection| connection.node == node);
+        self.select_at(at.expect("metadata names only brokers"))
     }
 
     /// Chooses any broker, another one each time: one of them may be cut off from the cluster.
     pub(super) fn select_any(&mut self) -> bool {
-        let (home, count) = (self.home, self.lines.len());
-        let is_idle = |at: &usize| self.lines[*at].greeted && self.lines[*at].seats.is_empty();
+        let (home, count) = (self.home, self.connections.len());
+        let is_idle = |at: &usize| {
+            self.connections[*at].negotiated && self.connections[*at].in_flight.is_empty()
+        };
         let idle = (home..home + count).map(|at| at % count).find(is_idle);
         let is_ready = self.select_at(home % count) || idle.is_some_and(|at| self.select_at(at));
         self.home += usize::from(is_ready && self.at == home % count);
@@ -56,7 +61,7 @@ impl Client {
 
     /// The leader of a partition, as far as this client knows.
     pub(super) fn leader(&self, place: Place) -> Option<NodeId> {
-        match &self.lines[..] {
+        match &self.connections[..] {
             [only] => Some(only.node),
             _ => self.topics.leader(place),
         }
@@ -85,8 +90,8 @@ impl Client {
             Some((place, None)) => {
                 self.topics.refresh(place.topic);
                 if !task.raw {
-                    self.again(task);
-                    return Err(Box::new(Sent::Gone));
+                    self.retry(task);
+                    return Err(Box::new(Sent::Done));
                 }
                 self.select_any()
             }
@@ -95,7 +100,7 @@ impl Client {
         if is_ready {
             Ok(task)
         } else {
-            Err(Box::new(Sent::Waits(task)))
+            Err(Box::new(Sent::Blocked(task)))
         }
     }
 
@@ -109,12 +114,12 @@ impl Client {
 
     /// The current connection is lost, so its broker may have been replaced in all its roles.
     pub(super) fn forget_routes(&mut self) {
-        if self.lines.len() > 1 {
-            let node = self.lines[self.at].node;
+        if self.connections.len() > 1 {
+            let node = self.connections[self.at].node;
             self.coordinators
                 .retain(|_, coordinator| *coordinator != node);
             self.topics.forget_leader(node);
-            self.home += usize::from(self.home % self.lines.len() == self.at);
+            self.home += usize::from(self.home % self.connections.len() == self.at);
         }
     }
 }

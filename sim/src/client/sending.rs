@@ -1,65 +1,65 @@
-//! What leaves, and when it may: a task is sent when all that it needs is known, and nothing that must go before it waits.
+//! Sends each task once its metadata is known and no task that must precede it is waiting.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::ApiKey;
 
-use super::line::{Seat, State};
-use super::speak::Frame;
-use super::task::{List, Meant, OWN, Task, What};
+use super::connection::{InFlight, State};
+use super::encode::Frame;
+use super::task::{INTERNAL, Intent, List, Task, TaskKind};
 use super::topics::{Found, NO_ID};
 use super::{Act, Client, Sent};
 use crate::draw::{Domain, Stream};
 use crate::history::{Ask, Asked};
 use crate::script::{MS, NEVER, Nanos, Operation, Place};
 
-/// The longest time a client gives the node for a request of its own.
+/// The maximum timeout in a request.
 const LONGEST_MS: u64 = 30_000;
 
-/// How often a task looks for its topic.
-const LOOKS: u32 = 4;
+/// How often a task retries while its topic does not exist.
+const TOPIC_RETRIES: u32 = 4;
 
-/// What a task needs of topics.
+/// The result of resolving a task's partitions.
 pub(super) enum Places {
-    /// It can go there.
+    /// The existing partitions.
     At(Vec<Place>),
-    /// Metadata is being asked for.
+    /// Metadata is pending.
     Later,
-    /// There are no such topics.
-    Nowhere,
+    /// None of the topics exists.
+    NoTopic,
 }
 
 impl Client {
-    /// The next request leaves, if one may. Whether something was done.
+    /// Sends the next request if possible. Returns whether it made progress.
     pub(super) fn send(&mut self, acts: &mut Vec<Act>) -> bool {
         if self.member.frozen > self.now {
             return false;
         }
-        self.send_own(acts)
-            || self.send_whole(acts)
+        self.send_internal(acts)
+            || self.send_sweep(acts)
             || self.send_member(acts)
             || self.send_transaction(acts)
             || self.send_tasks(acts)
-            || self.send_own(acts)
+            || self.send_internal(acts)
     }
 
-    /// What must be known for others to be sent.
-    fn send_own(&mut self, acts: &mut Vec<Act>) -> bool {
-        if self.topics.wants() && self.topics.not_before <= self.now && self.select_any() {
+    /// Requests the metadata or the producer id that other tasks wait for.
+    fn send_internal(&mut self, acts: &mut Vec<Act>) -> bool {
+        if self.topics.needs_refresh() && self.topics.not_before <= self.now && self.select_any() {
             let (topics, creates) = self.topics.next();
-            let task = self.task(OWN, Nanos::MAX, What::Refresh { topics, creates });
-            self.topics.asking = true;
+            let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Refresh { topics, creates });
+            self.topics.pending = true;
             self.send_refresh(task, acts);
             return true;
         }
-        let waits = |task: &Task| matches!(&task.what, What::Produce(produce) if produce.meant != Meant::Twice);
-        let needs_id = self.me().idempotent && self.producer.id.is_none() && !self.producer.asking;
+        let waits = |task: &Task| matches!(&task.kind, TaskKind::Produce(produce) if produce.intent != Intent::Duplicate);
+        let needs_id = self.me().idempotent && self.producer.id.is_none() && !self.producer.pending;
         if needs_id && self.tasks.iter().any(waits) {
-            self.producer.asking = true;
+            self.producer.pending = true;
             let until = self.now.saturating_add(self.me().patience);
-            let task = self.task(OWN, until, What::ProducerId { anew: false });
-            self.put(task);
+            let task = self.task(INTERNAL, until, TaskKind::ProducerId { renew: false });
+            self.enqueue(task);
             return true;
         }
         false
@@ -70,10 +70,10 @@ impl Client {
         while at < self.tasks.len() {
             if self.tasks[at].not_before <= self.now {
                 let task = self.tasks.remove(at);
-                // It may have begun others, behind it.
+                // It may have queued other tasks behind itself.
                 match self.send_task(task, acts) {
-                    Sent::Gone => return true,
-                    Sent::Waits(task) => self.tasks.insert(at, task),
+                    Sent::Done => return true,
+                    Sent::Blocked(task) => self.tasks.insert(at, task),
                 }
             }
             at += 1;
@@ -86,85 +86,85 @@ impl Client {
         let ops = &script.clients[self.place].ops;
         let operation = |index: usize| &ops[index].what;
         let needs_any = matches!(
-            task.what,
-            What::ProducerId { .. }
-                | What::Create(_)
-                | What::Delete(_)
-                | What::Metadata(_)
-                | What::Configs(_)
-                | What::Find(_)
+            task.kind,
+            TaskKind::ProducerId { .. }
+                | TaskKind::Create(_)
+                | TaskKind::Delete(_)
+                | TaskKind::Metadata(_)
+                | TaskKind::Configs(_)
+                | TaskKind::Find(_)
         );
         if needs_any && !self.select_any() {
-            return Sent::Waits(task);
+            return Sent::Blocked(task);
         }
-        match &mut task.what {
-            What::Admin(index) => {
+        match &mut task.kind {
+            TaskKind::Admin(index) => {
                 let index = *index;
                 return self.send_admin(task, operation(index), acts);
             }
-            What::ProducerId { anew } => {
-                if *anew && !self.producer.is_quiet() {
-                    return Sent::Waits(task);
+            TaskKind::ProducerId { renew } => {
+                if *renew && !self.producer.is_idle() {
+                    return Sent::Blocked(task);
                 }
                 self.send_producer_id(task, acts);
             }
-            What::Create(index) => {
+            TaskKind::Create(index) => {
                 let index = *index;
                 self.send_create(task, operation(index), acts);
             }
-            What::Delete(index) => {
+            TaskKind::Delete(index) => {
                 if let Operation::DeleteTopic { topic, by_id } = operation(*index) {
                     return self.send_delete(task, *topic, *by_id, acts);
                 }
             }
-            What::Metadata(index) => {
+            TaskKind::Metadata(index) => {
                 if let Operation::Metadata { topics } = operation(*index) {
                     let creates = topics.is_some() && task.stream.one_in(16);
                     self.send_metadata(task, topics.as_deref(), creates, acts);
                 }
             }
-            What::Configs(index) => {
+            TaskKind::Configs(index) => {
                 if let Operation::DescribeConfigs { topic } = operation(*index) {
                     self.send_configs(task, *topic, acts);
                 }
             }
-            What::EpochEnd(index) => {
+            TaskKind::EpochEnd(index) => {
                 if let Operation::EpochEnd { place, epoch } = operation(*index) {
                     return self.send_epoch_end(task, *place, *epoch, acts);
                 }
             }
-            What::DeleteRecords(index) => {
+            TaskKind::DeleteRecords(index) => {
                 if let Operation::DeleteRecords { place, back } = operation(*index) {
                     return self.send_delete_records(task, *place, *back, acts);
                 }
             }
-            What::List(list) => {
+            TaskKind::List(list) => {
                 let list = list.clone();
                 return self.send_seek(task, list, acts);
             }
-            What::Fetch { .. } => return self.send_fetch(task, acts),
-            What::Produce(_) => return self.send_produce(task, acts),
-            What::Commit(_) => return self.send_commit(task, acts),
-            What::Group(index) => {
+            TaskKind::Fetch { .. } => return self.send_fetch(task, acts),
+            TaskKind::Produce(_) => return self.send_produce(task, acts),
+            TaskKind::Commit(_) => return self.send_commit(task, acts),
+            TaskKind::Group(index) => {
                 let index = *index;
                 return self.send_group(task, operation(index), acts);
             }
-            What::Find(group) => {
+            TaskKind::Find(group) => {
                 let group = Arc::clone(group);
                 self.send_find(task, group, false, acts);
             }
-            What::Versions
-            | What::Refresh { .. }
-            | What::Whole(_)
-            | What::Member
-            | What::Transact(_) => {
-                unreachable!("sent when it is begun")
+            TaskKind::Versions
+            | TaskKind::Refresh { .. }
+            | TaskKind::Sweep(_)
+            | TaskKind::Member
+            | TaskKind::Transact(_) => {
+                unreachable!("these tasks are never queued")
             }
         }
-        Sent::Gone
+        Sent::Done
     }
 
-    /// Where a task goes: its places, as far as metadata knows them.
+    /// Maps the script's partitions to existing ones, unless `raw` is set.
     pub(super) fn resolve(&mut self, raw: bool, places: &[Place]) -> Places {
         let mut at = Vec::with_capacity(places.len());
         for place in places {
@@ -172,18 +172,18 @@ impl Client {
                 _ if raw => at.push(*place),
                 Found::Unknown => return Places::Later,
                 Found::Missing => {}
-                Found::Here { partitions } => at.push(Place {
+                Found::Known { partitions } => at.push(Place {
                     topic: place.topic,
                     partition: place.partition % partitions.max(1),
                 }),
             }
         }
         if at.is_empty() && !places.is_empty() {
-            // Perhaps somebody creates them.
+            // Another client may be creating the topics.
             places
                 .iter()
-                .for_each(|place| self.topics.stale(place.topic, false));
-            return Places::Nowhere;
+                .for_each(|place| self.topics.invalidate(place.topic, false));
+            return Places::NoTopic;
         }
         at.sort_unstable();
         at.dedup();
@@ -194,22 +194,26 @@ impl Client {
     fn reach_partition(&mut self, task: Task, place: Place) -> Result<(Task, Place), Box<Sent>> {
         match self.resolve(task.raw, &[place]) {
             Places::At(places) => Ok((self.reach_leader(task, Some(places[0]))?, places[0])),
-            Places::Later => Err(Box::new(Sent::Waits(task))),
-            Places::Nowhere => Err(Box::new(self.wait_for_topic(task))),
+            Places::Later => Err(Box::new(Sent::Blocked(task))),
+            Places::NoTopic => Err(Box::new(self.wait_for_topic(task))),
         }
     }
 
-    /// A task that found no topic waits a while, or is given up.
+    /// Retries or abandons a task whose topic does not exist.
     pub(super) fn wait_for_topic(&mut self, task: Task) -> Sent {
-        // What was sent before waits for its topic as long as it may wait for an answer.
-        let sent = matches!(&task.what, What::Produce(produce) if produce.first.is_some());
-        let most = if sent { self.me().retries } else { LOOKS };
+        // A batch that was already sent keeps the script's retry budget.
+        let sent = matches!(&task.kind, TaskKind::Produce(produce) if produce.first.is_some());
+        let most = if sent {
+            self.me().retries
+        } else {
+            TOPIC_RETRIES
+        };
         if task.tries < most {
-            self.again(task);
+            self.retry(task);
         } else {
             self.give_up(task);
         }
-        Sent::Gone
+        Sent::Done
     }
 
     pub(super) fn frame(&mut self, key: ApiKey, version: i16) -> Frame {
@@ -221,8 +225,8 @@ impl Client {
         }
     }
 
-    /// Told, sent, and under way: C1.
-    pub(super) fn leave(
+    /// Reports a request to the oracles, sends it, and queues it as in flight.
+    pub(super) fn send_request(
         &mut self,
         task: Task,
         frame: Frame,
@@ -231,13 +235,13 @@ impl Client {
         waits: Nanos,
         acts: &mut Vec<Act>,
     ) {
-        let State::Up { link } = self.lines[self.at].state else {
-            unreachable!("requests leave over a connection");
+        let State::Up { link } = self.connections[self.at].state else {
+            unreachable!("a request needs an open connection");
         };
         let asked = Arc::new(Asked {
             number: self.number(frame),
             client: self.id(),
-            node: self.lines[self.at].node,
+            node: self.connections[self.at].node,
             link: link.0,
             at: self.now,
             version: frame.version,
@@ -249,8 +253,8 @@ impl Client {
             acts.push(Act::Lost(asked));
             return;
         }
-        let patience = self.patience();
-        let seat = Seat {
+        let patience = self.request_timeout();
+        let request = InFlight {
             correlation: frame.correlation,
             key: frame.key,
             version: frame.version,
@@ -259,21 +263,21 @@ impl Client {
             expected: 0,
             deadline: 0,
         };
-        self.lines[self.at].sit(self.now, waits, patience, seat);
+        self.connections[self.at].push(self.now, waits, patience, request);
     }
 
     pub(super) fn number(&self, frame: Frame) -> u64 {
         u64::from(self.id()) << 32 | u64::from(frame.correlation as u32)
     }
 
-    /// A new connection: which versions does the node serve? Sometimes it is not asked, or in a version that nobody knows.
-    pub(super) fn greet(&mut self, acts: &mut Vec<Act>) {
+    /// Sends ApiVersions on a new connection. Sometimes skips it, or uses an unknown version.
+    pub(super) fn negotiate_versions(&mut self, acts: &mut Vec<Act>) {
         let entity =
-            u64::from(self.id()) << 32 | (self.at as u64) << 24 | self.lines[self.at].opened;
+            u64::from(self.id()) << 32 | (self.at as u64) << 24 | self.connections[self.at].opened;
         let mut stream = self.draw.stream(Domain::ClientVersion, entity);
         // Brokers of a cluster may offer different versions.
         if stream.one_in(8) && !self.script.is_cluster() {
-            self.lines[self.at].greeted = true;
+            self.connections[self.at].negotiated = true;
             return;
         }
         let version = if stream.one_in(8) {
@@ -285,15 +289,15 @@ impl Client {
     }
 
     pub(super) fn send_versions(&mut self, version: i16, acts: &mut Vec<Act>) {
-        let task = self.task(OWN, Nanos::MAX, What::Versions);
+        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Versions);
         let known = ottla_protocol::versions(ApiKey::ApiVersions);
         let frame = self.frame(ApiKey::ApiVersions, version);
         let bytes = frame.api_versions(version.min(*known.end()));
-        self.leave(task, frame, Ask::ApiVersions, bytes, 0, acts);
+        self.send_request(task, frame, Ask::ApiVersions, bytes, 0, acts);
     }
 
     fn send_refresh(&mut self, mut task: Task, acts: &mut Vec<Act>) {
-        let What::Refresh { topics, creates } = &task.what else {
+        let TaskKind::Refresh { topics, creates } = &task.kind else {
             return;
         };
         let (topics, creates) = (topics.clone(), *creates);
@@ -315,7 +319,7 @@ impl Client {
     ) {
         let least = match topics {
             None => 0,
-            // Version 0 takes no topics for all of them, and versions to 3 create what they are asked about.
+            // In version 0, an empty list means all topics. Versions up to 3 always auto-create.
             Some([]) => 1,
             Some(_) if creates => 0,
             Some(_) => 4,
@@ -341,30 +345,19 @@ impl Client {
             .as_ref()
             .map(|names| names.iter().map(|name| &**name));
         let bytes = frame.metadata(names, creates);
-        self.leave(
-            task,
-            frame,
-            Ask::Metadata { topics, creates },
-            bytes,
-            0,
-            acts,
-        );
+        let ask = Ask::Metadata { topics, creates };
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
     pub(super) fn send_producer_id(&mut self, mut task: Task, acts: &mut Vec<Act>) {
         let version = self.version(ApiKey::InitProducerId, &mut task.stream, 0, i16::MAX);
         let frame = self.frame(ApiKey::InitProducerId, version);
-        self.leave(
-            task,
-            frame,
-            Ask::InitProducerId,
-            frame.init_producer_id(),
-            0,
-            acts,
-        );
+        let bytes = frame.init_producer_id();
+        let ask = Ask::InitProducerId;
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
-    /// How long the node is given, mostly as long as the client waits, and now and then no longer than a disk may take.
+    /// A request's `timeout_ms`: usually the client's timeout, sometimes as short as a disk write.
     pub(super) fn timeout_ms(&self, stream: &mut Stream) -> i32 {
         let longest = (self.me().patience / MS).clamp(1, LONGEST_MS);
         let timeout = if stream.one_in(16) {
@@ -403,7 +396,7 @@ impl Client {
             partitions,
             settings: settings.to_vec(),
         };
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
     fn send_delete(
@@ -414,7 +407,7 @@ impl Client {
         acts: &mut Vec<Act>,
     ) -> Sent {
         if by_id && self.topics.find(self.now, topic) == Found::Unknown {
-            return Sent::Waits(task);
+            return Sent::Blocked(task);
         }
         let id = self.topics.id(topic);
         let by_id = by_id && id != NO_ID;
@@ -424,15 +417,9 @@ impl Client {
         let name = self.topics.name(topic);
         let frame = self.frame(ApiKey::DeleteTopics, version);
         let bytes = frame.delete_topic(&name, by_id.then_some(id), timeout);
-        self.leave(
-            task,
-            frame,
-            Ask::DeleteTopic { name, id, by_id },
-            bytes,
-            0,
-            acts,
-        );
-        Sent::Gone
+        let ask = Ask::DeleteTopic { name, id, by_id };
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        Sent::Done
     }
 
     fn send_configs(&mut self, mut task: Task, topic: u32, acts: &mut Vec<Act>) {
@@ -440,7 +427,7 @@ impl Client {
         let name = self.topics.name(topic);
         let frame = self.frame(ApiKey::DescribeConfigs, version);
         let bytes = frame.describe_configs(&name, task.stream.coin());
-        self.leave(task, frame, Ask::DescribeConfigs { name }, bytes, 0, acts);
+        self.send_request(task, frame, Ask::DescribeConfigs { name }, bytes, 0, acts);
     }
 
     fn send_epoch_end(
@@ -466,8 +453,8 @@ impl Client {
             parts: vec![(named, epoch)],
             epochs: vec![leader_epoch],
         };
-        self.leave(task, frame, ask, bytes, 0, acts);
-        Sent::Gone
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        Sent::Done
     }
 
     fn send_delete_records(
@@ -485,7 +472,7 @@ impl Client {
             .reader
             .position(place)
             .map_or(0, |position| position.offset);
-        // Now and then far behind everything that there will ever be.
+        // Sometimes use an offset far beyond the end of the log.
         let beyond = i64::from(task.stream.one_in(16)) * NEVER;
         let before = back.map_or(-1, |back| (read - i64::from(back)).max(beyond));
         let version = self.version(ApiKey::DeleteRecords, &mut task.stream, 0, i16::MAX);
@@ -496,11 +483,11 @@ impl Client {
         let ask = Ask::DeleteRecords {
             parts: vec![(named, before)],
         };
-        self.leave(task, frame, ask, bytes, 0, acts);
-        Sent::Gone
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        Sent::Done
     }
 
-    /// The leader's epoch as it is known; half of the time it is not said, and now and then one of the past or of the future is.
+    /// The current leader epoch to send: -1 half of the time, and rarely a stale or future one.
     pub(super) fn leader_epoch(&self, stream: &mut Stream, place: Place) -> i32 {
         let known = self.topics.leader_epoch(place);
         match stream.below(32) {
@@ -514,13 +501,13 @@ impl Client {
     fn send_seek(&mut self, mut task: Task, mut list: List, acts: &mut Vec<Act>) -> Sent {
         match self.resolve(task.raw, &list.places) {
             Places::At(places) => list.places = places,
-            Places::Later => return Sent::Waits(task),
-            Places::Nowhere => return self.wait_for_topic(task),
+            Places::Later => return Sent::Blocked(task),
+            Places::NoTopic => return self.wait_for_topic(task),
         }
         let rest = self.split_by_leader(&mut list.places, |place| *place);
         if !rest.is_empty() {
-            self.put(Task {
-                what: What::List(List {
+            self.enqueue(Task {
+                kind: TaskKind::List(List {
                     places: rest,
                     ..list
                 }),
@@ -528,16 +515,18 @@ impl Client {
             });
         }
         let (places, timestamp, seek) = (list.places.clone(), list.timestamp, list.seek);
-        task.what = What::List(list);
+        task.kind = TaskKind::List(list);
         let task = match self.reach_leader(task, places.first().copied()) {
             Ok(task) => task,
             Err(sent) => return *sent,
         };
         if seek {
-            places.iter().for_each(|place| self.reader.ask(*place));
+            places
+                .iter()
+                .for_each(|place| self.reader.start_reset(*place));
         }
         self.send_list(task, &places, timestamp, acts);
-        Sent::Gone
+        Sent::Done
     }
 
     pub(super) fn send_list(
@@ -560,14 +549,14 @@ impl Client {
             });
         }
         let frame = self.frame(ApiKey::ListOffsets, version);
-        let said = parts.iter().zip(&epochs);
-        let said = said.map(|((named, timestamp), epoch)| (named, *timestamp, *epoch));
-        let bytes = frame.list_offsets(committed, said);
+        let entries = parts.iter().zip(&epochs);
+        let entries = entries.map(|((named, timestamp), epoch)| (named, *timestamp, *epoch));
+        let bytes = frame.list_offsets(committed, entries);
         let ask = Ask::ListOffsets {
             committed,
             parts,
             epochs,
         };
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 }

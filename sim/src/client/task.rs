@@ -1,52 +1,47 @@
-//! What a client has begun and not ended: each is one request at a time, until it is answered well or given up.
+//! A task is a client's unit of work. It sends one request at a time until it succeeds or expires.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::everything::Step;
-use super::grouping::Committing;
+use super::producer::EncodedBatch;
+use super::sweep::Step;
 use super::transactor;
 use crate::draw::Stream;
-use crate::history::Batch;
+use crate::groups::Who;
 use crate::script::{Nanos, Place};
 
-/// The number of what no operation has asked for.
-pub(crate) const OWN: u32 = u32::MAX;
+/// The operation number of tasks that the script did not request.
+pub(crate) const INTERNAL: u32 = u32::MAX;
 
-/// Something begun.
 #[derive(Clone, Debug)]
 pub(crate) struct Task {
-    /// Counted from the first that this client began.
+    /// Its position in the client's creation order.
     pub order: u64,
-    /// The operation's number, or [`OWN`].
+    /// The operation's number, or [`INTERNAL`].
     pub op: u32,
-    /// Its draws.
     pub stream: Stream,
-    /// How often it failed.
+    /// The number of failed attempts.
     pub tries: u32,
-    /// Not sent before.
+    /// The end of the backoff.
     pub not_before: Nanos,
-    /// Given up then, when it is not under way.
+    /// The deadline, which applies while it is not in flight.
     pub until: Nanos,
-    /// It goes to the places of the script although metadata says that they are not there.
+    /// Whether to address the script's partitions even if metadata does not list them.
     pub raw: bool,
-    pub what: What,
+    pub kind: TaskKind,
 }
 
-/// What it is. An index is the operation's place in the client's script.
+/// The work of a task. A `usize` is the index of the operation in the client's script.
 #[derive(Clone, Debug)]
-pub(crate) enum What {
-    /// The versions that the node serves.
+pub(crate) enum TaskKind {
     Versions,
-    /// What this client must know of topics.
+    /// A metadata refresh.
     Refresh {
         topics: Vec<u32>,
         creates: bool,
     },
-    /// A producer id: for the producer, or because the script wants a fresh one.
+    /// InitProducerId. `renew` is set if the script requested it.
     ProducerId {
-        anew: bool,
+        renew: bool,
     },
     Create(usize),
     Delete(usize),
@@ -61,63 +56,61 @@ pub(crate) enum What {
         places: Vec<Place>,
     },
     Produce(Produce),
-    /// A step of what goes on until it has succeeded.
-    Whole(Step),
-    /// A step of the member that this client is.
+    Sweep(Step),
+    /// A step of the client's group membership.
     Member,
     /// A step of a transaction.
     Transact(transactor::Step),
-    /// Offsets are committed.
-    Commit(Committing),
-    /// What anybody may ask of a group.
+    Commit(PendingCommit),
+    /// A group request that needs no membership.
     Group(usize),
-    /// The coordinator of a group, after somebody else was asked.
+    /// FindCoordinator, after a request reached the wrong broker.
     Find(Arc<str>),
 }
 
-/// Offsets are asked for.
+/// A ListOffsets task.
 #[derive(Clone, Debug)]
 pub(crate) struct List {
     pub places: Vec<Place>,
     pub timestamp: i64,
-    /// Reading goes on there.
+    /// Whether to move the positions to the results.
     pub seek: bool,
 }
 
-/// How a batch is meant.
+/// The purpose of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meant {
-    Well,
-    /// It was answered before.
-    Twice,
+pub(crate) enum Intent {
+    Valid,
+    /// It repeats an acknowledged batch.
+    Duplicate,
     /// Its sequence leaves a gap.
     Gap,
-    /// Its bytes are wrong.
     Corrupt,
 }
 
-/// Batches, one to each place.
+/// A Produce task, with one batch per partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Produce {
     pub index: usize,
-    pub meant: Meant,
+    pub intent: Intent,
     pub acks: i16,
-    /// Where to, before the batches are made.
+    /// The partitions, until the batches are built.
     pub places: Vec<Place>,
     /// The number of its first batch within the operation, which may be split among leaders.
     pub first_batch: u16,
-    /// What is not answered for good.
-    pub parcels: Vec<Parcel>,
+    /// The batches without a final result.
+    pub batches: Vec<EncodedBatch>,
     /// The first request's number, once it was sent.
     pub first: Option<u64>,
-    /// In which life of the producer its sequences were given.
-    pub life: u32,
+    /// The producer generation that assigned its sequences.
+    pub generation: u32,
 }
 
-/// A batch and where it belongs.
+/// An offset commit in progress.
 #[derive(Clone, Debug)]
-pub(crate) struct Parcel {
-    pub place: Place,
-    pub batch: Arc<Batch>,
-    pub bytes: Bytes,
+pub(crate) struct PendingCommit {
+    pub who: Who,
+    pub offsets: Vec<(Place, i64)>,
+    /// Whether to send metadata that exceeds the broker's limit.
+    pub long: bool,
 }

@@ -1,6 +1,7 @@
-//! Clients against a tiny node over a network with latencies: calm, and one that loses connections, answers, sessions and batches.
+//! Tests the clients against a mock broker that can lose connections, sessions and batches.
 
-mod town;
+mod harness;
+mod mock_broker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,45 +9,45 @@ use std::sync::Arc;
 use ottla_protocol::ApiKey;
 use ottla_record::Header;
 
-use super::toy::Mind;
 use crate::batch;
 use crate::history::{Ask, Asked, Batch, RecordId, Reply};
 use crate::script::{ClientScript, Nanos, Operation, Place, SECOND, TimedOp};
-use town::*;
+use harness::*;
+use mock_broker::Faults;
 
 #[test]
-fn seeds_aim_and_their_readers_see_what_was_written() {
+fn generated_workloads_succeed_and_use_every_version() {
     let (mut versions, mut incremental, mut forgotten) = (BTreeSet::new(), 0, 0);
     let (mut saw, mut all_begun, mut all_ops) = (0, 0, 0);
-    let (mut all_taken, mut all_sent) = (0, 0);
+    let (mut all_acked, mut all_sent) = (0, 0);
     for seed in 0..50 {
-        let mut town = Town::new(seed, drawn(seed), Mind::default());
-        town.run(10 * SECOND);
-        let (begun, ops) = begun(&town);
-        // A burst may come late, and one request at a time: then not all of it fits.
+        let mut harness = Harness::new(seed, generated(seed), Faults::default());
+        harness.run(10 * SECOND);
+        let (begun, ops) = begun(&harness);
+        // A late burst may not finish in time with one request in flight.
         assert!(begun * 10 >= ops * 6, "seed {seed}: {begun} of {ops}");
         (all_begun, all_ops) = (all_begun + begun, all_ops + ops);
-        town.finish(200 * SECOND);
-        assert_eq!(town.garbled, Vec::<String>::new(), "seed {seed}");
-        let (taken, sent) = aimed(&town, seed);
-        // Topics that come and go take their part: of a few batches it may be most.
+        harness.finish(200 * SECOND);
+        assert_eq!(harness.garbled, Vec::<String>::new(), "seed {seed}");
+        let (acked, sent) = acked_batches(&harness, seed);
+        // Deleted topics reject some batches, which may be most of a small workload.
         assert!(
-            taken * 3 > sent || taken > 0 && sent < 20,
-            "seed {seed}: {taken} of {sent}"
+            acked * 3 > sent || acked > 0 && sent < 20,
+            "seed {seed}: {acked} of {sent}"
         );
-        (all_taken, all_sent) = (all_taken + taken, all_sent + sent);
-        saw += usize::from(seen(&town) > 20);
-        versions.extend(town.toy.asked.keys().copied());
-        incremental += town.toy.incremental;
-        forgotten += town.toy.forgotten;
+        (all_acked, all_sent) = (all_acked + acked, all_sent + sent);
+        saw += usize::from(seen(&harness) > 20);
+        versions.extend(harness.broker.asked.keys().copied());
+        incremental += harness.broker.incremental;
+        forgotten += harness.broker.forgotten;
     }
     assert!(
         all_begun * 20 >= all_ops * 19,
-        "{all_begun} of {all_ops} were begun"
+        "{all_begun} of {all_ops} started"
     );
     assert!(
-        all_taken * 10 > all_sent * 9,
-        "{all_taken} of {all_sent} were taken"
+        all_acked * 10 > all_sent * 9,
+        "{all_acked} of {all_sent} were acked"
     );
     assert!(saw >= 40, "readers of {saw} seeds saw something");
     assert!(
@@ -63,15 +64,15 @@ fn seeds_aim_and_their_readers_see_what_was_written() {
         ApiKey::OffsetForLeaderEpoch,
     ] {
         for version in ottla_protocol::versions(key) {
-            let said = versions.contains(&(key, version));
-            assert!(said, "{key} {version} was never said");
+            let sent = versions.contains(&(key, version));
+            assert!(sent, "{key} {version} was never sent");
         }
     }
 }
 
-/// What an idempotent producer wrote is in each partition once, in the order of its sequences.
-fn once_and_in_order(town: &Town, seed: u64) {
-    for (name, topic) in &town.toy.topics {
+/// Checks that each partition has every batch once, in sequence order.
+fn once_and_in_order(harness: &Harness, seed: u64) {
+    for (name, topic) in &harness.broker.topics {
         for log in &topic.logs {
             let mut seen = BTreeSet::new();
             let mut next: BTreeMap<(i64, i16), i32> = BTreeMap::new();
@@ -96,8 +97,8 @@ fn once_and_in_order(town: &Town, seed: u64) {
 }
 
 #[test]
-fn an_idempotent_producer_survives_a_flaky_node() {
-    let (mut taken, mut again) = (0, 0);
+fn idempotent_producer_survives_a_flaky_broker() {
+    let (mut acked, mut again) = (0, 0);
     for seed in 0..40 {
         let places: Vec<Place> = (0..3)
             .map(|partition| Place {
@@ -109,26 +110,26 @@ fn an_idempotent_producer_survives_a_flaky_node() {
         ops.extend((0..60).map(|n| write(&places[n % 3..])));
         ops.insert(30, Operation::InitProducerId);
         ops.insert(50, Operation::Reconnect);
-        let mind = Mind {
+        let faults = Faults {
             hangs_up: 12,
-            refuses: 8,
-            ..Mind::default()
+            rejects: 8,
+            ..Faults::default()
         };
-        let mut town = Town::new(seed, vec![client(1, ops)], mind);
-        town.run(20 * SECOND);
-        town.finish(100 * SECOND);
-        assert_eq!(town.garbled, Vec::<String>::new());
-        once_and_in_order(&town, seed);
-        // What was answered well lies where it was told, and was told the same again.
+        let mut harness = Harness::new(seed, vec![client(1, ops)], faults);
+        harness.run(20 * SECOND);
+        harness.finish(100 * SECOND);
+        assert_eq!(harness.garbled, Vec::<String>::new());
+        once_and_in_order(&harness, seed);
+        // Each acknowledged batch is stored at its offset, and a duplicate gets the same offset.
         let mut offsets: BTreeMap<(i32, RecordId), i64> = BTreeMap::new();
-        for (asked, batch, error, offset) in town.produced() {
+        for (asked, batch, error, offset) in harness.produced() {
             again += usize::from(matches!(asked.ask, Ask::Produce { again: Some(_), .. }));
             if error == 0 {
-                taken += 1;
+                acked += 1;
                 let of = asked_partition(asked, batch);
                 let before = offsets.insert((of, batch.records[0].0), offset);
                 assert!(before.is_none_or(|before| before == offset));
-                let log = &town.toy.topics["t1"].logs[of as usize];
+                let log = &harness.broker.topics["t1"].logs[of as usize];
                 let at = log
                     .batches
                     .iter()
@@ -137,7 +138,7 @@ fn an_idempotent_producer_survives_a_flaky_node() {
             }
         }
     }
-    assert!(taken > 40 * 60, "{taken} batches were taken");
+    assert!(acked > 40 * 60, "{acked} batches were acked");
     assert!(again > 500, "{again} were sent again");
 }
 
@@ -150,8 +151,8 @@ fn asked_partition(asked: &Asked, batch: &Arc<Batch>) -> i32 {
 }
 
 #[test]
-fn a_producer_whose_batches_were_lost_begins_anew_and_repeats_nothing() {
-    let mut lives = 0;
+fn producer_resets_after_data_loss_without_duplicates() {
+    let mut epochs = 0;
     for seed in 0..40 {
         let mut ops = vec![create(2)];
         ops.extend((0..80).map(|_| {
@@ -163,25 +164,25 @@ fn a_producer_whose_batches_were_lost_begins_anew_and_repeats_nothing() {
                 },
             ])
         }));
-        let mind = Mind {
-            loses: 30,
-            ..Mind::default()
+        let faults = Faults {
+            loses_batches: 30,
+            ..Faults::default()
         };
-        let mut town = Town::new(seed, vec![client(1, ops)], mind);
-        town.run(20 * SECOND);
-        town.finish(100 * SECOND);
-        once_and_in_order(&town, seed);
-        let producers = town.produced().filter_map(|said| said.1.producer);
+        let mut harness = Harness::new(seed, vec![client(1, ops)], faults);
+        harness.run(20 * SECOND);
+        harness.finish(100 * SECOND);
+        once_and_in_order(&harness, seed);
+        let producers = harness.produced().filter_map(|it| it.1.producer);
         let producers: BTreeSet<_> = producers
             .map(|producer| (producer.id, producer.epoch))
             .collect();
-        lives += producers.len();
+        epochs += producers.len();
     }
-    assert!(lives > 60, "{lives} lives of 40 producers");
+    assert!(epochs > 60, "{epochs} epochs of 40 producers");
 }
 
 #[test]
-fn a_plain_producer_repeats_what_it_may_and_no_more() {
+fn plain_producer_duplicates_only_with_retries() {
     for retries in [0, 8] {
         let mut repeated = 0;
         for seed in 0..20 {
@@ -189,16 +190,17 @@ fn a_plain_producer_repeats_what_it_may_and_no_more() {
             ops.extend((0..60).map(|_| write(&[T1])));
             let mut me = client(1, ops);
             (me.idempotent, me.retries) = (false, retries);
-            let mind = Mind {
+            let faults = Faults {
                 hangs_up: 12,
-                refuses: 8,
-                ..Mind::default()
+                rejects: 8,
+                ..Faults::default()
             };
-            let mut town = Town::new(seed, vec![me], mind);
-            town.run(20 * SECOND);
-            town.finish(100 * SECOND);
+            let mut harness = Harness::new(seed, vec![me], faults);
+            harness.run(20 * SECOND);
+            harness.finish(100 * SECOND);
             let mut times: BTreeMap<RecordId, u32> = BTreeMap::new();
-            town.held()
+            harness
+                .stored()
                 .into_values()
                 .flatten()
                 .for_each(|id| *times.entry(id).or_default() += 1);
@@ -210,13 +212,13 @@ fn a_plain_producer_repeats_what_it_may_and_no_more() {
         assert_eq!(
             repeated > 0,
             retries > 0,
-            "{repeated} records are there more than once"
+            "{repeated} records are duplicated"
         );
     }
 }
 
 #[test]
-fn what_was_answered_may_be_sent_again_and_what_is_wrong_is_refused() {
+fn duplicates_are_acked_and_invalid_batches_rejected() {
     let mut ops = vec![create(1)];
     ops.extend((0..8).map(|_| write(&[T1])));
     ops.push(Operation::Resend { back: 0 });
@@ -225,10 +227,10 @@ fn what_was_answered_may_be_sent_again_and_what_is_wrong_is_refused() {
     ops.push(Operation::SequenceGap { place: T1 });
     ops.push(Operation::CorruptBatch { place: T1 });
     ops.push(write(&[T1]));
-    let mut town = Town::new(3, vec![client(1, ops)], Mind::default());
-    town.run(5 * SECOND);
-    town.finish(20 * SECOND);
-    let said: Vec<(bool, bool, i16)> = town
+    let mut harness = Harness::new(3, vec![client(1, ops)], Faults::default());
+    harness.run(5 * SECOND);
+    harness.finish(20 * SECOND);
+    let results: Vec<(bool, bool, i16)> = harness
         .produced()
         .skip(8)
         .map(|(asked, batch, error, _)| {
@@ -244,12 +246,12 @@ fn what_was_answered_may_be_sent_again_and_what_is_wrong_is_refused() {
         (false, true, 2),
         (false, false, 0),
     ];
-    assert_eq!(said, expected);
-    assert_eq!(town.held()[&("t1".to_owned(), 0)].len(), 27);
+    assert_eq!(results, expected);
+    assert_eq!(harness.stored()[&("t1".to_owned(), 0)].len(), 27);
 }
 
 #[test]
-fn a_batch_one_byte_too_large_is_refused_and_the_next_one_is_taken() {
+fn oversized_batch_does_not_reset_the_producer() {
     let sized = |bytes| match write(&[T1]) {
         Operation::Produce {
             places,
@@ -277,21 +279,21 @@ fn a_batch_one_byte_too_large_is_refused_and_the_next_one_is_taken() {
     ];
     let mut me = client(1, ops);
     me.in_flight = 1;
-    let mut town = Town::new(3, vec![me], Mind::default());
-    town.toy.largest = 5_000;
-    town.run(5 * SECOND);
-    town.finish(20 * SECOND);
-    let said: Vec<i16> = town.produced().map(|said| said.2).collect();
-    assert_eq!(said, [0, 10, 0]);
-    let producers: BTreeSet<i64> = town
+    let mut harness = Harness::new(3, vec![me], Faults::default());
+    harness.broker.largest = 5_000;
+    harness.run(5 * SECOND);
+    harness.finish(20 * SECOND);
+    let results: Vec<i16> = harness.produced().map(|it| it.2).collect();
+    assert_eq!(results, [0, 10, 0]);
+    let producers: BTreeSet<i64> = harness
         .produced()
-        .map(|said| said.1.producer.unwrap().id)
+        .map(|it| it.1.producer.unwrap().id)
         .collect();
-    assert_eq!(producers.len(), 1, "it need not begin anew");
+    assert_eq!(producers.len(), 1, "the producer must not reset");
 }
 
 #[test]
-fn what_wants_no_answer_is_lost_at_once() {
+fn acks_zero_request_is_reported_as_lost() {
     let Operation::Produce {
         places,
         records,
@@ -316,16 +318,16 @@ fn what_wants_no_answer_is_lost_at_once() {
     ];
     let mut me = client(1, ops);
     me.idempotent = false;
-    let mut town = Town::new(3, vec![me], Mind::default());
-    town.run(5 * SECOND);
-    assert_eq!(town.lost.len(), 1);
-    town.finish(20 * SECOND);
-    assert_eq!(town.held()[&("t1".to_owned(), 0)].len(), 3);
+    let mut harness = Harness::new(3, vec![me], Faults::default());
+    harness.run(5 * SECOND);
+    assert_eq!(harness.lost.len(), 1);
+    harness.finish(20 * SECOND);
+    assert_eq!(harness.stored()[&("t1".to_owned(), 0)].len(), 3);
 }
 
 #[test]
-fn whatever_is_no_answer_is_garbled_and_ends_the_connection() {
-    let spoils: [fn(&mut Vec<u8>); 4] = [
+fn invalid_response_is_reported_and_closes_the_connection() {
+    let corruptions: [fn(&mut Vec<u8>); 4] = [
         |bytes| bytes[7] ^= 1,
         |bytes| {
             bytes.push(0);
@@ -339,24 +341,31 @@ fn whatever_is_no_answer_is_garbled_and_ends_the_connection() {
         },
         |bytes| bytes[0] = 0xff,
     ];
-    for spoil in spoils {
+    for corrupt in corruptions {
         let ops = vec![create(1), write(&[T1]), write(&[T1]), read(&[T1])];
-        let mut town = Town::new(3, vec![client(1, ops)], Mind::default());
-        town.spoil = Some(spoil);
-        town.run(SECOND);
-        assert!(!town.garbled.is_empty());
-        let (garbled, asked) = (town.garbled.len(), town.lost.len() + town.answered.len());
-        assert!(asked >= garbled, "C1: what was under way is lost");
-        town.spoil = None;
-        town.run(5 * SECOND);
-        town.finish(60 * SECOND);
-        assert_eq!(town.garbled.len(), garbled);
-        assert_eq!(town.held()[&("t1".to_owned(), 0)].len(), 6, "it goes on");
+        let mut harness = Harness::new(3, vec![client(1, ops)], Faults::default());
+        harness.corrupt = Some(corrupt);
+        harness.run(SECOND);
+        assert!(!harness.garbled.is_empty());
+        let (garbled, asked) = (
+            harness.garbled.len(),
+            harness.lost.len() + harness.answered.len(),
+        );
+        assert!(asked >= garbled, "every request ends");
+        harness.corrupt = None;
+        harness.run(5 * SECOND);
+        harness.finish(60 * SECOND);
+        assert_eq!(harness.garbled.len(), garbled);
+        assert_eq!(
+            harness.stored()[&("t1".to_owned(), 0)].len(),
+            6,
+            "it recovers"
+        );
     }
 }
 
 #[test]
-fn sessions_go_on_after_the_node_forgot_them() {
+fn fetching_continues_after_session_eviction() {
     let mut seen = 0;
     for seed in 0..20 {
         let other = Place {
@@ -378,20 +387,23 @@ fn sessions_go_on_after_the_node_forgot_them() {
                 });
             }
         }
-        let mind = Mind {
-            forgets_sessions: 20,
+        let faults = Faults {
+            evicts_sessions: 20,
             hangs_up: 40,
-            ..Mind::default()
+            ..Faults::default()
         };
-        let mut town = Town::new(seed, vec![client(1, ops)], mind);
-        town.run(20 * SECOND);
-        town.finish(100 * SECOND);
-        assert_eq!(town.garbled, Vec::<String>::new());
-        assert!(town.toy.incremental > 10 && town.toy.forgotten > 0);
-        let fetched = town.answered.iter().filter_map(|(_, reply)| match reply {
-            Reply::Fetch { parts, .. } => Some(parts),
-            _ => None,
-        });
+        let mut harness = Harness::new(seed, vec![client(1, ops)], faults);
+        harness.run(20 * SECOND);
+        harness.finish(100 * SECOND);
+        assert_eq!(harness.garbled, Vec::<String>::new());
+        assert!(harness.broker.incremental > 10 && harness.broker.forgotten > 0);
+        let fetched = harness
+            .answered
+            .iter()
+            .filter_map(|(_, reply)| match reply {
+                Reply::Fetch { parts, .. } => Some(parts),
+                _ => None,
+            });
         let batches = fetched.flatten().flat_map(|(_, fetched)| &fetched.batches);
         seen += batches.map(|batch| batch.records.len()).sum::<usize>();
     }
@@ -399,7 +411,7 @@ fn sessions_go_on_after_the_node_forgot_them() {
 }
 
 #[test]
-fn everything_is_written_and_read_whatever_it_takes() {
+fn sweeps_cover_every_partition_despite_faults() {
     for seed in 0..30 {
         let mut ops = vec![create(5)];
         ops.extend((0..10).map(|n| {
@@ -414,16 +426,16 @@ fn everything_is_written_and_read_whatever_it_takes() {
         );
         last.ops.iter_mut().for_each(|op| op.at += 30 * SECOND);
         (last.retries, last.patience, last.in_flight) = (u32::MAX, 180 * SECOND, 1);
-        let mind = Mind {
+        let faults = Faults {
             hangs_up: 6,
-            refuses: 4,
-            ..Mind::default()
+            rejects: 4,
+            ..Faults::default()
         };
-        let mut town = Town::new(seed, vec![client(1, ops), last], mind);
-        town.run(130 * SECOND);
-        assert!(town.clients[1].is_idle(), "seed {seed}");
+        let mut harness = Harness::new(seed, vec![client(1, ops), last], faults);
+        harness.run(130 * SECOND);
+        assert!(harness.clients[1].is_idle(), "seed {seed}");
         let mut read: BTreeSet<RecordId> = BTreeSet::new();
-        for (asked, reply) in &town.answered {
+        for (asked, reply) in &harness.answered {
             if let (2, Reply::Fetch { parts, .. }) = (asked.client, reply) {
                 let batches = parts.iter().flat_map(|(_, fetched)| &fetched.batches);
                 read.extend(
@@ -433,7 +445,7 @@ fn everything_is_written_and_read_whatever_it_takes() {
                 );
             }
         }
-        for (place, ids) in town.held() {
+        for (place, ids) in harness.stored() {
             assert!(
                 ids.iter().any(|id| id.client == 2),
                 "seed {seed}: {place:?} was written to"
@@ -447,46 +459,46 @@ fn everything_is_written_and_read_whatever_it_takes() {
 }
 
 #[test]
-fn a_client_that_is_told_nothing_gives_up_in_time() {
+fn requests_to_a_silent_broker_time_out() {
     let ops = vec![create(1), write(&[T1]), read(&[T1])];
-    let mut town = Town::new(3, vec![client(1, ops)], Mind::default());
-    // The node takes requests and says nothing.
-    town.spoil = Some(|bytes| bytes.clear());
-    town.run(30 * SECOND);
-    assert!(!town.lost.is_empty());
-    let since: Vec<Nanos> = town.lost.iter().map(|asked| asked.at).collect();
+    let mut harness = Harness::new(3, vec![client(1, ops)], Faults::default());
+    // The broker accepts requests and never responds.
+    harness.corrupt = Some(|bytes| bytes.clear());
+    harness.run(30 * SECOND);
+    assert!(!harness.lost.is_empty());
+    let since: Vec<Nanos> = harness.lost.iter().map(|asked| asked.at).collect();
     assert!(since.iter().all(|at| *at < 30 * SECOND - 10 * SECOND));
-    town.spoil = None;
-    town.finish(200 * SECOND);
+    harness.corrupt = None;
+    harness.finish(200 * SECOND);
 }
 
 #[test]
-fn one_seed_is_one_run_and_what_is_drawn_for_an_operation_is_its_own() {
+fn runs_are_deterministic_and_operations_independent() {
     let run = |clients: Vec<ClientScript>| {
-        let mut town = Town::new(
+        let mut harness = Harness::new(
             7,
             clients,
-            Mind {
+            Faults {
                 hangs_up: 50,
-                refuses: 20,
-                ..Mind::default()
+                rejects: 20,
+                ..Faults::default()
             },
         );
-        town.trace = Some(0);
-        town.run(10 * SECOND);
-        town
+        harness.trace = Some(0);
+        harness.run(10 * SECOND);
+        harness
     };
-    let one = run(drawn(7));
-    assert_eq!(one.trace, run(drawn(7)).trace);
-    // C4: the batches of an operation hold the same when another operation is taken out.
-    let mut fewer = drawn(7);
+    let one = run(generated(7));
+    assert_eq!(one.trace, run(generated(7)).trace);
+    // An operation's batches must not change when other operations are removed.
+    let mut fewer = generated(7);
     let reader = |op: &TimedOp| !matches!(op.what, Operation::Fetch { .. });
     fewer
         .iter_mut()
         .for_each(|client| client.ops.retain(reader));
     let other = run(fewer);
-    let contents = |town: &Town| -> BTreeMap<RecordId, u64> {
-        let batches = town.produced().map(|said| Arc::clone(said.1));
+    let contents = |harness: &Harness| -> BTreeMap<RecordId, u64> {
+        let batches = harness.produced().map(|results| Arc::clone(results.1));
         let batches: Vec<Arc<Batch>> = batches.collect();
         let records = batches.iter().flat_map(|batch| {
             let ids = batch.records.iter().map(|record| record.0);

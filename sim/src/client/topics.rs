@@ -1,11 +1,11 @@
-//! What a client knows of topics, as clients do: by asking for their metadata, until an answer says that it is old.
+//! A client's metadata cache.
 //!
-//! | a topic is | on | becomes |
+//! | State | Event | Next state |
 //! |---|---|---|
-//! | Unknown | metadata shows it | Here |
-//! | Unknown | metadata says there is none | Missing |
-//! | Here, Missing | an error that asks for it, or somebody who waits for it | Unknown |
-//! | Missing | some time | Unknown |
+//! | Unknown | Metadata lists the topic | Known |
+//! | Unknown | Metadata reports that it does not exist | Missing |
+//! | Known, Missing | a retriable error, or a task that waits for the topic | Unknown |
+//! | Missing | a timeout | Unknown |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,70 +14,67 @@ use crate::history::{Named, TopicId, TopicShown};
 use crate::net::NodeId;
 use crate::script::{MS, Nanos, Operation, Place, Script};
 
-/// No topic has it: not known.
+/// An unknown topic id.
 pub(crate) const NO_ID: TopicId = [0; 16];
 
-/// How long a topic that is not there is not looked for, while there is something else to do.
+/// How long the cache remembers that a topic does not exist.
 const MISSING: Nanos = 300 * MS;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const INVALID_TOPIC: i16 = 17;
 
-/// What is known of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Knowledge {
+enum TopicState {
     Unknown,
-    /// It is looked for again when this time has come.
     Missing {
         until: Nanos,
     },
     /// By partition: its leader and that leader's epoch, each -1 if unknown.
-    Here(Vec<(i32, i32)>),
+    Known(Vec<(i32, i32)>),
 }
 
 #[derive(Clone, Debug)]
 struct Topic {
     name: Arc<str>,
     id: TopicId,
-    knowledge: Knowledge,
-    /// The script has it created by name, so that nobody creates it by asking for it.
+    state: TopicState,
+    /// Whether the script creates it, in which case no client may auto-create it.
     scripted: bool,
-    /// The script has it compacted at some time: every record needs a key.
+    /// Whether the script ever makes it compacted, in which case every record needs a key.
     compacted: bool,
 }
 
-/// Where a partition is.
+/// The result of a topic lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// Metadata must be asked for first.
+    /// Metadata is needed first.
     Unknown,
-    /// There is no such topic.
     Missing,
-    /// The topic has so many partitions.
-    Here { partitions: i32 },
+    Known {
+        partitions: i32,
+    },
 }
 
-/// What a client knows of topics.
 #[derive(Clone, Debug)]
 pub(crate) struct Topics {
     topics: BTreeMap<u32, Topic>,
     wanted: BTreeSet<u32>,
-    /// An id is needed: metadata must be of a version that has ids.
+    /// Whether the next refresh needs a version with topic ids.
     pub wants_ids: bool,
-    /// A request for it is under way.
-    pub asking: bool,
-    /// Not asked for before.
+    /// Whether a refresh is in flight.
+    pub pending: bool,
+    /// The earliest time of the next refresh.
     pub not_before: Nanos,
 }
 
 impl Topics {
-    /// Nothing is known but what the script has created.
+    /// Creates a cache that knows only which topics the script creates.
     pub fn new(script: &Script) -> Topics {
         let mut topics = Topics {
             topics: BTreeMap::new(),
             wanted: BTreeSet::new(),
             wants_ids: false,
-            asking: false,
+            pending: false,
             not_before: 0,
         };
         let ops = script.clients.iter().flat_map(|client| &client.ops);
@@ -100,18 +97,17 @@ impl Topics {
         self.topics.entry(number).or_insert_with(|| Topic {
             name: format!("t{number}").into(),
             id: NO_ID,
-            knowledge: Knowledge::Unknown,
+            state: TopicState::Unknown,
             scripted: false,
             compacted: false,
         })
     }
 
-    /// The topic's name.
     pub fn name(&mut self, number: u32) -> Arc<str> {
         Arc::clone(&self.topic(number).name)
     }
 
-    /// Its id, if it is known.
+    /// The topic's id, or [`NO_ID`].
     pub fn id(&self, number: u32) -> TopicId {
         self.topics.get(&number).map_or(NO_ID, |topic| topic.id)
     }
@@ -134,12 +130,12 @@ impl Topics {
         }
     }
 
-    /// What is known of a topic; what is not known will be asked for.
+    /// Looks up a topic, and schedules a refresh if it is unknown.
     pub fn find(&mut self, now: Nanos, number: u32) -> Found {
-        let found = match &self.topic(number).knowledge {
-            Knowledge::Missing { until } if now < *until => Found::Missing,
-            Knowledge::Unknown | Knowledge::Missing { .. } => Found::Unknown,
-            Knowledge::Here(epochs) => Found::Here {
+        let found = match &self.topic(number).state {
+            TopicState::Missing { until } if now < *until => Found::Missing,
+            TopicState::Unknown | TopicState::Missing { .. } => Found::Unknown,
+            TopicState::Known(epochs) => Found::Known {
                 partitions: epochs.len() as i32,
             },
         };
@@ -149,7 +145,7 @@ impl Topics {
         found
     }
 
-    /// The epoch of a partition's leader, -1 when it is not known.
+    /// The epoch of a partition's leader, or -1.
     pub fn leader_epoch(&self, place: Place) -> i32 {
         self.partition(place).map_or(-1, |(_, epoch)| epoch)
     }
@@ -162,8 +158,8 @@ impl Topics {
     }
 
     fn partition(&self, place: Place) -> Option<(i32, i32)> {
-        match &self.topics.get(&place.topic)?.knowledge {
-            Knowledge::Here(partitions) => partitions
+        match &self.topics.get(&place.topic)?.state {
+            TopicState::Known(partitions) => partitions
                 .get(usize::try_from(place.partition).ok()?)
                 .copied(),
             _ => None,
@@ -178,7 +174,7 @@ impl Topics {
     /// Forgets which partitions this broker leads.
     pub fn forget_leader(&mut self, node: NodeId) {
         for topic in self.topics.values_mut() {
-            if let Knowledge::Here(partitions) = &mut topic.knowledge {
+            if let TopicState::Known(partitions) = &mut topic.state {
                 partitions
                     .iter_mut()
                     .filter(|(leader, _)| *leader == node.0)
@@ -187,18 +183,17 @@ impl Topics {
         }
     }
 
-    /// What is known of a topic is old.
-    pub fn stale(&mut self, number: u32, id_too: bool) {
-        self.topic(number).knowledge = Knowledge::Unknown;
+    /// Invalidates a topic's metadata. With `id_too`, the refresh must include topic ids.
+    pub fn invalidate(&mut self, number: u32, id_too: bool) {
+        self.topic(number).state = TopicState::Unknown;
         self.wants_ids |= id_too;
     }
 
-    /// Whether something is to be asked for.
-    pub fn wants(&self) -> bool {
-        !self.asking && !self.wanted.is_empty()
+    pub fn needs_refresh(&self) -> bool {
+        !self.pending && !self.wanted.is_empty()
     }
 
-    /// Which topics to ask for now, and whether they may be created by that.
+    /// The topics of the next refresh, and whether it may auto-create them.
     pub fn next(&mut self) -> (Vec<u32>, bool) {
         let scripted = |number: &u32| self.topics.get(number).is_some_and(|topic| topic.scripted);
         let (by_script, others): (Vec<u32>, Vec<u32>) =
@@ -207,8 +202,8 @@ impl Topics {
         (if creates { others } else { by_script }, creates)
     }
 
-    /// An answer of Metadata. Topics that the client has not asked for are learnt as well.
-    pub fn learn(&mut self, now: Nanos, shown: &[TopicShown]) {
+    /// Applies a Metadata response, including topics that were not requested.
+    pub fn update(&mut self, now: Nanos, shown: &[TopicShown]) {
         for topic in shown {
             let Some(number) = number(&topic.name) else {
                 continue;
@@ -219,7 +214,7 @@ impl Topics {
                 UNKNOWN_TOPIC_OR_PARTITION => known.id = NO_ID,
                 _ => {}
             }
-            known.knowledge = match topic.error {
+            known.state = match topic.error {
                 0 => {
                     let mut epochs = vec![(-1, -1); topic.partitions.len()];
                     for (index, leader, epoch, _) in &topic.partitions {
@@ -228,26 +223,25 @@ impl Topics {
                             *known = (*leader, *epoch);
                         }
                     }
-                    Knowledge::Here(epochs)
+                    TopicState::Known(epochs)
                 }
-                UNKNOWN_TOPIC_OR_PARTITION | INVALID_TOPIC => Knowledge::Missing {
+                UNKNOWN_TOPIC_OR_PARTITION | INVALID_TOPIC => TopicState::Missing {
                     until: now + MISSING,
                 },
-                _ => Knowledge::Unknown,
+                _ => TopicState::Unknown,
             };
-            if known.knowledge != Knowledge::Unknown {
+            if known.state != TopicState::Unknown {
                 self.wanted.remove(&number);
             }
         }
     }
 }
 
-/// The number of a topic of a script.
+/// Parses the number in a topic's name.
 pub(crate) fn number(name: &str) -> Option<u32> {
     name.strip_prefix('t')?.parse().ok()
 }
 
-/// The partition that a client speaks of.
 pub(crate) fn place(named: &Named) -> Option<Place> {
     Some(Place {
         topic: number(&named.topic)?,

@@ -1,19 +1,15 @@
-//! A transactional producer, as Kafka's clients are one: one transaction after the other, what it asks next, and what an answer makes of it.
+//! The state machine of a transactional producer, modeled on Kafka's clients.
 //!
-//! | a transaction | asks | until |
-//! |---|---|---|
-//! | of a client without a producer id, or that needs another epoch | InitProducerId | it is given |
-//! | of an older client | AddPartitionsToTxn | they are in it |
-//! | | Produce, several at once | every batch was taken |
-//! | with offsets | (AddOffsetsToTxn,) TxnOffsetCommit | they were taken |
-//! | | EndTxn | it is answered |
+//! Each transaction sends, in order: InitProducerId if it needs an id or a new epoch,
+//! AddPartitionsToTxn (older clients), pipelined Produce requests, AddOffsetsToTxn (older clients)
+//! and TxnOffsetCommit if it has offsets, and EndTxn once nothing else is in flight.
 //!
-//! E1: what was lost or refused for now is asked again as it was; what is refused for good dooms the transaction: it is aborted.
-//! E2: EndTxn leaves when nothing else is under way.
-//! E3: who is fenced begins anew, as a client does that is started again.
-//! E4: an older client keeps its epoch from one transaction to the next, so that a request that comes late may be taken for one of the next
-//! transaction. It takes another epoch behind a transaction of which something was lost or refused.
-//! E5: every other transaction is given up as soon as a batch of it is lost: it ends while that batch may be on its way still.
+//! - The producer resends a request after a loss or a retriable error, and aborts after a fatal
+//!   one.
+//! - A fenced producer starts over, like a restarted client.
+//! - An older client keeps its epoch, so a late request could join its next transaction. It
+//!   therefore bumps the epoch after a transaction with a lost or rejected request.
+//! - Every other transaction aborts as soon as a batch is lost, while that batch may still arrive.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,61 +17,61 @@ use std::sync::Arc;
 use ottla_record::sequence_after;
 
 use super::is_retriable;
-use super::task::Parcel;
+use super::producer::EncodedBatch;
 use crate::net::NodeId;
 use crate::script::{Nanos, Place};
 use crate::transactions::{Epoch, Of};
 
 const INVALID_TXN_TIMEOUT: i16 = 50;
 
-/// So often something of a transaction is tried before that is given up.
+/// The number of retries after which a transaction aborts.
 const TRIES: u32 = 20;
 
-/// What it asks next.
+/// The producer's next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     FindCoordinator,
     FindGroup,
     Init,
     AddPartitions,
-    /// The batches at this place of the transaction.
+    /// The write with this index.
     Write(usize),
     AddOffsets,
     Offsets,
     End(bool),
 }
 
-/// What a transaction is to do.
+/// The script's description of a transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct TxnSpec {
     /// The operation's number.
     pub op: u32,
     pub id: Arc<str>,
     pub older: bool,
     pub timeout_ms: i32,
-    /// One batch to each place: a request.
+    /// The Produce requests, each with one batch per partition.
     pub writes: Vec<Vec<Place>>,
     pub records: u32,
     pub bytes: u32,
     pub offsets: Option<(Arc<str>, Vec<Place>)>,
-    /// Its last batches wait until then, or its end (`ends_late`).
+    /// The delay before the last write or before EndTxn; see `ends_late`.
     pub pause: Nanos,
-    /// Committed or aborted; none: it is left open.
+    /// Whether to commit or abort. `None` leaves it open.
     pub end: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Waiting,
-    UnderWay,
+    InFlight,
     Done,
 }
 
-/// A request of batches.
+/// One Produce request of a transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
-    /// What was not taken yet; made when it leaves first.
-    pub parcels: Vec<Parcel>,
+    /// The unacknowledged batches, which are built on the first attempt.
+    pub batches: Vec<EncodedBatch>,
     /// The first request's number, once it was sent.
     pub first: Option<u64>,
     /// The leader and the partitions of its current request.
@@ -83,53 +79,52 @@ pub(crate) struct Write {
     state: State,
 }
 
-/// A transaction that goes on.
+/// A transaction in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Transaction {
-    pub terms: Terms,
+    pub spec: TxnSpec,
     pub writes: Vec<Write>,
-    /// Batches that were made for it.
-    pub batches: u16,
+    pub batch_count: u16,
     added: bool,
     added_offsets: bool,
     offsets: State,
-    /// When something left first that may be in it.
+    /// When it sent the first request that may have opened the transaction.
     begun: Option<Nanos>,
-    doomed: bool,
+    must_abort: bool,
     lost: bool,
     tries: u32,
 }
 
 enum Next {
-    Ask(Step),
-    /// Not before then.
+    Send(Step),
+    /// Wait until this time.
     Wait(Nanos),
-    /// For an answer.
+    /// Wait for a response.
     Nothing,
-    /// It is left as it is.
-    Leave,
+    /// Drop the transaction without EndTxn.
+    Abandon,
 }
 
 impl Transaction {
-    fn new(terms: Terms) -> Transaction {
-        let writes = terms.writes.iter().map(|_| Write {
-            parcels: Vec::new(),
+    fn new(spec: TxnSpec) -> Transaction {
+        let writes = spec.writes.iter().map(|_| Write {
+            batches: Vec::new(),
             first: None,
             to: (None, Vec::new()),
             state: State::Waiting,
         });
         Transaction {
             writes: writes.collect(),
-            offsets: match terms.offsets {
+            offsets: match spec.offsets {
                 Some(_) => State::Waiting,
                 None => State::Done,
             },
-            terms,
-            batches: 0,
+            spec,
+            batch_count: 0,
             added: false,
             added_offsets: false,
             begun: None,
-            doomed: false,
+            must_abort: false,
             lost: false,
             tries: 0,
         }
@@ -137,22 +132,22 @@ impl Transaction {
 
     fn next(&self, now: Nanos, found_group: bool) -> Next {
         let is = |state| move |write: &Write| write.state == state;
-        let pause = self.begun.map_or(0, |begun| begun + self.terms.pause);
+        let pause = self.begun.map_or(0, |begun| begun + self.spec.pause);
         let last = self.writes.len().saturating_sub(1);
-        // Who asks for its group's offsets meanwhile has to wait.
-        let ends_late = last == 0 || self.terms.offsets.is_some();
-        if !self.doomed {
-            if self.terms.older && !self.added {
-                return Next::Ask(Step::AddPartitions);
+        // Pause after the offsets are sent, so that a stable OffsetFetch has to wait.
+        let ends_late = last == 0 || self.spec.offsets.is_some();
+        if !self.must_abort {
+            if self.spec.older && !self.added {
+                return Next::Send(Step::AddPartitions);
             }
             match self.writes.iter().position(is(State::Waiting)) {
                 Some(at) if at == last && !ends_late && pause > now => return Next::Wait(pause),
-                Some(at) => return Next::Ask(Step::Write(at)),
+                Some(at) => return Next::Send(Step::Write(at)),
                 None => {}
             }
             if self.offsets == State::Waiting {
-                return Next::Ask(
-                    match (found_group, self.terms.older && !self.added_offsets) {
+                return Next::Send(
+                    match (found_group, self.spec.older && !self.added_offsets) {
                         (false, _) => Step::FindGroup,
                         (true, true) => Step::AddOffsets,
                         (true, false) => Step::Offsets,
@@ -160,98 +155,96 @@ impl Transaction {
                 );
             }
         }
-        // E2.
-        if self.offsets == State::UnderWay || self.writes.iter().any(is(State::UnderWay)) {
+        if self.offsets == State::InFlight || self.writes.iter().any(is(State::InFlight)) {
             return Next::Nothing;
         }
-        match self.terms.end.filter(|_| self.begun.is_some()) {
-            None => Next::Leave,
-            Some(_) if self.doomed => Next::Ask(Step::End(false)),
+        match self.spec.end.filter(|_| self.begun.is_some()) {
+            None => Next::Abandon,
+            Some(_) if self.must_abort => Next::Send(Step::End(false)),
             Some(_) if ends_late && pause > now => Next::Wait(pause),
-            Some(commit) => Next::Ask(Step::End(commit)),
+            Some(commit) => Next::Send(Step::End(commit)),
         }
     }
 }
 
-/// How a refusal is taken.
+/// The classification of an error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum Outcome {
     Done,
-    Again,
-    Never,
+    Retry,
+    Fatal,
 }
 
-impl Said {
-    pub fn by(error: i16) -> Said {
+impl Outcome {
+    pub fn by(error: i16) -> Outcome {
         match error {
-            0 => Said::Done,
-            error if is_retriable(error) => Said::Again,
-            _ => Said::Never,
+            0 => Outcome::Done,
+            error if is_retriable(error) => Outcome::Retry,
+            _ => Outcome::Fatal,
         }
     }
 }
 
-/// See above.
+/// A transactional producer, which runs one transaction at a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transactor {
     producer: Option<Epoch>,
-    /// E4.
+    /// Whether it must bump its epoch before the next transaction.
     renews: bool,
     sequences: BTreeMap<Place, i32>,
-    waiting: VecDeque<Terms>,
+    waiting: VecDeque<TxnSpec>,
     pub open: Option<Transaction>,
-    /// Something is asked beside which nothing else is.
+    /// Whether a request is in flight that excludes all others.
     busy: bool,
     found: bool,
     found_group: bool,
     pub not_before: Nanos,
-    /// Steps that failed in a row.
+    /// The number of consecutive failures.
     pub failures: u32,
     finishing: bool,
 }
 
 impl Transactor {
-    /// Another transaction, behind those that wait.
-    pub fn put(&mut self, terms: Terms) {
-        self.waiting.push_back(terms);
+    /// Queues a transaction.
+    pub fn push(&mut self, spec: TxnSpec) {
+        self.waiting.push_back(spec);
     }
 
-    /// What is open ends as soon as it can, and no other begins.
+    /// Ends the open transaction as soon as possible, and drops the queued ones.
     pub fn finish(&mut self) {
         self.finishing = true;
         self.waiting.clear();
         if let Some(open) = &mut self.open {
-            open.terms.pause = 0;
+            open.spec.pause = 0;
         }
     }
 
-    /// Nothing is left to do.
-    pub fn is_content(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.open.is_none() && self.waiting.is_empty() && !self.busy
     }
 
-    /// When it wants to look at the clock.
+    /// The time of its next request.
     pub fn wake_at(&self, now: Nanos) -> Option<Nanos> {
-        if self.busy || self.is_content() {
+        if self.busy || self.is_idle() {
             return None;
         }
         let at = match &self.open {
             Some(open) if self.is_ready() => match open.next(now, self.found_group) {
                 Next::Wait(until) => until,
                 Next::Nothing => return None,
-                Next::Ask(_) | Next::Leave => 0,
+                Next::Send(_) | Next::Abandon => 0,
             },
             _ => 0,
         };
         Some(at.max(self.not_before))
     }
 
-    /// It knows whom to ask, and as whom.
+    /// Whether it knows its coordinator and has a usable epoch.
     fn is_ready(&self) -> bool {
         self.found && self.producer.is_some() && !self.renews
     }
 
-    /// What to ask now.
+    /// The request that is due now, if any.
     pub fn next(&mut self, now: Nanos) -> Option<Step> {
         while !self.busy && self.not_before <= now {
             if self.open.is_none() {
@@ -269,10 +262,10 @@ impl Transactor {
                 });
             }
             match open.next(now, self.found_group) {
-                Next::Ask(step) => return Some(step),
+                Next::Send(step) => return Some(step),
                 Next::Wait(_) | Next::Nothing => return None,
-                Next::Leave => {
-                    // Whoever leaves one open is gone, and another comes in his place.
+                Next::Abandon => {
+                    // Act as if the producer had died and a new one had started.
                     if open.begun.is_some() {
                         self.producer = None;
                     }
@@ -283,22 +276,22 @@ impl Transactor {
         None
     }
 
-    /// Of which transaction the next request is.
+    /// The transaction that the next request belongs to.
     pub fn of(&self, client: u32) -> Option<Of> {
         let open = self.open.as_ref()?;
         Some(Of {
-            id: Arc::clone(&open.terms.id),
+            id: Arc::clone(&open.spec.id),
             producer: self.producer?,
-            name: (client, open.terms.op),
+            name: (client, open.spec.op),
         })
     }
 
-    /// With whose epoch it goes on, where it does.
+    /// The producer id and epoch to bump, if any.
     pub fn known(&self) -> Option<Epoch> {
         self.producer.filter(|_| self.renews)
     }
 
-    /// The sequence of a batch that is about to be sent for the first time.
+    /// Allocates the sequence of a new batch.
     pub fn sequence(&mut self, place: Place, records: u32) -> i32 {
         let next = self.sequences.entry(place).or_insert(0);
         let sequence = *next;
@@ -306,8 +299,7 @@ impl Transactor {
         sequence
     }
 
-    /// This step leaves.
-    pub fn leaves(&mut self, now: Nanos, step: Step) {
+    pub fn on_sent(&mut self, now: Nanos, step: Step) {
         let Some(open) = &mut self.open else {
             return;
         };
@@ -318,48 +310,48 @@ impl Transactor {
             }
         }
         match step {
-            Step::Write(at) => open.writes[at].state = State::UnderWay,
-            Step::Offsets => open.offsets = State::UnderWay,
+            Step::Write(at) => open.writes[at].state = State::InFlight,
+            Step::Offsets => open.offsets = State::InFlight,
             _ => self.busy = true,
         }
     }
 
-    /// A step was done, or refused; for now, so that it is tried again at that time.
-    pub fn ended(&mut self, step: Step, said: Said, again: Nanos) {
+    /// Applies the result of a step. A retry waits until `retry_at`.
+    pub fn on_result(&mut self, step: Step, outcome: Outcome, retry_at: Nanos) {
         if !matches!(step, Step::Write(_) | Step::Offsets) {
             self.busy = false;
         }
-        if said == Said::Done {
+        if outcome == Outcome::Done {
             self.failures = 0;
-        } else if said == Said::Again {
+        } else if outcome == Outcome::Retry {
             self.failures += 1;
-            self.not_before = self.not_before.max(again);
+            self.not_before = self.not_before.max(retry_at);
         }
         let Some(open) = &mut self.open else {
             return;
         };
-        if said == Said::Again {
+        if outcome == Outcome::Retry {
             open.tries += 1;
-            open.doomed |= open.tries >= TRIES;
+            open.must_abort |= open.tries >= TRIES;
         }
-        let state = match said {
-            Said::Again => State::Waiting,
-            Said::Done | Said::Never => State::Done,
+        let state = match outcome {
+            Outcome::Retry => State::Waiting,
+            Outcome::Done | Outcome::Fatal => State::Done,
         };
-        let is_done = said == Said::Done;
+        let is_done = outcome == Outcome::Done;
         match step {
             Step::FindCoordinator => self.found |= is_done,
             Step::FindGroup => self.found_group |= is_done,
             Step::AddPartitions => open.added |= is_done,
             Step::AddOffsets => open.added_offsets |= is_done,
-            Step::Write(at) if is_done && !open.writes[at].parcels.is_empty() => {
+            Step::Write(at) if is_done && !open.writes[at].batches.is_empty() => {
                 open.writes[at].state = State::Waiting
             }
             Step::Write(at) => open.writes[at].state = state,
             Step::Offsets => open.offsets = state,
-            // E3.
+            // After a fatal error, such as fencing, start over.
             Step::Init | Step::End(_) => {
-                if said == Said::Never {
+                if outcome == Outcome::Fatal {
                     self.producer = None;
                     self.renews = false;
                     self.open = None;
@@ -367,48 +359,48 @@ impl Transactor {
                 return;
             }
         }
-        open.doomed |= said == Said::Never;
+        open.must_abort |= outcome == Outcome::Fatal;
     }
 
-    /// A step was lost, and is taken again at that time.
-    pub fn lost(&mut self, step: Step, again: Nanos) {
+    /// Handles a lost request.
+    pub fn on_lost(&mut self, step: Step, retry_at: Nanos) {
         if let Some(open) = &mut self.open {
             open.lost = true;
-            open.doomed |= matches!(step, Step::Write(_)) && open.terms.op % 2 == 1;
+            open.must_abort |= matches!(step, Step::Write(_)) && open.spec.op % 2 == 1;
         }
-        self.ended(step, Said::Again, again);
+        self.on_result(step, Outcome::Retry, retry_at);
     }
 
-    /// The coordinator is to be looked for again.
-    pub fn gone(&mut self, step: Step) {
+    /// Forgets the coordinator that this step was sent to.
+    pub fn forget_coordinator(&mut self, step: Step) {
         match step {
             Step::AddOffsets | Step::Offsets => self.found_group = false,
             _ => self.found = false,
         }
     }
 
-    /// It was given a producer id, or another epoch.
+    /// Adopts a new producer id or epoch.
     pub fn on_init(&mut self, producer: Epoch) {
         self.producer = Some(producer);
         self.renews = false;
         self.sequences.clear();
     }
 
-    /// Its timeout is none that the node takes.
-    pub fn refused_timeout(&mut self, error: i16) {
+    /// Drops the queued transactions if the broker rejects their timeout.
+    pub fn on_init_error(&mut self, error: i16) {
         if error == INVALID_TXN_TIMEOUT {
             self.waiting.clear();
         }
     }
 
-    /// Its transaction is over.
+    /// Completes the open transaction.
     pub fn on_end(&mut self, next: Option<Epoch>) {
         let Some(open) = self.open.take() else {
             return;
         };
         match next {
             Some(next) => self.on_init(next),
-            None => self.renews = open.lost || open.doomed,
+            None => self.renews = open.lost || open.must_abort,
         }
     }
 }

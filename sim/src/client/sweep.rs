@@ -1,42 +1,44 @@
-//! What liveness is judged by: a fresh batch to every partition until each is taken, and every partition read from its start to its end.
-//! One step at a time; a step that fails is done again, whatever it takes. Partitions that have failed more often than others come behind them.
+//! The liveness sweeps: write a batch to every partition, or read every partition in full.
 //!
-//! | state | step | done when |
+//! A sweep runs one step at a time and retries without limit. It serves the partitions with the
+//! fewest failures first.
+//!
+//! | State | Step | Done when |
 //! |---|---|---|
-//! | topics not told | Topics | metadata shows them without an error |
-//! | writing without a producer | ProducerId | it is given |
-//! | writing | Produce | each batch was taken |
-//! | reading, a start or an end is not known | List | they are |
-//! | reading | Fetch | the offset is the end that was listed, and the high watermark; or the last stable offset, where that will do |
+//! | no metadata | Topics | all topics are listed without an error |
+//! | writing, no producer id | ProducerId | it has an id |
+//! | writing | Produce | each batch is acknowledged |
+//! | reading, offsets unknown | List | the start and end offsets are known |
+//! | reading | Fetch | it reaches the listed end and the high watermark (or LSO, if allowed) |
 
 use std::collections::BTreeMap;
 
-use super::task::Parcel;
+use super::producer::EncodedBatch;
 use super::topics;
 use crate::history::{BatchShown, Fetched, Listed, Named, Produced, TopicShown};
 use crate::script::{MS, Nanos, Place};
 
-/// Partitions in one request.
-const AT_ONCE: usize = 20;
+/// The maximum number of partitions per request.
+const MAX_PARTITIONS: usize = 20;
 
-/// After a step that failed; twice as long each time that all partitions which are left have failed once more, but for an end to that.
-const REST: Nanos = 50 * MS;
-const DOUBLED: u32 = 5;
+/// The backoff after a failed step. It doubles each time all remaining partitions have failed.
+const BACKOFF: Nanos = 50 * MS;
+const MAX_DOUBLINGS: u32 = 5;
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 
-/// What is to be done next.
+/// The next request of a sweep.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Topics,
     ProducerId,
-    Produce(Vec<Parcel>),
+    Produce(Vec<EncodedBatch>),
     List { places: Vec<Place>, timestamp: i64 },
     Fetch(Vec<(Place, i64)>),
 }
 
-/// A partition that is read.
+/// The range of a partition that remains to be read.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     from: Option<i64>,
@@ -47,17 +49,17 @@ struct Progress {
 enum Work {
     Write {
         producer: Option<(i64, i16)>,
-        left: BTreeMap<Place, Option<Parcel>>,
-        batches: u16,
+        left: BTreeMap<Place, Option<EncodedBatch>>,
+        built: u16,
     },
     Read(BTreeMap<Place, Progress>),
 }
 
-/// How often each partition has failed. One that never succeeds must not hold up another.
+/// The failure count of each partition. One that never succeeds must not block the others.
 #[derive(Clone, Debug, Default)]
-struct Setbacks(BTreeMap<Place, u32>);
+struct Failures(BTreeMap<Place, u32>);
 
-impl Setbacks {
+impl Failures {
     fn of(&self, place: &Place) -> u32 {
         self.0.get(place).copied().unwrap_or(0)
     }
@@ -67,50 +69,48 @@ impl Setbacks {
     }
 }
 
-/// One of the two.
+/// A write sweep or a read sweep.
 #[derive(Clone, Debug)]
-pub(crate) struct Whole {
+pub(crate) struct Sweep {
     /// The operation's number.
     pub op: u32,
-    /// Given up then, when the client was told to finish.
+    /// The deadline, which applies once the client is finishing.
     pub until: Nanos,
-    /// The next step is not begun before.
+    /// The end of the backoff.
     pub not_before: Nanos,
-    /// A step is under way.
+    /// Whether a step is in flight.
     pub busy: bool,
-    told: bool,
+    has_metadata: bool,
     begun: bool,
-    setbacks: Setbacks,
+    failures: Failures,
     work: Work,
 }
 
-impl Whole {
-    fn new(op: u32, until: Nanos, work: Work) -> Whole {
-        Whole {
+impl Sweep {
+    fn new(op: u32, until: Nanos, work: Work) -> Sweep {
+        Sweep {
             op,
             until,
             not_before: 0,
             busy: false,
-            told: false,
+            has_metadata: false,
             begun: false,
-            setbacks: Setbacks::default(),
+            failures: Failures::default(),
             work,
         }
     }
 
-    /// Writes everywhere.
-    pub fn write(op: u32, until: Nanos) -> Whole {
+    pub fn write(op: u32, until: Nanos) -> Sweep {
         let work = Work::Write {
             producer: None,
             left: BTreeMap::new(),
-            batches: 0,
+            built: 0,
         };
-        Whole::new(op, until, work)
+        Sweep::new(op, until, work)
     }
 
-    /// Reads everything.
-    pub fn read(op: u32, until: Nanos) -> Whole {
-        Whole::new(op, until, Work::Read(BTreeMap::new()))
+    pub fn read(op: u32, until: Nanos) -> Sweep {
+        Sweep::new(op, until, Work::Read(BTreeMap::new()))
     }
 
     /// The partitions that are not done.
@@ -121,45 +121,50 @@ impl Whole {
         }
     }
 
-    /// How often that partition of these has failed which did so least.
+    /// The lowest failure count among the remaining partitions.
     fn least(&self) -> u32 {
         let left = self.left();
-        let setbacks = left.iter().map(|place| self.setbacks.of(place));
-        setbacks.min().unwrap_or(0)
+        let failures = left.iter().map(|place| self.failures.of(place));
+        failures.min().unwrap_or(0)
     }
 
-    /// The next step; `None`: all is done. `make` makes a batch, by its number, for a producer.
-    pub fn next(&mut self, mut make: impl FnMut(Place, u16, (i64, i16)) -> Parcel) -> Option<Step> {
-        if !self.told {
+    /// The next step, or `None` when done. `make` builds a numbered batch for a producer.
+    pub fn next(
+        &mut self,
+        mut make: impl FnMut(Place, u16, (i64, i16)) -> EncodedBatch,
+    ) -> Option<Step> {
+        if !self.has_metadata {
             return Some(Step::Topics);
         }
         let least = self.least();
-        let setbacks = &self.setbacks;
+        let failures = &self.failures;
         match &mut self.work {
             Work::Write { left, .. } if left.is_empty() => None,
             Work::Write { producer: None, .. } => Some(Step::ProducerId),
             Work::Write {
                 producer: Some(producer),
                 left,
-                batches,
+                built,
             } => {
                 let first = left.iter_mut();
-                let first = first.filter(|(place, _)| setbacks.of(place) == least);
-                let parcels = first.take(AT_ONCE).map(|(place, parcel)| {
-                    let parcel = parcel.get_or_insert_with(|| {
-                        *batches += 1;
-                        make(*place, *batches, *producer)
+                let first = first.filter(|(place, _)| failures.of(place) == least);
+                let batches = first.take(MAX_PARTITIONS).map(|(place, encoded)| {
+                    let encoded = encoded.get_or_insert_with(|| {
+                        *built += 1;
+                        make(*place, *built, *producer)
                     });
-                    parcel.clone()
+                    encoded.clone()
                 });
-                Some(Step::Produce(parcels.collect()))
+                Some(Step::Produce(batches.collect()))
             }
             Work::Read(left) => {
-                let first = || left.iter().filter(|(place, _)| setbacks.of(place) == least);
+                let first = || left.iter().filter(|(place, _)| failures.of(place) == least);
                 let lacks = |of: fn(&Progress) -> bool| {
                     let lacking = first().filter(|(_, progress)| of(progress));
-                    let places: Vec<Place> =
-                        lacking.take(AT_ONCE).map(|(place, _)| *place).collect();
+                    let places: Vec<Place> = lacking
+                        .take(MAX_PARTITIONS)
+                        .map(|(place, _)| *place)
+                        .collect();
                     (!places.is_empty()).then_some(places)
                 };
                 let list = |places, timestamp| Step::List { places, timestamp };
@@ -169,7 +174,7 @@ impl Whole {
                 if let Some(places) = lacks(|progress| progress.end.is_none()) {
                     return Some(list(places, -1));
                 }
-                let from = first().take(AT_ONCE);
+                let from = first().take(MAX_PARTITIONS);
                 let from = from.map(|(place, progress)| (*place, progress.from.unwrap_or(0)));
                 let from: Vec<(Place, i64)> = from.collect();
                 (!from.is_empty()).then_some(Step::Fetch(from))
@@ -177,19 +182,18 @@ impl Whole {
         }
     }
 
-    /// A step has failed: it was lost, or refused.
+    /// Backs off after a lost or rejected step.
     pub fn failed(&mut self, now: Nanos) {
         self.busy = false;
-        self.not_before = now + (REST << self.least().min(DOUBLED));
+        self.not_before = now + (BACKOFF << self.least().min(MAX_DOUBLINGS));
     }
 
     /// The next step's partition has no known leader.
     pub fn lacks_leader(&mut self, now: Nanos) {
-        self.told = false;
+        self.has_metadata = false;
         self.failed(now);
     }
 
-    /// All topics.
     pub fn on_topics(&mut self, now: Nanos, shown: &[TopicShown]) {
         self.busy = false;
         let mut places = Vec::new();
@@ -206,7 +210,7 @@ impl Whole {
                 partition: *partition,
             }));
         }
-        self.told = true;
+        self.has_metadata = true;
         let begun = std::mem::replace(&mut self.begun, true);
         match &mut self.work {
             Work::Write { left, .. } => {
@@ -224,7 +228,6 @@ impl Whole {
         }
     }
 
-    /// A producer id.
     pub fn on_producer(&mut self, now: Nanos, error: i16, id: i64, epoch: i16) {
         self.busy = false;
         if error != 0 {
@@ -235,13 +238,12 @@ impl Whole {
         }
     }
 
-    /// Batches were answered.
     pub fn on_produced(&mut self, now: Nanos, parts: &[(Named, Produced)]) {
         self.busy = false;
         let Work::Write { producer, left, .. } = &mut self.work else {
             return;
         };
-        let mut wrong = false;
+        let mut has_error = false;
         for (named, produced) in parts {
             let Some(place) = topics::place(named) else {
                 continue;
@@ -251,9 +253,9 @@ impl Whole {
                     left.remove(&place);
                 }
                 error => {
-                    wrong = true;
-                    self.setbacks.count(place);
-                    self.told = false;
+                    has_error = true;
+                    self.failures.count(place);
+                    self.has_metadata = false;
                     if !super::is_retriable(error) {
                         *producer = None;
                     }
@@ -261,45 +263,44 @@ impl Whole {
             }
         }
         if producer.is_none() {
-            // Another producer must not send what this one may have had taken.
-            left.values_mut().for_each(|parcel| *parcel = None);
+            // The old producer's batches may have been appended, so the next one must not resend
+            // them.
+            left.values_mut().for_each(|encoded| *encoded = None);
         }
-        if wrong {
+        if has_error {
             self.failed(now);
         }
     }
 
-    /// Offsets were listed.
     pub fn on_listed(&mut self, now: Nanos, timestamp: i64, parts: &[(Named, Listed)]) {
         self.busy = false;
         let Work::Read(left) = &mut self.work else {
             return;
         };
-        let mut wrong = false;
+        let mut has_error = false;
         for (named, listed) in parts {
             let place = topics::place(named);
             let Some((place, progress)) =
                 place.and_then(|place| Some((place, left.get_mut(&place)?)))
             else {
-                wrong = true;
+                has_error = true;
                 continue;
             };
             match listed.error {
                 0 if timestamp == -2 => progress.from = Some(listed.offset),
                 0 => progress.end = Some(listed.offset),
                 _ => {
-                    wrong = true;
-                    self.setbacks.count(place);
+                    has_error = true;
+                    self.failures.count(place);
                 }
             }
         }
-        if wrong {
-            self.told = false;
+        if has_error {
+            self.has_metadata = false;
             self.failed(now);
         }
     }
 
-    /// Records were read.
     pub fn on_fetched(
         &mut self,
         now: Nanos,
@@ -311,7 +312,7 @@ impl Whole {
         let Work::Read(left) = &mut self.work else {
             return;
         };
-        let mut wrong = error != 0;
+        let mut has_error = error != 0;
         for (named, fetched) in parts {
             let Some(place) = topics::place(named) else {
                 continue;
@@ -335,23 +336,23 @@ impl Whole {
                 }
                 OFFSET_OUT_OF_RANGE => progress.from = None,
                 _ => {
-                    wrong = true;
-                    self.setbacks.count(place);
-                    self.told = false;
+                    has_error = true;
+                    self.failures.count(place);
+                    self.has_metadata = false;
                 }
             }
         }
-        if wrong {
+        if has_error {
             self.failed(now);
         }
     }
 }
 
-/// The offset behind what was read from there. A batch that says it reaches beyond the high watermark is damaged where no checksum looks:
-/// what is behind it is asked for offset by offset.
+/// The next fetch offset. A batch that claims to pass the high watermark has a corrupt base offset,
+/// which the CRC does not cover; the sweep then advances one offset at a time.
 fn after(from: i64, fetched: &Fetched) -> i64 {
-    let believed = |batch: &&BatchShown| batch.last_offset < fetched.high_watermark;
-    let batches = fetched.batches.iter().take_while(believed);
+    let is_plausible = |batch: &&BatchShown| batch.last_offset < fetched.high_watermark;
+    let batches = fetched.batches.iter().take_while(is_plausible);
     let next = batches
         .map(|batch| batch.last_offset + 1)
         .fold(from, i64::max);
@@ -375,18 +376,18 @@ mod tests {
         }
     }
 
-    /// Which partitions the next step lists.
-    fn lists(whole: &mut Whole) -> Vec<i32> {
-        match whole.next(|_, _, _| unreachable!("it reads")) {
+    /// The partitions of the next ListOffsets step.
+    fn lists(sweep: &mut Sweep) -> Vec<i32> {
+        match sweep.next(|_, _, _| unreachable!("a read sweep")) {
             Some(Step::List { places, .. }) => places.iter().map(|place| place.partition).collect(),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn partitions_that_fail_hold_up_no_others() {
-        let mut whole = Whole::read(1, SECOND);
-        let many = AT_ONCE as i32 + 2;
+    fn failing_partitions_do_not_block_others() {
+        let mut sweep = Sweep::read(1, SECOND);
+        let many = MAX_PARTITIONS as i32 + 2;
         let topic = TopicShown {
             error: 0,
             name: "t0".into(),
@@ -394,19 +395,19 @@ mod tests {
             partitions: (0..many).map(|index| (index, 1, 0, 0)).collect(),
             offline: Vec::new(),
         };
-        whole.on_topics(0, std::slice::from_ref(&topic));
-        let first = lists(&mut whole);
+        sweep.on_topics(0, std::slice::from_ref(&topic));
+        let first = lists(&mut sweep);
         assert_eq!(first, (0..many - 2).collect::<Vec<i32>>());
-        let refused = Listed {
+        let rejected = Listed {
             error: STORAGE,
             offset: -1,
             timestamp: -1,
             leader_epoch: -1,
         };
-        let refused = first.into_iter().map(|index| (named(index), refused));
-        whole.on_listed(0, -2, &refused.collect::<Vec<_>>());
-        whole.on_topics(0, &[topic]);
-        assert_eq!(lists(&mut whole), [many - 2, many - 1]);
-        assert_eq!(whole.left().len(), many as usize);
+        let rejected = first.into_iter().map(|index| (named(index), rejected));
+        sweep.on_listed(0, -2, &rejected.collect::<Vec<_>>());
+        sweep.on_topics(0, &[topic]);
+        assert_eq!(lists(&mut sweep), [many - 2, many - 1]);
+        assert_eq!(sweep.left().len(), many as usize);
     }
 }

@@ -1,4 +1,4 @@
-//! Answers about groups from bytes: H1 and H2 of [`super::hear`] hold for them as well.
+//! Decodes and validates consumer group responses.
 
 use std::sync::Arc;
 
@@ -10,16 +10,15 @@ use ottla_protocol::messages::{
     OffsetDeleteResponse, OffsetFetchResponse, SyncGroupResponse,
 };
 
-use super::hear::{Parts, Wrong, words};
+use super::{Invalid, Parts, invalid};
 use crate::groups::{Commit, GroupAsk, GroupReply, MemberShown};
 use crate::history::Named;
 
-/// Reads the answer to `ask`.
-pub(super) fn group(
+pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
     ask: &GroupAsk,
-) -> Result<GroupReply, Wrong> {
+) -> Result<GroupReply, Invalid> {
     Ok(match ask {
         GroupAsk::FindCoordinator { group } => find_coordinator(reader, version, group)?,
         GroupAsk::Join { .. } => join(reader, version)?,
@@ -55,10 +54,12 @@ pub(super) fn group(
         GroupAsk::Delete { group } => {
             let response = DeleteGroupsResponse::decode(reader, version)?;
             match &response.results[..] {
-                [said] if said.group_id == **group => GroupReply::Delete {
-                    error: said.error_code,
+                [entry] if entry.group_id == **group => GroupReply::Delete {
+                    error: entry.error_code,
                 },
-                said => return words(format!("{} groups, not {group}", said.len())),
+                entries => {
+                    return invalid(format!("{} groups, expected only {group}", entries.len()));
+                }
             }
         }
     })
@@ -68,7 +69,7 @@ fn find_coordinator(
     reader: &mut Reader<'_>,
     version: i16,
     group: &str,
-) -> Result<GroupReply, Wrong> {
+) -> Result<GroupReply, Invalid> {
     let response = FindCoordinatorResponse::decode(reader, version)?;
     if version < 4 {
         return Ok(GroupReply::FindCoordinator {
@@ -77,15 +78,18 @@ fn find_coordinator(
         });
     }
     match &response.coordinators[..] {
-        [said] if said.key == group => Ok(GroupReply::FindCoordinator {
-            error: said.error_code,
-            node: said.node_id,
+        [entry] if entry.key == group => Ok(GroupReply::FindCoordinator {
+            error: entry.error_code,
+            node: entry.node_id,
         }),
-        said => words(format!("{} coordinators, not that of {group}", said.len())),
+        entry => invalid(format!(
+            "{} coordinators, expected that of {group}",
+            entry.len()
+        )),
     }
 }
 
-fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupReply, Wrong> {
+fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupReply, Invalid> {
     let response = JoinGroupResponse::decode(reader, version)?;
     let members = response.members.iter().map(|member| MemberShown {
         member: Arc::from(&*member.member_id),
@@ -103,17 +107,17 @@ fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupReply, Wrong> {
     })
 }
 
-fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Result<GroupReply, Wrong> {
+fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Result<GroupReply, Invalid> {
     let response = LeaveGroupResponse::decode(reader, version)?;
     if version < 3 || response.error_code != 0 {
         let error = response.error_code;
         return Ok(GroupReply::Leave { error });
     }
     match &response.members[..] {
-        [said] if said.member_id == member => Ok(GroupReply::Leave {
-            error: said.error_code,
+        [entry] if entry.member_id == member => Ok(GroupReply::Leave {
+            error: entry.error_code,
         }),
-        said => words(format!("{} members, not {member}", said.len())),
+        entries => invalid(format!("{} members, expected only {member}", entries.len())),
     }
 }
 
@@ -121,13 +125,13 @@ fn commit(
     reader: &mut Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
-) -> Result<GroupReply, Wrong> {
+) -> Result<GroupReply, Invalid> {
     let response = OffsetCommitResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.topics {
-        for said in &topic.partitions {
-            let named = asked.take(&topic.name, topic.topic_id.0, said.partition_index)?;
-            parts.push((named.clone(), said.error_code));
+        for entry in &topic.partitions {
+            let named = asked.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
+            parts.push((named.clone(), entry.error_code));
         }
     }
     asked.all()?;
@@ -135,21 +139,21 @@ fn commit(
 }
 
 /// A partition in an OffsetFetch response: topic, id, index, offset, metadata, error.
-type Said<'a> = (&'a str, [u8; 16], i32, i64, Option<&'a str>, i16);
+type OffsetEntry<'a> = (&'a str, [u8; 16], i32, i64, Option<&'a str>, i16);
 
 fn fetch(
     reader: &mut Reader<'_>,
     version: i16,
     group: &str,
     asked: Option<&[Named]>,
-) -> Result<GroupReply, Wrong> {
+) -> Result<GroupReply, Invalid> {
     let response = OffsetFetchResponse::decode(reader, version)?;
     let mut error = response.error_code;
-    let mut said: Vec<Said<'_>> = Vec::new();
+    let mut entries: Vec<OffsetEntry<'_>> = Vec::new();
     if version < 8 {
         for topic in &response.topics {
             let parts = topic.partitions.iter();
-            said.extend(parts.map(|part| {
+            entries.extend(parts.map(|part| {
                 let metadata = part.metadata.as_deref();
                 let (index, offset) = (part.partition_index, part.committed_offset);
                 (
@@ -164,15 +168,15 @@ fn fetch(
         }
     } else {
         let [of] = &response.groups[..] else {
-            return words(format!("{} groups", response.groups.len()));
+            return invalid(format!("{} groups, expected 1", response.groups.len()));
         };
         if of.group_id != group {
-            return words(format!("{} where {group} was asked about", of.group_id));
+            return invalid(format!("group {}, expected {group}", of.group_id));
         }
         error = of.error_code;
         for topic in &of.topics {
             let parts = topic.partitions.iter();
-            said.extend(parts.map(|part| {
+            entries.extend(parts.map(|part| {
                 let metadata = part.metadata.as_deref();
                 let (index, offset) = (part.partition_index, part.committed_offset);
                 let id = topic.topic_id.0;
@@ -180,9 +184,9 @@ fn fetch(
             }));
         }
     }
-    let mut parts = Vec::with_capacity(said.len());
+    let mut parts = Vec::with_capacity(entries.len());
     let mut expected = asked.map(|asked| Parts::new(asked.iter()));
-    for (topic, id, index, offset, metadata, refused) in said {
+    for (topic, id, index, offset, metadata, rejected) in entries {
         let named = match &mut expected {
             Some(expected) => expected.take(topic, id, index)?.clone(),
             None => Named {
@@ -193,7 +197,7 @@ fn fetch(
             },
         };
         let metadata = Arc::from(metadata.unwrap_or(""));
-        parts.push((named, Commit { offset, metadata }, refused));
+        parts.push((named, Commit { offset, metadata }, rejected));
     }
     if let Some(expected) = expected.filter(|_| error == 0) {
         expected.all()?;
@@ -205,14 +209,14 @@ fn delete_offsets(
     reader: &mut Reader<'_>,
     version: i16,
     asked: &[Named],
-) -> Result<GroupReply, Wrong> {
+) -> Result<GroupReply, Invalid> {
     let response = OffsetDeleteResponse::decode(reader, version)?;
     let mut expected = Parts::new(asked.iter());
     let mut parts = Vec::new();
     for topic in &response.topics {
-        for said in &topic.partitions {
-            let named = expected.take(&topic.name, [0; 16], said.partition_index)?;
-            parts.push((named.clone(), said.error_code));
+        for entry in &topic.partitions {
+            let named = expected.take(&topic.name, [0; 16], entry.partition_index)?;
+            parts.push((named.clone(), entry.error_code));
         }
     }
     if response.error_code == 0 {
@@ -224,20 +228,20 @@ fn delete_offsets(
     })
 }
 
-fn describe(reader: &mut Reader<'_>, version: i16, group: &str) -> Result<GroupReply, Wrong> {
+fn describe(reader: &mut Reader<'_>, version: i16, group: &str) -> Result<GroupReply, Invalid> {
     let response = DescribeGroupsResponse::decode(reader, version)?;
-    let said = match &response.groups[..] {
-        [said] if said.group_id == group => said,
-        said => return words(format!("{} groups, not {group}", said.len())),
+    let entry = match &response.groups[..] {
+        [entry] if entry.group_id == group => entry,
+        entries => return invalid(format!("{} groups, expected only {group}", entries.len())),
     };
-    let members = said.members.iter().map(|member| MemberShown {
+    let members = entry.members.iter().map(|member| MemberShown {
         member: Arc::from(&*member.member_id),
         instance: member.group_instance_id.as_deref().map(Arc::from),
         bytes: Bytes::copy_from_slice(&member.member_assignment),
     });
     Ok(GroupReply::Describe {
-        error: said.error_code,
-        state: Arc::from(&*said.group_state),
+        error: entry.error_code,
+        state: Arc::from(&*entry.group_state),
         members: members.collect(),
     })
 }

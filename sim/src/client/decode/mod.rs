@@ -1,25 +1,28 @@
-//! Answers from bytes: a whole frame goes in, what it says comes out as a [`Reply`], completely decoded; or a sentence about what is wrong
-//! with it.
+//! Decodes a response frame into a [`Reply`], or reports why it is invalid.
 //!
-//! H1: the correlation id is that of the oldest request under way, and not a byte is left over.
-//! H2: what was asked about part by part is answered part by part, each once; a fetch of a whole session answers for all of it.
+//! A valid response has the correlation id of the oldest in-flight request and no trailing bytes.
+//! It lists each requested partition exactly once; only an incremental fetch may omit partitions.
+
+mod groups;
+mod transactions;
 
 use bytes::Bytes;
 use ottla_protocol::messages::{
-    ApiVersionsResponse, CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse,
-    DescribeConfigsResponse, FetchResponse, InitProducerIdResponse, ListOffsetsResponse,
+    AlterPartitionReassignmentsResponse, ApiVersionsResponse, CreateTopicsResponse,
+    DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse, ElectLeadersResponse,
+    FetchResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse,
     MetadataResponse, OffsetForLeaderEpochResponse, ProduceResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
 use crate::batch;
 use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicShown};
+use crate::script::Operation;
 
-/// Nobody knows such a version of ApiVersions: it is answered in version 0.
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// Reads the answer to `ask`.
-pub(crate) fn answer(
+/// Decodes the response to `ask`.
+pub(crate) fn response(
     key: ApiKey,
     version: i16,
     correlation: i32,
@@ -28,10 +31,10 @@ pub(crate) fn answer(
 ) -> Result<Reply, String> {
     let mut reader = Reader::new(frame);
     let header = ResponseHeader::decode(&mut reader, key.response_header_version(version));
-    let header = header.map_err(|why| format!("the header of {key}: {why}"))?;
+    let header = header.map_err(|error| format!("invalid {key} response header: {error}"))?;
     if header.correlation_id != correlation {
         return Err(format!(
-            "correlation id {} where {correlation} of {key} is next",
+            "{key} response has correlation id {}, expected {correlation}",
             header.correlation_id
         ));
     }
@@ -41,92 +44,87 @@ pub(crate) fn answer(
         Ask::InitProducerId => init_producer_id(&mut reader, version),
         Ask::Produce { parts, .. } => {
             let parts = parts.iter().map(|(named, _)| named);
-            return produce(reader, version, Parts::new(parts)).map_err(|why| why.of(key));
+            return produce(reader, version, Parts::new(parts)).map_err(|error| error.of(key));
         }
         Ask::Fetch {
             wanted, session, ..
         } => {
             let parts = Parts::new(wanted.iter().map(|(named, ..)| named));
-            let whole = session.1 <= 0;
-            return fetch(reader, version, parts, whole).map_err(|why| why.of(key));
+            let is_full = session.1 <= 0;
+            return fetch(reader, version, parts, is_full).map_err(|error| error.of(key));
         }
         Ask::ListOffsets { parts, .. } => {
             let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            return list_offsets(reader, version, parts).map_err(|why| why.of(key));
+            return list_offsets(reader, version, parts).map_err(|error| error.of(key));
         }
         Ask::EpochEnd { parts, .. } => {
             let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            return epoch_end(reader, version, parts).map_err(|why| why.of(key));
+            return epoch_end(reader, version, parts).map_err(|error| error.of(key));
         }
         Ask::DeleteRecords { parts } => {
             let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            return delete_records(reader, version, parts).map_err(|why| why.of(key));
+            return delete_records(reader, version, parts).map_err(|error| error.of(key));
         }
         Ask::CreateTopic { name, .. } => create_topic(&mut reader, version, name),
         Ask::DeleteTopic { name, id, by_id } => {
             delete_topic(&mut reader, version, (!by_id).then_some(name), id)
         }
-        Ask::Admin(operation) => super::admin::decode(&mut reader, version, operation),
+        Ask::Admin(operation) => admin(&mut reader, version, operation),
         Ask::DescribeConfigs { name } => describe_configs(&mut reader, version, name),
-        Ask::Group(ask) => super::group_answers::group(&mut reader, version, ask).map(Reply::Group),
+        Ask::Group(ask) => groups::response(&mut reader, version, ask).map(Reply::Group),
         Ask::Transaction(ask) => {
-            let reply = super::transaction_answers::transaction(&mut reader, version, ask);
+            let reply = transactions::response(&mut reader, version, ask);
             reply.map(Reply::Transaction)
         }
     };
-    let reply = reply.map_err(|why| why.of(key))?;
-    whole(&reader).map_err(|why| why.of(key))?;
+    let reply = reply.map_err(|error| error.of(key))?;
+    reader.end().map_err(|error| Invalid::from(error).of(key))?;
     Ok(reply)
 }
 
-/// What is wrong with an answer.
-pub(super) enum Wrong {
+/// The reason why a response is invalid.
+enum Invalid {
     /// It cannot be decoded.
-    Bytes(DecodeError),
-    /// It says what it cannot say.
-    Words(String),
+    Encoding(DecodeError),
+    /// It does not match the request.
+    Content(String),
 }
 
-impl Wrong {
+impl Invalid {
     fn of(self, key: ApiKey) -> String {
         match self {
-            Wrong::Bytes(why) => format!("an answer of {key} that cannot be decoded: {why}"),
-            Wrong::Words(why) => format!("an answer of {key}: {why}"),
+            Invalid::Encoding(error) => format!("cannot decode the {key} response: {error}"),
+            Invalid::Content(error) => format!("invalid {key} response: {error}"),
         }
     }
 }
 
-impl From<DecodeError> for Wrong {
-    fn from(why: DecodeError) -> Wrong {
-        Wrong::Bytes(why)
+impl From<DecodeError> for Invalid {
+    fn from(error: DecodeError) -> Invalid {
+        Invalid::Encoding(error)
     }
 }
 
-pub(super) fn words<T>(why: String) -> Result<T, Wrong> {
-    Err(Wrong::Words(why))
+fn invalid<T>(error: String) -> Result<T, Invalid> {
+    Err(Invalid::Content(error))
 }
 
-/// H1.
-fn whole(reader: &Reader<'_>) -> Result<(), Wrong> {
-    reader.end().map_err(Wrong::Bytes)
-}
-
-/// The partitions that were asked about: H2.
-pub(super) struct Parts<'a> {
+/// The requested partitions, and whether the response has listed each.
+struct Parts<'a> {
     asked: Vec<(&'a Named, bool)>,
     next: usize,
 }
 
 impl<'a> Parts<'a> {
-    pub fn new(asked: impl Iterator<Item = &'a Named>) -> Parts<'a> {
+    fn new(asked: impl Iterator<Item = &'a Named>) -> Parts<'a> {
         Parts {
             asked: asked.map(|named| (named, false)).collect(),
             next: 0,
         }
     }
 
-    /// This partition is answered for: by name, or by id.
-    pub fn take(&mut self, name: &str, id: [u8; 16], index: i32) -> Result<&'a Named, Wrong> {
+    /// Marks a partition as listed. Fails if it was not requested or is listed twice.
+    fn take(&mut self, name: &str, id: [u8; 16], index: i32) -> Result<&'a Named, Invalid> {
         let is = |named: &Named| {
             let topic = if named.by_id {
                 named.id == id
@@ -136,35 +134,35 @@ impl<'a> Parts<'a> {
             topic && named.index == index
         };
         let count = self.asked.len();
-        // Mostly they come in the order of the request.
+        // Responses usually keep the order of the request.
         let found = (self.next..count).chain(0..self.next.min(count));
         let found = found.into_iter().find(|at| is(self.asked[*at].0));
         let Some(at) = found else {
-            return words(format!("{name} {id:02x?}-{index} was not asked about"));
+            return invalid(format!("{name} {id:02x?}-{index} was not requested"));
         };
-        let (named, said) = &mut self.asked[at];
-        if std::mem::replace(said, true) {
-            return words(format!("{}-{index} is answered twice", named.topic));
+        let (named, entry) = &mut self.asked[at];
+        if std::mem::replace(entry, true) {
+            return invalid(format!("{}-{index} is listed twice", named.topic));
         }
         self.next = at + 1;
         Ok(named)
     }
 
-    /// Every one of them is.
-    pub fn all(&self) -> Result<(), Wrong> {
-        match self.asked.iter().find(|(_, said)| !said) {
-            Some((named, _)) => words(format!("nothing about {}-{}", named.topic, named.index)),
+    /// Checks that the response has listed every partition.
+    fn all(&self) -> Result<(), Invalid> {
+        match self.asked.iter().find(|(_, entry)| !entry) {
+            Some((named, _)) => invalid(format!("{}-{} is missing", named.topic, named.index)),
             None => Ok(()),
         }
     }
 }
 
-fn api_versions(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wrong> {
+fn api_versions(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
     let known = ottla_protocol::versions(ApiKey::ApiVersions);
     let version = if known.contains(&version) { version } else { 0 };
-    // A node that does not know the version answers in version 0, and says so first.
-    let refused = reader.clone().i16()? == UNSUPPORTED_VERSION;
-    let response = ApiVersionsResponse::decode(reader, if refused { 0 } else { version })?;
+    // A broker rejects an unknown version in version 0. The error code is always the first field.
+    let rejected = reader.clone().i16()? == UNSUPPORTED_VERSION;
+    let response = ApiVersionsResponse::decode(reader, if rejected { 0 } else { version })?;
     let ranges = response.api_keys.iter();
     Ok(Reply::ApiVersions {
         error: response.error_code,
@@ -174,7 +172,7 @@ fn api_versions(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wrong> {
     })
 }
 
-fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wrong> {
+fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
     let response = MetadataResponse::decode(reader, version)?;
     let mut topics = Vec::with_capacity(response.topics.len());
     for topic in &response.topics {
@@ -205,7 +203,7 @@ fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wrong> {
     Ok(Reply::Metadata { topics })
 }
 
-fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wrong> {
+fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
     let response = InitProducerIdResponse::decode(reader, version)?;
     Ok(Reply::InitProducerId {
         error: response.error_code,
@@ -214,19 +212,19 @@ fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Wron
     })
 }
 
-fn produce(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Wrong> {
+fn produce(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Invalid> {
     let response = ProduceResponse::decode(&mut reader, version)?;
-    whole(&reader)?;
+    reader.end()?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.responses {
-        for said in &topic.partition_responses {
-            let named = asked.take(&topic.name, topic.topic_id.0, said.index)?;
+        for entry in &topic.partition_responses {
+            let named = asked.take(&topic.name, topic.topic_id.0, entry.index)?;
             let produced = Produced {
-                error: said.error_code,
-                base_offset: said.base_offset,
-                log_append_time: said.log_append_time_ms,
+                error: entry.error_code,
+                base_offset: entry.base_offset,
+                log_append_time: entry.log_append_time_ms,
                 log_start: if version >= 5 {
-                    said.log_start_offset
+                    entry.log_start_offset
                 } else {
                     -1
                 },
@@ -243,32 +241,32 @@ fn fetch(
     version: i16,
     mut asked: Parts<'_>,
     all: bool,
-) -> Result<Reply, Wrong> {
+) -> Result<Reply, Invalid> {
     let response = FetchResponse::decode(&mut reader, version)?;
-    whole(&reader)?;
+    reader.end()?;
     let mut parts = Vec::new();
     for topic in &response.responses {
-        for said in &topic.partitions {
-            let named = asked.take(&topic.topic, topic.topic_id.0, said.partition_index)?;
-            let bytes = match said.records {
+        for entry in &topic.partitions {
+            let named = asked.take(&topic.topic, topic.topic_id.0, entry.partition_index)?;
+            let bytes = match entry.records {
                 Some(Records::Bytes(bytes)) => bytes,
                 _ => &[],
             };
             let shown = batch::show(bytes);
-            let diverging = &said.diverging_epoch;
+            let diverging = &entry.diverging_epoch;
             let fetched = Fetched {
-                error: said.error_code,
-                high_watermark: said.high_watermark,
-                last_stable: said.last_stable_offset,
+                error: entry.error_code,
+                high_watermark: entry.high_watermark,
+                last_stable: entry.last_stable_offset,
                 log_start: if version >= 5 {
-                    said.log_start_offset
+                    entry.log_start_offset
                 } else {
                     -1
                 },
                 diverging: (diverging.epoch >= 0 || diverging.end_offset >= 0)
                     .then_some((diverging.epoch, diverging.end_offset)),
                 batches: shown.batches,
-                aborted: said
+                aborted: entry
                     .aborted_transactions
                     .iter()
                     .flatten()
@@ -294,18 +292,18 @@ fn list_offsets(
     mut reader: Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
-) -> Result<Reply, Wrong> {
+) -> Result<Reply, Invalid> {
     let response = ListOffsetsResponse::decode(&mut reader, version)?;
-    whole(&reader)?;
+    reader.end()?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
-        for said in &topic.partitions {
-            let named = asked.take(&topic.name, [0; 16], said.partition_index)?;
+        for entry in &topic.partitions {
+            let named = asked.take(&topic.name, [0; 16], entry.partition_index)?;
             let listed = Listed {
-                error: said.error_code,
-                timestamp: said.timestamp,
-                offset: said.offset,
-                leader_epoch: if version >= 4 { said.leader_epoch } else { -1 },
+                error: entry.error_code,
+                timestamp: entry.timestamp,
+                offset: entry.offset,
+                leader_epoch: if version >= 4 { entry.leader_epoch } else { -1 },
             };
             parts.push((named.clone(), listed));
         }
@@ -318,31 +316,31 @@ fn delete_records(
     mut reader: Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
-) -> Result<Reply, Wrong> {
+) -> Result<Reply, Invalid> {
     let response = DeleteRecordsResponse::decode(&mut reader, version)?;
-    whole(&reader)?;
+    reader.end()?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
-        for said in &topic.partitions {
-            let named = asked.take(&topic.name, [0; 16], said.partition_index)?;
-            parts.push((named.clone(), said.low_watermark, said.error_code));
+        for entry in &topic.partitions {
+            let named = asked.take(&topic.name, [0; 16], entry.partition_index)?;
+            parts.push((named.clone(), entry.low_watermark, entry.error_code));
         }
     }
     asked.all()?;
     Ok(Reply::DeleteRecords { parts })
 }
 
-fn epoch_end(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Wrong> {
+fn epoch_end(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Invalid> {
     let response = OffsetForLeaderEpochResponse::decode(&mut reader, version)?;
-    whole(&reader)?;
+    reader.end()?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
-        for said in &topic.partitions {
-            let named = asked.take(&topic.topic, [0; 16], said.partition)?;
+        for entry in &topic.partitions {
+            let named = asked.take(&topic.topic, [0; 16], entry.partition)?;
             let end = EpochEnd {
-                error: said.error_code,
-                leader_epoch: said.leader_epoch,
-                end_offset: said.end_offset,
+                error: entry.error_code,
+                leader_epoch: entry.leader_epoch,
+                end_offset: entry.end_offset,
             };
             parts.push((named.clone(), end));
         }
@@ -351,14 +349,14 @@ fn epoch_end(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Resu
     Ok(Reply::EpochEnd { parts })
 }
 
-fn create_topic(reader: &mut Reader<'_>, version: i16, name: &str) -> Result<Reply, Wrong> {
+fn create_topic(reader: &mut Reader<'_>, version: i16, name: &str) -> Result<Reply, Invalid> {
     let response = CreateTopicsResponse::decode(reader, version)?;
     match &response.topics[..] {
         [topic] if topic.name == name => Ok(Reply::CreateTopic {
             error: topic.error_code,
             id: (version >= 7).then_some(topic.topic_id.0),
         }),
-        topics => words(format!("{} topics, not {name}", topics.len())),
+        topics => invalid(format!("{} topics, expected only {name}", topics.len())),
     }
 }
 
@@ -367,39 +365,61 @@ fn delete_topic(
     version: i16,
     name: Option<&std::sync::Arc<str>>,
     id: &[u8; 16],
-) -> Result<Reply, Wrong> {
+) -> Result<Reply, Invalid> {
     let response = DeleteTopicsResponse::decode(reader, version)?;
-    let fits = |said: Option<&str>, said_id: &[u8; 16]| match name {
-        Some(name) => said == Some(&**name),
-        None => said_id == id,
+    let fits = |entry: Option<&str>, entry_id: &[u8; 16]| match name {
+        Some(name) => entry == Some(&**name),
+        None => entry_id == id,
     };
     match &response.responses[..] {
-        [said] if fits(said.name.as_deref(), &said.topic_id.0) => Ok(Reply::DeleteTopic {
-            error: said.error_code,
+        [entry] if fits(entry.name.as_deref(), &entry.topic_id.0) => Ok(Reply::DeleteTopic {
+            error: entry.error_code,
         }),
-        said => words(format!("{} topics, not {name:?}", said.len())),
+        entries => invalid(format!("{} topics, expected only {name:?}", entries.len())),
     }
 }
 
-fn describe_configs(reader: &mut Reader<'_>, version: i16, name: &str) -> Result<Reply, Wrong> {
+fn describe_configs(reader: &mut Reader<'_>, version: i16, name: &str) -> Result<Reply, Invalid> {
     let response = DescribeConfigsResponse::decode(reader, version)?;
-    let [said] = &response.results[..] else {
-        return words(format!("{} resources", response.results.len()));
+    let [entry] = &response.results[..] else {
+        return invalid(format!("{} resources, expected 1", response.results.len()));
     };
-    if said.resource_name != name {
-        return words(format!(
-            "{} where {name} was asked about",
-            said.resource_name
-        ));
+    if entry.resource_name != name {
+        return invalid(format!("resource {}, expected {name}", entry.resource_name));
     }
-    let settings = said.configs.iter().map(|setting| {
+    let settings = entry.configs.iter().map(|setting| {
         (
             setting.name.to_string(),
             setting.value.as_deref().map(str::to_owned),
         )
     });
     Ok(Reply::DescribeConfigs {
-        error: said.error_code,
+        error: entry.error_code,
         settings: settings.collect(),
+    })
+}
+
+/// Decodes an admin response to its first error.
+fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Result<Reply, Invalid> {
+    let errors: Vec<i16> = match operation {
+        Operation::Reassign { .. } => {
+            let response = AlterPartitionReassignmentsResponse::decode(reader, version)?;
+            let partitions = response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partitions);
+            [response.error_code]
+                .into_iter()
+                .chain(partitions.map(|it| it.error_code))
+                .collect()
+        }
+        Operation::AlterConfig { .. } => {
+            let response = IncrementalAlterConfigsResponse::decode(reader, version)?;
+            response.responses.iter().map(|it| it.error_code).collect()
+        }
+        _ => vec![ElectLeadersResponse::decode(reader, version)?.error_code],
+    };
+    Ok(Reply::Admin {
+        error: errors.into_iter().find(|error| *error != 0).unwrap_or(0),
     })
 }

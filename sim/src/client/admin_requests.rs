@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use ottla_protocol::ApiKey;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -10,16 +11,13 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
-    ElectLeadersResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterPartitionReassignmentsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
 };
-use ottla_protocol::{ApiKey, Reader};
 
-use super::hear::Wrong;
-use super::speak::Frame;
+use super::encode::Frame;
 use super::task::Task;
 use super::{Act, Client, Sent};
-use crate::history::{Ask, Reply};
+use crate::history::Ask;
 use crate::net::NodeId;
 use crate::script::{ConfigResource, Operation};
 
@@ -45,20 +43,15 @@ impl Client {
             _ => (ApiKey::IncrementalAlterConfigs, self.select_any()),
         };
         if !is_ready {
-            return Sent::Waits(task);
+            return Sent::Blocked(task);
         }
         let version = self.version(key, &mut task.stream, 0, i16::MAX);
         let timeout_ms = self.timeout_ms(&mut task.stream);
         let frame = self.frame(key, version);
-        self.leave(
-            task,
-            frame,
-            Ask::Admin(operation.clone()),
-            encode(frame, operation, timeout_ms),
-            0,
-            acts,
-        );
-        Sent::Gone
+        let bytes = encode(frame, operation, timeout_ms);
+        let ask = Ask::Admin(operation.clone());
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        Sent::Done
     }
 }
 
@@ -116,33 +109,4 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
             frame.of(|writer| request.encode(writer, version))
         }
     }
-}
-
-/// Decodes a response to its first error.
-pub(super) fn decode(
-    reader: &mut Reader<'_>,
-    version: i16,
-    operation: &Operation,
-) -> Result<Reply, Wrong> {
-    let errors: Vec<i16> = match operation {
-        Operation::Reassign { .. } => {
-            let response = AlterPartitionReassignmentsResponse::decode(reader, version)?;
-            let partitions = response
-                .responses
-                .iter()
-                .flat_map(|topic| &topic.partitions);
-            [response.error_code]
-                .into_iter()
-                .chain(partitions.map(|it| it.error_code))
-                .collect()
-        }
-        Operation::AlterConfig { .. } => {
-            let response = IncrementalAlterConfigsResponse::decode(reader, version)?;
-            response.responses.iter().map(|it| it.error_code).collect()
-        }
-        _ => vec![ElectLeadersResponse::decode(reader, version)?.error_code],
-    };
-    Ok(Reply::Admin {
-        error: errors.into_iter().find(|error| *error != 0).unwrap_or(0),
-    })
 }

@@ -1,4 +1,4 @@
-//! Requests about transactions as bytes, in any version that clients speak.
+//! Encodes transaction requests, in any version that clients use.
 
 use std::borrow::Cow;
 
@@ -13,15 +13,14 @@ use ottla_protocol::messages::{
     TxnOffsetCommitRequest,
 };
 
-use super::group_frames::grouped;
-use super::speak::Frame;
+use super::Frame;
+use super::groups::grouped;
 use crate::groups::{Commit, NO_GENERATION};
 use crate::history::Named;
 use crate::transactions::{Epoch, Of};
 
 impl Frame {
-    /// A producer takes a transactional id, or goes on with it.
-    pub fn take_transactional_id(self, id: &str, timeout_ms: i32, known: Option<Epoch>) -> Bytes {
+    pub fn init_transactions(self, id: &str, timeout_ms: i32, known: Option<Epoch>) -> Bytes {
         let (producer_id, producer_epoch) = known.unwrap_or((-1, -1));
         let request = InitProducerIdRequest {
             transactional_id: Some(Cow::Borrowed(id)),

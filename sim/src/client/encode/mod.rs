@@ -1,4 +1,7 @@
-//! Requests as bytes: every frame that a client sends, in any version.
+//! Encodes client requests, in any version.
+
+mod groups;
+mod transactions;
 
 use std::borrow::Cow;
 
@@ -23,13 +26,13 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, EncodeError, Records, Uuid, Writer};
 
-use super::reader::Want;
+use super::reader::FetchTarget;
 use crate::history::Named;
 
-/// A topic, in DescribeConfigs.
+/// The resource type of a topic.
 const TOPIC: i8 = 2;
 
-/// The bytes of a request.
+/// The header of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame {
     pub key: ApiKey,
@@ -41,19 +44,19 @@ impl Frame {
     pub(super) fn of(self, body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Bytes {
         let frame =
             ottla_protocol::request(self.key, self.version, self.correlation, Some("sim"), body);
-        let frame = frame.expect("a request that this version can say");
-        assert!(frame.holes.is_empty(), "a client has all of its bytes");
+        let frame = frame.expect("the request is encodable in this version");
+        assert!(frame.holes.is_empty(), "a request has no file ranges");
         frame.bytes
     }
 
-    /// `says`: in which version the body is written, when the node is asked in one that nobody knows.
-    pub fn api_versions(self, says: i16) -> Bytes {
+    /// The body's version differs from the header's if the latter is an unknown one.
+    pub fn api_versions(self, body_version: i16) -> Bytes {
         let request = ApiVersionsRequest {
             client_software_name: Cow::Borrowed("sim"),
             client_software_version: Cow::Borrowed("1.0"),
             ..ApiVersionsRequest::default()
         };
-        self.of(|w| request.encode(w, says))
+        self.of(|w| request.encode(w, body_version))
     }
 
     pub fn metadata<'a>(
@@ -69,7 +72,7 @@ impl Frame {
                 })
                 .collect()
         });
-        // Version 0 has no null: no topics are all topics.
+        // Version 0 has no null: an empty list means all topics.
         let topics = topics.or_else(|| (self.version == 0).then(Vec::new));
         let request = MetadataRequest {
             topics,
@@ -241,27 +244,27 @@ impl Frame {
         self,
         limits: Limits,
         session: (i32, i32),
-        say: &[Want],
+        send: &[FetchTarget],
         forget: &[Named],
     ) -> Bytes {
         let mut topics: Vec<FetchTopic<'_>> = Vec::new();
-        for want in say {
+        for target in send {
             let partition = FetchPartition {
-                partition: want.named.index,
-                current_leader_epoch: want.leader_epoch,
-                fetch_offset: want.offset,
-                last_fetched_epoch: want.last_epoch,
-                partition_max_bytes: want.max_bytes,
+                partition: target.named.index,
+                current_leader_epoch: target.leader_epoch,
+                fetch_offset: target.offset,
+                last_fetched_epoch: target.last_epoch,
+                partition_max_bytes: target.max_bytes,
                 ..FetchPartition::default()
             };
             match topics
                 .last_mut()
-                .filter(|last| last.topic == *want.named.topic)
+                .filter(|last| last.topic == *target.named.topic)
             {
                 Some(topic) => topic.partitions.to_mut().push(partition),
                 None => topics.push(FetchTopic {
-                    topic: Cow::Borrowed(&want.named.topic),
-                    topic_id: Uuid(want.named.id),
+                    topic: Cow::Borrowed(&target.named.topic),
+                    topic_id: Uuid(target.named.id),
                     partitions: [partition].into(),
                 }),
             }
@@ -286,7 +289,7 @@ impl Frame {
     }
 }
 
-/// What a fetch asks for as a whole.
+/// The top-level parameters of a Fetch request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub max_wait_ms: i32,

@@ -1,4 +1,4 @@
-//! Answers about transactions from bytes: H1 and H2 of [`super::hear`] hold for them as well.
+//! Decodes and validates transaction responses.
 
 use ottla_protocol::Reader;
 use ottla_protocol::messages::{
@@ -6,18 +6,17 @@ use ottla_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 
-use super::hear::{Parts, Wrong};
+use super::{Invalid, Parts};
 use crate::transactions::{TransactionAsk, TransactionReply};
 
-/// From this version of EndTxn on the answer says as whom the producer goes on.
+/// The first EndTxn version that returns the next producer id and epoch.
 const NEXT_SINCE: i16 = 5;
 
-/// Reads the answer to `ask`.
-pub(super) fn transaction(
+pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
     ask: &TransactionAsk,
-) -> Result<TransactionReply, Wrong> {
+) -> Result<TransactionReply, Invalid> {
     Ok(match ask {
         TransactionAsk::Init { .. } => {
             let response = InitProducerIdResponse::decode(reader, version)?;
@@ -31,9 +30,9 @@ pub(super) fn transaction(
             let mut asked = Parts::new(parts.iter());
             let mut parts = Vec::new();
             for topic in &response.results_by_topic_v3_and_below {
-                for said in &topic.results_by_partition {
-                    let named = asked.take(&topic.name, [0; 16], said.partition_index)?;
-                    parts.push((named.clone(), said.partition_error_code));
+                for entry in &topic.results_by_partition {
+                    let named = asked.take(&topic.name, [0; 16], entry.partition_index)?;
+                    parts.push((named.clone(), entry.partition_error_code));
                 }
             }
             asked.all()?;
@@ -47,9 +46,9 @@ pub(super) fn transaction(
             let mut asked = Parts::new(parts.iter().map(|(named, _)| named));
             let mut parts = Vec::new();
             for topic in &response.topics {
-                for said in &topic.partitions {
-                    let named = asked.take(&topic.name, topic.topic_id.0, said.partition_index)?;
-                    parts.push((named.clone(), said.error_code));
+                for entry in &topic.partitions {
+                    let named = asked.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
+                    parts.push((named.clone(), entry.error_code));
                 }
             }
             asked.all()?;

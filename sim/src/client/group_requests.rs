@@ -1,6 +1,6 @@
-//! What a member of a group asks, and what clients ask of groups who are no members, as requests; and what the answers change.
+//! Sends the group requests of members and non-members, and handles their responses.
 //!
-//! K1: an answer counts for the member that the client is when it comes, not for one that it has been.
+//! A response affects the member only if its identity is still the one in the request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,40 +9,31 @@ use bytes::Bytes;
 use ottla_protocol::ApiKey;
 
 use super::member::{
-    COORDINATOR_NOT_AVAILABLE, Joined, NOT_COORDINATOR, State, Step, Terms, takes_id,
+    COORDINATOR_NOT_AVAILABLE, JoinConfig, Joined, NOT_COORDINATOR, State, Step, takes_id,
 };
 use super::sending::Places;
-use super::task::{OWN, Task, What};
+use super::task::{INTERNAL, PendingCommit, Task, TaskKind};
 use super::topics::{self, Found};
 use super::{Act, Client, Sent, is_retriable};
 use crate::groups::{Assignment, Commit, GroupAsk, GroupReply, NO_GENERATION, Subscription, Who};
 use crate::history::{Ask, Named};
 use crate::script::{Assignor, MS, Nanos, Operation, Place};
 
-/// From this version of OffsetFetch on a client can ask for offsets that no open transaction may change.
+/// The first OffsetFetch version with `require_stable`.
 const STABLE_SINCE: i16 = 7;
 const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 
-/// Longer than any broker takes beside an offset.
+/// Exceeds the default `offset.metadata.max.bytes`.
 const TOO_LONG: usize = 5_000;
-/// The longest commit metadata that the protocol can encode, less room for the request's number.
+/// The longest commit metadata that the protocol can encode, less the request's number.
 const MAX_METADATA: u64 = 32_000;
 
-/// A join that waits for others may take so much longer than they were given.
-const JOINING: Nanos = 5_000 * MS;
-
-/// A commit that has begun: of whom, and of what.
-#[derive(Clone, Debug)]
-pub(crate) struct Committing {
-    pub who: Who,
-    pub offsets: Vec<(Place, i64)>,
-    /// What is written beside the offsets is longer than allowed.
-    pub long: bool,
-}
+/// How far a JoinGroup response may overrun the rebalance timeout.
+const JOIN_SLACK: Nanos = 5_000 * MS;
 
 impl Client {
-    /// What the script's operations of groups begin, if anything.
-    pub(super) fn begin_grouping(
+    /// Starts a group operation.
+    pub(super) fn begin_group_op(
         &mut self,
         number: u32,
         index: usize,
@@ -61,7 +52,7 @@ impl Client {
                 assignors,
                 dawdle,
             } => {
-                let terms = Terms {
+                let config = JoinConfig {
                     group: group_name(*group),
                     instance: instance.map(|number| format!("i{number}").into()),
                     topics: self.names(topics),
@@ -70,7 +61,7 @@ impl Client {
                     assignors: assignors.clone(),
                     dawdle: *dawdle,
                 };
-                self.member.join(now, terms);
+                self.member.join(now, config);
             }
             Operation::Subscribe { topics } => {
                 let topics = self.names(topics);
@@ -81,27 +72,27 @@ impl Client {
             Operation::Vanish { closes } => {
                 self.member.vanish();
                 if *closes {
-                    self.end_line(acts);
+                    self.close_connection(acts);
                 }
             }
             Operation::CommitOffsets { ahead, late } => {
-                let Some(mut committing) = self.as_member(*ahead) else {
+                let Some(mut pending) = self.member_commit(*ahead) else {
                     return;
                 };
                 let mut stream = self.stream(number);
-                committing.long = stream.one_in(32);
-                let mut task = self.task(number, until, What::Commit(committing));
+                pending.long = stream.one_in(32);
+                let mut task = self.task(number, until, TaskKind::Commit(pending));
                 task.not_before = now + late;
-                self.put(task);
+                self.enqueue(task);
             }
             Operation::CommitAlone {
                 group,
                 places,
                 ahead,
             } => {
-                let committing = self.as_nobody(*group, places, *ahead);
-                let task = self.task(number, until, What::Commit(committing));
-                self.put(task);
+                let pending = self.standalone_commit(*group, places, *ahead);
+                let task = self.task(number, until, TaskKind::Commit(pending));
+                self.enqueue(task);
             }
             Operation::KnockAtGroup { .. }
             | Operation::FetchOffsets { .. }
@@ -109,10 +100,10 @@ impl Client {
             | Operation::DescribeGroup { .. }
             | Operation::ListGroups
             | Operation::DeleteGroup { .. } => {
-                let task = self.task(number, until, What::Group(index));
-                self.put(task);
+                let task = self.task(number, until, TaskKind::Group(index));
+                self.enqueue(task);
             }
-            // Others had nothing to begin with.
+            // Other operations get here only if they have nothing to do.
             _ => {}
         }
     }
@@ -124,8 +115,8 @@ impl Client {
             .collect()
     }
 
-    /// A commit of what this member owns.
-    fn as_member(&mut self, ahead: Option<i64>) -> Option<Committing> {
+    /// Builds a commit for the member's assigned partitions.
+    fn member_commit(&mut self, ahead: Option<i64>) -> Option<PendingCommit> {
         let who = self.member.who()?;
         if self.member.state != State::In || self.member.owned.is_empty() {
             return None;
@@ -145,14 +136,14 @@ impl Client {
             };
             offsets.push((place, offset));
         }
-        (!offsets.is_empty()).then_some(Committing {
+        (!offsets.is_empty()).then_some(PendingCommit {
             who,
             offsets,
             long: false,
         })
     }
 
-    /// What the member was assigned, of the script's topics.
+    /// The member's assigned partitions.
     pub(super) fn owned(&self) -> Vec<Place> {
         let owned = self.member.owned.iter();
         let owned = owned.filter_map(|(topic, partition)| {
@@ -163,28 +154,28 @@ impl Client {
         owned.collect()
     }
 
-    fn as_nobody(&mut self, group: u32, places: &[Place], ahead: i64) -> Committing {
+    fn standalone_commit(&mut self, group: u32, places: &[Place], ahead: i64) -> PendingCommit {
         let mut places = places.to_vec();
         places.sort_unstable();
         places.dedup();
         let offsets = places.into_iter().map(|place| {
-            let position = self.member.alone.entry((group, place)).or_insert(0);
+            let position = self.member.standalone.entry((group, place)).or_insert(0);
             *position = (*position + ahead).max(0);
             (place, *position)
         });
-        Committing {
+        PendingCommit {
             offsets: offsets.collect(),
-            who: nobody(group_name(group)),
+            who: non_member(group_name(group)),
             long: false,
         }
     }
 
-    /// The member's next step leaves, if it may. Whether something was done.
+    /// Sends the member's next request if possible. Returns whether it did.
     pub(super) fn send_member(&mut self, acts: &mut Vec<Act>) -> bool {
         let Some(step) = self.member.next(self.now) else {
             return false;
         };
-        let (Some(who), Some(terms)) = (self.member.who(), self.member.terms.clone()) else {
+        let (Some(who), Some(config)) = (self.member.who(), self.member.config.clone()) else {
             return false;
         };
         let partitions = match step {
@@ -202,10 +193,10 @@ impl Client {
             return false;
         }
         self.member.busy = true;
-        let task = self.task(OWN, Nanos::MAX, What::Member);
+        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Member);
         match step {
             Step::FindCoordinator => self.send_find(task, who.group, false, acts),
-            Step::Join => self.send_join(task, who, &terms, acts),
+            Step::Join => self.send_join(task, who, &config, acts),
             Step::Sync => self.send_sync(task, who, &partitions, acts),
             Step::Fetch => {
                 let owned = self.owned();
@@ -217,7 +208,7 @@ impl Client {
         true
     }
 
-    /// How many partitions the topics have that those want whom this member leads; none while that is being asked for.
+    /// The partition counts of the group's topics, or `None` while metadata is pending.
     fn led_partitions(&mut self) -> Option<BTreeMap<Arc<str>, i32>> {
         let mut partitions = BTreeMap::new();
         let mut known = true;
@@ -228,7 +219,7 @@ impl Client {
             match self.topics.find(self.now, number) {
                 Found::Unknown => known = false,
                 Found::Missing => {}
-                Found::Here { partitions: many } => {
+                Found::Known { partitions: many } => {
                     partitions.insert(topic, many);
                 }
             }
@@ -248,10 +239,10 @@ impl Client {
         let frame = self.frame(ApiKey::FindCoordinator, version);
         let bytes = frame.find_coordinator(&group, transactional);
         let ask = Ask::Group(GroupAsk::FindCoordinator { group });
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
-    fn send_join(&mut self, mut task: Task, who: Who, terms: &Terms, acts: &mut Vec<Act>) {
+    fn send_join(&mut self, mut task: Task, who: Who, config: &JoinConfig, acts: &mut Vec<Act>) {
         let who = Who {
             generation: NO_GENERATION,
             ..who
@@ -259,7 +250,7 @@ impl Client {
         let least = if who.instance.is_some() { 5 } else { 0 };
         let version = self.version(ApiKey::JoinGroup, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::JoinGroup, version);
-        let protocols = terms.assignors.iter().map(|assignor| {
+        let protocols = config.assignors.iter().map(|assignor| {
             let name = Arc::from(assignor.name());
             (
                 name,
@@ -269,25 +260,25 @@ impl Client {
             )
         });
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
-        let bytes = frame.join_group(&who, terms.session_ms, terms.rebalance_ms, &protocols);
+        let bytes = frame.join_group(&who, config.session_ms, config.rebalance_ms, &protocols);
         let ask = Ask::Group(GroupAsk::Join {
             who,
-            session_ms: terms.session_ms,
-            // Version 0 has none: the session's is taken.
+            session_ms: config.session_ms,
+            // Version 0 uses the session timeout as the rebalance timeout.
             rebalance_ms: if version == 0 {
-                terms.session_ms
+                config.session_ms
             } else {
-                terms.rebalance_ms
+                config.rebalance_ms
             },
-            topics: terms.topics.clone(),
+            topics: config.topics.clone(),
             protocols,
         });
-        let waits = u64::from(terms.rebalance_ms.unsigned_abs()) * MS + JOINING;
-        self.leave(task, frame, ask, bytes, waits, acts);
+        let waits = u64::from(config.rebalance_ms.unsigned_abs()) * MS + JOIN_SLACK;
+        self.send_request(task, frame, ask, bytes, waits, acts);
     }
 
-    /// An id to join with is asked for, by somebody who wants nothing: later versions give one out before anybody is in.
-    fn send_knock(
+    /// Requests a member id without joining, which works from version 4 on (KIP-394).
+    fn send_member_id_request(
         &mut self,
         mut task: Task,
         group: Arc<str>,
@@ -295,7 +286,7 @@ impl Client {
         assignors: &[Assignor],
         acts: &mut Vec<Act>,
     ) {
-        let who = nobody(group);
+        let who = non_member(group);
         let version = self.version(ApiKey::JoinGroup, &mut task.stream, 4, i16::MAX);
         let frame = self.frame(ApiKey::JoinGroup, version);
         let wants = Subscription::default().bytes();
@@ -309,7 +300,7 @@ impl Client {
             topics: Vec::new(),
             protocols,
         });
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
     fn send_sync(
@@ -323,14 +314,14 @@ impl Client {
         let version = self.version(ApiKey::SyncGroup, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::SyncGroup, version);
         let mark = Bytes::from(format!("{}.{}", self.id(), task.order));
-        let assignments = self.member.divide(partitions, &mark);
+        let assignments = self.member.assign(partitions, &mark);
         let protocol = self.member.assignor.map(|assignor| assignor.name());
         let bytes = frame.sync_group(&who, protocol, &assignments);
-        let rebalance = self.member.terms.as_ref();
-        let rebalance = rebalance.map_or(0, |terms| terms.rebalance_ms);
+        let rebalance = self.member.config.as_ref();
+        let rebalance = rebalance.map_or(0, |config| config.rebalance_ms);
         let waits = u64::from(rebalance.unsigned_abs()) * MS;
         let ask = Ask::Group(GroupAsk::Sync { who, assignments });
-        self.leave(task, frame, ask, bytes, waits, acts);
+        self.send_request(task, frame, ask, bytes, waits, acts);
     }
 
     fn send_heartbeat(&mut self, mut task: Task, who: Who, acts: &mut Vec<Act>) {
@@ -339,7 +330,7 @@ impl Client {
         let frame = self.frame(ApiKey::Heartbeat, version);
         let bytes = frame.heartbeat(&who);
         let ask = Ask::Group(GroupAsk::Heartbeat { who });
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
     fn send_leave(&mut self, mut task: Task, who: Who, acts: &mut Vec<Act>) {
@@ -348,26 +339,26 @@ impl Client {
         let frame = self.frame(ApiKey::LeaveGroup, version);
         let bytes = frame.leave_group(&who);
         let ask = Ask::Group(GroupAsk::Leave { who });
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
-    /// A commit: what is written beside an offset says which request it was.
+    /// Sends OffsetCommit. The commit metadata identifies the request.
     pub(super) fn send_commit(&mut self, mut task: Task, acts: &mut Vec<Act>) -> Sent {
-        let What::Commit(committing) = &task.what else {
-            return Sent::Gone;
+        let TaskKind::Commit(pending) = &task.kind else {
+            return Sent::Done;
         };
-        let committing = committing.clone();
-        let who = committing.who;
-        let places: Vec<Place> = committing.offsets.iter().map(|(place, _)| *place).collect();
+        let pending = pending.clone();
+        let who = pending.who;
+        let places: Vec<Place> = pending.offsets.iter().map(|(place, _)| *place).collect();
         if !task.raw {
             match self.resolve(false, &places) {
                 Places::At(_) => {}
-                Places::Later => return Sent::Waits(task),
-                Places::Nowhere => return self.wait_for_topic(task),
+                Places::Later => return Sent::Blocked(task),
+                Places::NoTopic => return self.wait_for_topic(task),
             }
         }
         if !self.select_coordinator(&who.group) {
-            return Sent::Waits(task);
+            return Sent::Blocked(task);
         }
         let least = if who.instance.is_some() { 7 } else { 0 };
         let named = |by_id: bool, client: &mut Client| -> Vec<Named> {
@@ -382,15 +373,13 @@ impl Client {
         let frame = self.frame(ApiKey::OffsetCommit, version);
         let mut metadata = format!("{:x}", self.number(frame));
         let padding = match self.me().padding {
-            _ if committing.long => TOO_LONG,
+            _ if pending.long => TOO_LONG,
             0 => 0,
             most => task.stream.size(1, u64::from(most).min(MAX_METADATA)) as usize,
         };
         metadata.extend(std::iter::repeat_n('.', padding));
         let metadata: Arc<str> = metadata.into();
-        let parts = named(version >= 10, self)
-            .into_iter()
-            .zip(committing.offsets);
+        let parts = named(version >= 10, self).into_iter().zip(pending.offsets);
         let parts = parts.map(|(named, (_, offset))| {
             let metadata = Arc::clone(&metadata);
             (named, Commit { offset, metadata })
@@ -398,11 +387,11 @@ impl Client {
         let parts: Vec<(Named, Commit)> = parts.collect();
         let bytes = frame.offset_commit(&who, &parts);
         let ask = Ask::Group(GroupAsk::Commit { who, parts });
-        self.leave(task, frame, ask, bytes, 0, acts);
-        Sent::Gone
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        Sent::Done
     }
 
-    /// What anybody may ask of a group.
+    /// Sends a group request that needs no membership.
     pub(super) fn send_group(
         &mut self,
         task: Task,
@@ -418,7 +407,7 @@ impl Client {
             _ => self.select_any(),
         };
         if !is_ready {
-            return Sent::Waits(task);
+            return Sent::Blocked(task);
         }
         self.send_to_coordinator(task, operation, acts)
     }
@@ -435,19 +424,19 @@ impl Client {
                 session_ms,
                 assignors,
             } => {
-                self.send_knock(task, group_name(*group), *session_ms, assignors, acts);
-                return Sent::Gone;
+                self.send_member_id_request(task, group_name(*group), *session_ms, assignors, acts);
+                return Sent::Done;
             }
             Operation::FetchOffsets { group, places } => {
                 if let Some(places) = places
                     && let Places::Later = self.resolve(task.raw, places)
                 {
-                    return Sent::Waits(task);
+                    return Sent::Blocked(task);
                 }
                 let group = group_name(*group);
                 let who = self.member.who().filter(|who| who.group == group);
                 self.send_offset_fetch(task, group, places.as_deref(), who, acts);
-                return Sent::Gone;
+                return Sent::Done;
             }
             Operation::DeleteOffsets { group, places } => {
                 let group = group_name(*group);
@@ -460,8 +449,8 @@ impl Client {
                 let frame = self.frame(ApiKey::OffsetDelete, version);
                 let bytes = frame.offset_delete(&group, &parts);
                 let ask = Ask::Group(GroupAsk::DeleteOffsets { group, parts });
-                self.leave(task, frame, ask, bytes, 0, acts);
-                return Sent::Gone;
+                self.send_request(task, frame, ask, bytes, 0, acts);
+                return Sent::Done;
             }
             Operation::DescribeGroup { group } => {
                 let group = group_name(*group);
@@ -486,8 +475,8 @@ impl Client {
             ApiKey::DeleteGroups => frame.delete_group(&group),
             _ => frame.list_groups(),
         };
-        self.leave(task, frame, Ask::Group(ask), bytes, 0, acts);
-        Sent::Gone
+        self.send_request(task, frame, Ask::Group(ask), bytes, 0, acts);
+        Sent::Done
     }
 
     fn send_offset_fetch(
@@ -505,7 +494,7 @@ impl Client {
         }
         let mut known = places.iter().flatten();
         let ids = known.all(|place| self.topics.named(*place, true).by_id);
-        // Who asks for all in the newest version is given ids that he may not know.
+        // From version 10 on, a request for all offsets may return topic ids unknown to the client.
         let (least, most) = match places {
             None => (2, 9),
             Some(_) if ids => (1, i16::MAX),
@@ -526,35 +515,34 @@ impl Client {
             who,
             stable,
         });
-        self.leave(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
-    /// An answer about groups.
     pub(super) fn on_group(&mut self, task: Task, ask: &Ask, reply: &GroupReply, sent: Nanos) {
         let Ask::Group(ask) = ask else {
             return;
         };
-        match &task.what {
-            What::Member => {
+        match &task.kind {
+            TaskKind::Member => {
                 self.member.busy = false;
                 if self.on_member(ask, reply, sent) {
                     self.member_failed();
                 }
             }
-            What::Commit(committing) => {
+            TaskKind::Commit(pending) => {
                 let GroupReply::Commit { parts } = reply else {
                     return;
                 };
-                let who = committing.who.clone();
+                let who = pending.who.clone();
                 let of_topics = |error: i16| matches!(error, 3 | 100);
-                self.old(parts.iter().map(|(named, error)| (named, *error)));
+                self.invalidate_metadata(parts.iter().map(|(named, error)| (named, *error)));
                 let error = parts.iter().map(|(_, error)| *error);
                 let error = error.filter(|error| !of_topics(*error) && *error != 12);
                 let error = error.max().unwrap_or(0);
                 if error != 0 && self.member.is(&who) {
-                    self.member.refused(error);
+                    self.member.on_error(error);
                 }
-                self.again_if_found(task, &who.group, error);
+                self.retry_group_request(task, &who.group, error);
             }
             _ => {
                 let error = match reply {
@@ -569,33 +557,33 @@ impl Client {
                     _ => 0,
                 };
                 let group = ask.group().cloned().unwrap_or_default();
-                self.again_if_found(task, &group, error);
+                self.retry_group_request(task, &group, error);
             }
         }
     }
 
-    /// What was refused for now is asked again; the coordinator is looked for first when it was not the one that was asked.
-    fn again_if_found(&mut self, task: Task, group: &Arc<str>, error: i16) {
+    /// Retries after a retriable error. Looks up the coordinator first if it has moved.
+    fn retry_group_request(&mut self, task: Task, group: &Arc<str>, error: i16) {
         if error == 0 || !is_retriable(error) {
             return;
         }
-        let looks = |task: &Task| matches!(task.what, What::Find(_));
+        let is_lookup = |task: &Task| matches!(task.kind, TaskKind::Find(_));
         let elsewhere = matches!(error, COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR);
-        if elsewhere && !group.is_empty() && !looks(&task) && !self.tasks.iter().any(looks) {
-            let find = self.task(OWN, task.until, What::Find(Arc::clone(group)));
-            self.put(find);
+        if elsewhere && !group.is_empty() && !is_lookup(&task) && !self.tasks.iter().any(is_lookup)
+        {
+            let find = self.task(INTERNAL, task.until, TaskKind::Find(Arc::clone(group)));
+            self.enqueue(find);
         }
-        self.again_a_few_times(task);
+        self.retry_limited(task);
     }
 
-    /// A step was answered. Whether it is to be taken again, a while later.
+    /// Applies a response to the member. Returns whether to retry after a backoff.
     fn on_member(&mut self, ask: &GroupAsk, reply: &GroupReply, sent: Nanos) -> bool {
         let now = self.now;
         match (ask, reply) {
             (_, GroupReply::FindCoordinator { error: 0, .. }) => self.member.on_found(),
             (GroupAsk::FindCoordinator { .. }, GroupReply::FindCoordinator { error, .. }) => {
-                // Nobody is told that it is not there for good.
-                return is_retriable(*error) || self.member.refused(*error);
+                return is_retriable(*error) || self.member.on_error(*error);
             }
             (
                 GroupAsk::Join { who, .. },
@@ -609,15 +597,15 @@ impl Client {
                     members,
                 },
             ) => {
-                let asking = self.member.who().map(|now| Who {
+                let pending = self.member.who().map(|now| Who {
                     generation: NO_GENERATION,
                     ..now
                 });
-                if asking.as_ref() != Some(who) || self.member.state != State::Joining {
+                if pending.as_ref() != Some(who) || self.member.state != State::Joining {
                     return false;
                 }
                 if !takes_id(*error) {
-                    return self.member.refused(*error);
+                    return self.member.on_error(*error);
                 }
                 let joined = Joined {
                     error: *error,
@@ -635,7 +623,7 @@ impl Client {
                     return false;
                 }
                 if *error != 0 {
-                    return self.member.refused(*error);
+                    return self.member.on_error(*error);
                 }
                 let assignment = Assignment::read(assignment).unwrap_or_default();
                 self.member.on_synced(now, assignment);
@@ -646,7 +634,7 @@ impl Client {
                 }
                 match error {
                     0 => self.member.on_heartbeat(sent, now),
-                    error => return self.member.refused(*error),
+                    error => return self.member.on_error(*error),
                 }
             }
             (GroupAsk::Fetch { who: Some(who), .. }, GroupReply::Fetch { error, parts }) => {
@@ -661,7 +649,7 @@ impl Client {
                 }
                 match error {
                     0 => self.member.vanish(),
-                    error => return self.member.refused(*error),
+                    error => return self.member.on_error(*error),
                 }
             }
             _ => {}
@@ -669,17 +657,17 @@ impl Client {
         false
     }
 
-    /// What was committed of what it owns.
+    /// Moves the member's positions to its committed offsets. Returns whether to retry.
     fn on_committed(&mut self, error: i16, parts: &[(Named, Commit, i16)]) -> bool {
         if error != 0 {
-            return self.member.refused(error);
+            return self.member.on_error(error);
         }
         if let Some((.., error)) = parts.iter().find(|(.., error)| is_retriable(*error)) {
             let errors = parts.iter().map(|(named, _, error)| (named, *error));
-            self.old(errors);
-            // What there is no topic for any more has no offset.
+            self.invalidate_metadata(errors);
+            // A deleted topic has no offset.
             if !matches!(error, 3 | 100) {
-                return self.member.refused(*error);
+                return self.member.on_error(*error);
             }
         }
         let known = parts.iter().filter(|(.., error)| *error == 0);
@@ -695,22 +683,22 @@ impl Client {
         false
     }
 
-    /// The member's step was lost, or is refused for now.
+    /// Backs off after a lost request or a retriable error.
     pub(super) fn member_failed(&mut self) {
         self.member.busy = false;
-        let rest = self.rest(self.member.failures, self.orders);
-        self.member.failed(self.now + rest);
+        let backoff = self.backoff(self.member.failures, self.orders);
+        self.member.failed(self.now + backoff);
     }
 }
 
-/// Whether an open transaction has committed an offset of these.
+/// Whether an open transaction has committed one of these offsets.
 fn is_unstable(parts: &[(Named, Commit, i16)]) -> bool {
     let mut parts = parts.iter();
     parts.any(|(.., error)| *error == UNSTABLE_OFFSET_COMMIT)
 }
 
-/// Somebody who is no member of a group.
-fn nobody(group: Arc<str>) -> Who {
+/// The identity of a non-member.
+fn non_member(group: Arc<str>) -> Who {
     Who {
         group,
         generation: NO_GENERATION,
@@ -719,7 +707,6 @@ fn nobody(group: Arc<str>) -> Who {
     }
 }
 
-/// The group of this number.
 pub(super) fn group_name(number: u32) -> Arc<str> {
     format!("g{number}").into()
 }

@@ -1,5 +1,4 @@
-//! A tiny node for tests: topics in memory, Kafka's rules for sequences and fetch sessions, answers in the order of the requests, and a
-//! mind to lose connections, sessions and answers.
+//! An in-memory broker with Kafka's rules for sequences and fetch sessions, and random faults.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -31,7 +30,7 @@ use ottla_record::{Batch, Header, stamp};
 
 use crate::draw::Stream;
 
-/// A batch of a producer: first sequence, last sequence, offset.
+/// A producer's batch: first sequence, last sequence and base offset.
 type Last = (i32, i32, i64);
 
 /// One partition.
@@ -39,7 +38,7 @@ type Last = (i32, i32, i64);
 pub struct Log {
     pub batches: Vec<Bytes>,
     pub start: i64,
-    /// By producer id: its epoch, and its last batches.
+    /// Each producer's epoch and last batches, by producer id.
     producers: BTreeMap<i64, (i16, VecDeque<Last>)>,
 }
 
@@ -93,7 +92,7 @@ impl Log {
         Ok(base)
     }
 
-    /// The last batch never was.
+    /// Drops the last batch.
     fn lose(&mut self) {
         let Some(batch) = self.batches.pop() else {
             return;
@@ -121,7 +120,7 @@ impl Log {
 }
 
 fn header(batch: &Bytes) -> Header {
-    Header::parse(batch).expect("a batch that was taken")
+    Header::parse(batch).expect("a stored batch is valid")
 }
 
 #[derive(Clone, Debug)]
@@ -130,10 +129,10 @@ pub struct Topic {
     pub logs: Vec<Log>,
 }
 
-/// What a session remembers of a partition: topic's name and id, index, offset, the most bytes, what was told.
-type Kept = (String, Uuid, i32, i64, usize, Option<i64>);
+/// A session's partition: topic name and id, index, offset, byte limit and last high watermark.
+type CachedPartition = (String, Uuid, i32, i64, usize, Option<i64>);
 
-/// A partition of a fetch's answer: topic's name and id, what is said, its bytes.
+/// A partition of a Fetch response: topic name and id, its fields and its records.
 type Part = (String, Uuid, PartitionData<'static>, Vec<u8>);
 
 #[derive(Default)]
@@ -148,12 +147,12 @@ impl Served {
         let parts = self
             .parts
             .iter()
-            .map(|(name, id, said, bytes)| FetchableTopicResponse {
+            .map(|(name, id, result, bytes)| FetchableTopicResponse {
                 topic: Cow::Borrowed(name),
                 topic_id: *id,
                 partitions: vec![PartitionData {
                     records: Some(Records::Bytes(bytes)),
-                    ..said.clone()
+                    ..result.clone()
                 }],
             });
         FetchResponse {
@@ -165,48 +164,47 @@ impl Served {
     }
 }
 
-/// How often it does what is annoying: once in so many requests, 0 never.
+/// Each fault occurs once in this many requests. Zero disables it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Mind {
-    /// The connection ends before the request is executed, or after.
+pub struct Faults {
+    /// The connection closes before or after the request is executed.
     pub hangs_up: u64,
     /// A retriable error.
-    pub refuses: u64,
-    /// All sessions are forgotten.
-    pub forgets_sessions: u64,
-    /// The last batch of each log is lost, as by a power cut.
-    pub loses: u64,
+    pub rejects: u64,
+    /// All fetch sessions are evicted.
+    pub evicts_sessions: u64,
+    /// Each log loses its last batch, as in a power loss.
+    pub loses_batches: u64,
 }
 
-/// What is to be done with a request.
-pub enum Said {
-    /// It is answered, after so many milliseconds.
+/// The broker's reaction to a request.
+pub enum Reaction {
+    /// A response, and its delay in milliseconds.
     Bytes(Bytes, i64),
-    /// It has no answer.
     Nothing,
     HangUp,
 }
 
-pub struct Toy {
+pub struct MockBroker {
     pub topics: BTreeMap<String, Topic>,
-    pub mind: Mind,
+    pub faults: Faults,
     pub largest: usize,
-    /// Every request by key and version.
+    /// The number of requests, by API and version.
     pub asked: BTreeMap<(ApiKey, i16), u64>,
-    /// Fetches of a session that was open, and partitions that such fetches have forgotten.
+    /// The number of incremental fetches, and of partitions that they removed.
     pub incremental: u64,
     pub forgotten: u64,
     stream: Stream,
-    /// By id: the next epoch, whether topics are named by id, and the partitions.
-    sessions: BTreeMap<i32, (i32, bool, Vec<Kept>)>,
+    /// By session id: the next epoch, whether it uses topic ids, and the partitions.
+    sessions: BTreeMap<i32, (i32, bool, Vec<CachedPartition>)>,
     next: u64,
 }
 
-impl Toy {
-    pub fn new(stream: Stream, mind: Mind) -> Toy {
-        Toy {
+impl MockBroker {
+    pub fn new(stream: Stream, faults: Faults) -> MockBroker {
+        MockBroker {
             topics: BTreeMap::new(),
-            mind,
+            faults,
             largest: 1_048_588,
             asked: BTreeMap::new(),
             incremental: 0,
@@ -235,8 +233,8 @@ impl Toy {
         Uuid(id)
     }
 
-    /// A whole frame without its length.
-    pub fn take(&mut self, frame: &[u8]) -> Said {
+    /// Handles a request frame without its length prefix.
+    pub fn take(&mut self, frame: &[u8]) -> Reaction {
         let mut reader = Reader::new(frame);
         let head = RequestHeader::read(&mut reader).expect("a request");
         let key = ApiKey::from_i16(head.request_api_key).expect("a key");
@@ -244,50 +242,50 @@ impl Toy {
             .asked
             .entry((key, head.request_api_version))
             .or_default() += 1;
-        if self.is(self.mind.hangs_up) && self.stream.coin() {
-            return Said::HangUp;
+        if self.is(self.faults.hangs_up) && self.stream.coin() {
+            return Reaction::HangUp;
         }
-        if self.is(self.mind.forgets_sessions) {
+        if self.is(self.faults.evicts_sessions) {
             self.sessions.clear();
         }
-        if self.is(self.mind.loses) {
+        if self.is(self.faults.loses_batches) {
             for log in self.topics.values_mut().flat_map(|topic| &mut topic.logs) {
                 log.lose();
             }
         }
-        let said = self.answer(
+        let result = self.response(
             key,
             head.request_api_version,
             head.correlation_id,
             &mut reader,
         );
-        if self.is(self.mind.hangs_up) {
-            Said::HangUp
+        if self.is(self.faults.hangs_up) {
+            Reaction::HangUp
         } else {
-            said
+            result
         }
     }
 
-    fn answer(&mut self, key: ApiKey, version: i16, id: i32, r: &mut Reader<'_>) -> Said {
-        macro_rules! say {
+    fn response(&mut self, key: ApiKey, version: i16, id: i32, r: &mut Reader<'_>) -> Reaction {
+        macro_rules! respond {
             ($response:expr) => {{
                 let response = $response;
                 let frame =
                     ottla_protocol::response(key, version, id, |w| response.encode(w, version));
-                Said::Bytes(frame.expect("an answer").bytes, 0)
+                Reaction::Bytes(frame.expect("a response").bytes, 0)
             }};
         }
         match key {
             ApiKey::ApiVersions => self.api_versions(version, id),
             ApiKey::Metadata => {
-                say!(self.metadata(&MetadataRequest::decode(r, version).unwrap(), version))
+                respond!(self.metadata(&MetadataRequest::decode(r, version).unwrap(), version))
             }
             ApiKey::InitProducerId => {
                 InitProducerIdRequest::decode(r, version).unwrap();
-                let refused = self.is(self.mind.refuses);
-                say!(InitProducerIdResponse {
-                    error_code: if refused { 14 } else { 0 },
-                    producer_id: if refused { -1 } else { self.fresh() as i64 },
+                let rejected = self.is(self.faults.rejects);
+                respond!(InitProducerIdResponse {
+                    error_code: if rejected { 14 } else { 0 },
+                    producer_id: if rejected { -1 } else { self.fresh() as i64 },
                     producer_epoch: 0,
                     ..InitProducerIdResponse::default()
                 })
@@ -296,47 +294,47 @@ impl Toy {
                 let request = ProduceRequest::decode(r, version).unwrap();
                 let response = self.produce(&request, version);
                 if request.acks == 0 {
-                    return Said::Nothing;
+                    return Reaction::Nothing;
                 }
-                say!(response)
+                respond!(response)
             }
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(r, version).unwrap();
                 let served = self.fetch(&request, version);
                 let bytes: usize = served.parts.iter().map(|part| part.3.len()).sum();
                 let waits = bytes < request.min_bytes as usize && served.error == 0;
-                match say!(served.response()) {
-                    Said::Bytes(bytes, _) if waits => {
-                        Said::Bytes(bytes, request.max_wait_ms.into())
+                match respond!(served.response()) {
+                    Reaction::Bytes(bytes, _) if waits => {
+                        Reaction::Bytes(bytes, request.max_wait_ms.into())
                     }
-                    said => said,
+                    result => result,
                 }
             }
             ApiKey::ListOffsets => {
-                say!(self.list_offsets(ListOffsetsRequest::decode(r, version).unwrap()))
+                respond!(self.list_offsets(ListOffsetsRequest::decode(r, version).unwrap()))
             }
             ApiKey::OffsetForLeaderEpoch => {
                 let request = OffsetForLeaderEpochRequest::decode(r, version).unwrap();
-                say!(self.epoch_end(request))
+                respond!(self.epoch_end(request))
             }
             ApiKey::CreateTopics => {
-                say!(self.create_topics(CreateTopicsRequest::decode(r, version).unwrap()))
+                respond!(self.create_topics(CreateTopicsRequest::decode(r, version).unwrap()))
             }
             ApiKey::DeleteTopics => {
-                say!(self.delete_topics(DeleteTopicsRequest::decode(r, version).unwrap()))
+                respond!(self.delete_topics(DeleteTopicsRequest::decode(r, version).unwrap()))
             }
             ApiKey::DeleteRecords => {
                 let request = DeleteRecordsRequest::decode(r, version).unwrap();
-                say!(self.delete_records(request))
+                respond!(self.delete_records(request))
             }
             ApiKey::DescribeConfigs => {
-                say!(self.configs(DescribeConfigsRequest::decode(r, version).unwrap()))
+                respond!(self.configs(DescribeConfigsRequest::decode(r, version).unwrap()))
             }
-            other => panic!("{other} is not asked by clients of the simulator"),
+            other => panic!("{other} is not supported by the mock broker"),
         }
     }
 
-    fn api_versions(&self, version: i16, id: i32) -> Said {
+    fn api_versions(&self, version: i16, id: i32) -> Reaction {
         let known = ottla_protocol::versions(ApiKey::ApiVersions).contains(&version);
         let keys = ApiKey::ALL.iter().map(|key| {
             let versions = ottla_protocol::versions(*key);
@@ -351,10 +349,11 @@ impl Toy {
             api_keys: keys.filter(|api| known || api.api_key == 18).collect(),
             ..ApiVersionsResponse::default()
         };
-        let said = if known { version } else { 0 };
-        let frame =
-            ottla_protocol::response(ApiKey::ApiVersions, said, id, |w| response.encode(w, said));
-        Said::Bytes(frame.expect("an answer").bytes, 0)
+        let result = if known { version } else { 0 };
+        let frame = ottla_protocol::response(ApiKey::ApiVersions, result, id, |w| {
+            response.encode(w, result)
+        });
+        Reaction::Bytes(frame.expect("a response").bytes, 0)
     }
 
     fn metadata(
@@ -426,7 +425,7 @@ impl Toy {
     fn produce(&mut self, request: &ProduceRequest<'_>, version: i16) -> ProduceResponse<'static> {
         let mut response = ProduceResponse::default();
         for topic in &request.topic_data {
-            let mut said = TopicProduceResponse {
+            let mut result = TopicProduceResponse {
                 name: topic.name.to_string().into(),
                 topic_id: topic.topic_id,
                 partition_responses: Vec::new(),
@@ -436,55 +435,58 @@ impl Toy {
                     panic!("a client always has batches");
                 };
                 let records = Bytes::copy_from_slice(records);
-                let (refused, late, largest) =
-                    (self.is(self.mind.refuses), self.stream.coin(), self.largest);
+                let (rejected, late, largest) = (
+                    self.is(self.faults.rejects),
+                    self.stream.coin(),
+                    self.largest,
+                );
                 let log = self.log(&topic.name, topic.topic_id, version >= 13, partition.index);
                 let appended = match log {
-                    Ok(_) if refused && !late => Err(ErrorCode::KafkaStorageError),
+                    Ok(_) if rejected && !late => Err(ErrorCode::KafkaStorageError),
                     Ok(log) => log.append(&records, largest),
                     Err(error) => Err(error),
                 };
                 let appended = match appended {
-                    Ok(_) if refused => Err(ErrorCode::RequestTimedOut),
+                    Ok(_) if rejected => Err(ErrorCode::RequestTimedOut),
                     other => other,
                 };
-                said.partition_responses.push(PartitionProduceResponse {
+                result.partition_responses.push(PartitionProduceResponse {
                     index: partition.index,
                     error_code: appended.map_or_else(ErrorCode::code, |_| 0),
                     base_offset: appended.unwrap_or(-1),
                     ..PartitionProduceResponse::default()
                 });
             }
-            response.responses.push(said);
+            response.responses.push(result);
         }
         response
     }
 
     fn fetch(&mut self, request: &FetchRequest<'_>, version: i16) -> Served {
-        let refused = |error: ErrorCode| Served {
+        let rejected = |error: ErrorCode| Served {
             error: error.code(),
             ..Served::default()
         };
         let incremental = request.session_epoch > 0;
-        let (mut id, mut kept) = (0, Vec::new());
+        let (mut id, mut cached) = (0, Vec::new());
         if incremental {
             self.incremental += 1;
             let Some((epoch, by_id, partitions)) = self.sessions.get(&request.session_id) else {
-                return refused(ErrorCode::FetchSessionIdNotFound);
+                return rejected(ErrorCode::FetchSessionIdNotFound);
             };
             if *by_id != (version >= 13) {
-                return refused(ErrorCode::FetchSessionTopicIdError);
+                return rejected(ErrorCode::FetchSessionTopicIdError);
             }
             if *epoch != request.session_epoch {
-                return refused(ErrorCode::InvalidFetchSessionEpoch);
+                return rejected(ErrorCode::InvalidFetchSessionEpoch);
             }
-            (id, kept) = (request.session_id, partitions.clone());
+            (id, cached) = (request.session_id, partitions.clone());
         } else {
             self.sessions.remove(&request.session_id);
         }
         for gone in &request.forgotten_topics_data {
             self.forgotten += gone.partitions.len() as u64;
-            kept.retain(|one| {
+            cached.retain(|one| {
                 let named = if version >= 13 {
                     one.1 == gone.topic_id
                 } else {
@@ -495,12 +497,12 @@ impl Toy {
         }
         for topic in &request.topics {
             for one in &topic.partitions {
-                kept.retain(|old| {
+                cached.retain(|old| {
                     (&*old.0, old.1, old.2) != (&*topic.topic, topic.topic_id, one.partition)
                 });
                 let most = one.partition_max_bytes as usize;
                 let name = topic.topic.to_string();
-                kept.push((
+                cached.push((
                     name,
                     topic.topic_id,
                     one.partition,
@@ -510,16 +512,21 @@ impl Toy {
                 ));
             }
         }
-        if request.session_epoch == 0 && !kept.is_empty() {
+        if request.session_epoch == 0 && !cached.is_empty() {
             id = self.fresh() as i32;
         }
-        if kept.is_empty() {
+        if cached.is_empty() {
             id = 0;
         }
-        let parts = self.serve(version, incremental, &mut kept, request.max_bytes as usize);
+        let parts = self.serve(
+            version,
+            incremental,
+            &mut cached,
+            request.max_bytes as usize,
+        );
         if id != 0 {
             self.sessions
-                .insert(id, (request.session_epoch + 1, version >= 13, kept));
+                .insert(id, (request.session_epoch + 1, version >= 13, cached));
         }
         Served {
             error: 0,
@@ -532,36 +539,37 @@ impl Toy {
         &mut self,
         version: i16,
         incremental: bool,
-        kept: &mut [Kept],
+        cached: &mut [CachedPartition],
         most: usize,
     ) -> Vec<Part> {
         let mut parts = Vec::new();
         let mut total = 0;
-        for (name, id, index, offset, partition_most, told) in kept {
+        for (name, id, index, offset, partition_most, reported) in cached {
             let mut bytes = Vec::new();
-            let mut said = PartitionData {
+            let mut result = PartitionData {
                 partition_index: *index,
                 high_watermark: -1,
                 ..PartitionData::default()
             };
             match self.log(name, *id, version >= 13, *index) {
-                Err(error) => said.error_code = error.code(),
-                Ok(log) if !(log.start..=log.end()).contains(offset) => said.error_code = 1,
+                Err(error) => result.error_code = error.code(),
+                Ok(log) if !(log.start..=log.end()).contains(offset) => result.error_code = 1,
                 Ok(log) => {
-                    (said.high_watermark, said.last_stable_offset) = (log.end(), log.end());
-                    said.log_start_offset = log.start;
+                    (result.high_watermark, result.last_stable_offset) = (log.end(), log.end());
+                    result.log_start_offset = log.start;
                     let room = (*partition_most).min(most.saturating_sub(total));
                     bytes = log.read(*offset, room, total == 0);
                     total += bytes.len();
                 }
             }
-            let news =
-                said.error_code != 0 || !bytes.is_empty() || *told != Some(said.high_watermark);
+            let news = result.error_code != 0
+                || !bytes.is_empty()
+                || *reported != Some(result.high_watermark);
             if incremental && !news {
                 continue;
             }
-            *told = Some(said.high_watermark);
-            parts.push((name.clone(), *id, said, bytes));
+            *reported = Some(result.high_watermark);
+            parts.push((name.clone(), *id, result, bytes));
         }
         parts
     }
@@ -659,16 +667,16 @@ impl Toy {
     fn create_topics(&mut self, request: CreateTopicsRequest<'_>) -> CreateTopicsResponse<'static> {
         let mut response = CreateTopicsResponse::default();
         for topic in request.topics {
-            let mut said = CreatableTopicResult {
+            let mut result = CreatableTopicResult {
                 name: topic.name.to_string().into(),
                 ..CreatableTopicResult::default()
             };
             if self.topics.contains_key(&*topic.name) {
-                said.error_code = ErrorCode::TopicAlreadyExists.code();
+                result.error_code = ErrorCode::TopicAlreadyExists.code();
             } else {
-                said.topic_id = self.create(&topic.name, topic.num_partitions);
+                result.topic_id = self.create(&topic.name, topic.num_partitions);
             }
-            response.topics.push(said);
+            response.topics.push(result);
         }
         response
     }
@@ -687,7 +695,7 @@ impl Toy {
                 None => topic.id == id,
             });
             let found = found.map(|(name, topic)| (name.clone(), topic.id));
-            let mut said = DeletableTopicResult {
+            let mut result = DeletableTopicResult {
                 name: name.map(Into::into),
                 topic_id: id,
                 error_code: if id.is_zero() { 3 } else { 100 },
@@ -695,9 +703,9 @@ impl Toy {
             };
             if let Some((name, id)) = found {
                 self.topics.remove(&name);
-                (said.name, said.topic_id, said.error_code) = (Some(name.into()), id, 0);
+                (result.name, result.topic_id, result.error_code) = (Some(name.into()), id, 0);
             }
-            response.responses.push(said);
+            response.responses.push(result);
         }
         response
     }

@@ -1,46 +1,46 @@
-//! What goes on until it has succeeded, as requests: a step leaves, and its answer is told to what it is a step of. What can never succeed
-//! because of damage is let go.
+//! Sends the steps of a [`Sweep`], and abandons work that corruption makes impossible.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::everything::{Step, Whole};
-use super::reader::Want;
-use super::speak::Limits;
-use super::task::{OWN, Parcel, Task, What};
+use super::encode::Limits;
+use super::producer::EncodedBatch;
+use super::reader::FetchTarget;
+use super::sweep::{Step, Sweep};
+use super::task::{INTERNAL, Task, TaskKind};
 use super::{Act, Client};
 use crate::batch::{self, Recipe};
 use crate::history::{Partition, Producer, Reply};
 use crate::net::NodeId;
 use crate::script::{Nanos, Place};
 
-/// What was damaged, so that a node may refuse it for good.
+/// The corrupted data, which a broker may permanently refuse to serve.
 #[derive(Clone, Debug, Default)]
 pub struct Hurt {
-    /// Partitions of which a segment was.
+    /// The partitions with a corrupt segment.
     pub partitions: BTreeSet<Partition>,
-    /// The log of groups: any of them may have been in it.
+    /// Whether `__consumer_offsets` is corrupt, which may affect any group.
     pub groups: bool,
 }
 
 impl Client {
-    /// The next step of what goes on until it has succeeded, if there is one. Whether something was done.
-    pub(super) fn send_whole(&mut self, acts: &mut Vec<Act>) -> bool {
+    /// Sends the sweep's next step if possible. Returns whether it made progress.
+    pub(super) fn send_sweep(&mut self, acts: &mut Vec<Act>) -> bool {
         let now = self.now;
-        let Some(whole) = self
-            .whole
+        let Some(sweep) = self
+            .sweep
             .as_mut()
-            .filter(|whole| !whole.busy && whole.not_before <= now)
+            .filter(|sweep| !sweep.busy && sweep.not_before <= now)
         else {
             return false;
         };
         let (op, draw, wall, client) = (
-            whole.op,
+            sweep.op,
             self.draw,
             self.wall,
             self.script.clients[self.place].id,
         );
-        let step = whole.next(|place, batch, (id, epoch)| {
+        let step = sweep.next(|place, batch, (id, epoch)| {
             let recipe = Recipe {
                 client,
                 op,
@@ -58,14 +58,14 @@ impl Client {
                 }),
             };
             let (batch, bytes) = batch::make(draw, &recipe);
-            Parcel {
+            EncodedBatch {
                 place,
                 batch: Arc::new(batch),
                 bytes,
             }
         });
         let Some(mut step) = step else {
-            self.whole = None;
+            self.sweep = None;
             return true;
         };
         let leader = self.keep_one_leader(&mut step);
@@ -74,26 +74,26 @@ impl Client {
             Some(None) => false,
             None => self.select_any(),
         };
-        match &mut self.whole {
-            Some(whole) if is_ready => whole.busy = true,
-            Some(whole) if leader == Some(None) => whole.lacks_leader(now),
+        match &mut self.sweep {
+            Some(sweep) if is_ready => sweep.busy = true,
+            Some(sweep) if leader == Some(None) => sweep.lacks_leader(now),
             _ => {}
         }
         if !is_ready {
             return false;
         }
-        let task = self.task(OWN, Nanos::MAX, What::Whole(step.clone()));
+        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Sweep(step.clone()));
         self.send_step(task, step, acts);
         true
     }
 
-    /// Reduces a step to the partitions of one leader and returns it. `None` if it has no partitions.
+    /// Reduces a step to one leader's partitions, and returns that leader. `None` if it has none.
     fn keep_one_leader(&self, step: &mut Step) -> Option<Option<NodeId>> {
         let first = match step {
             Step::Topics | Step::ProducerId => return None,
-            Step::Produce(parcels) => {
-                self.split_by_leader(parcels, |parcel| parcel.place);
-                parcels.first()?.place
+            Step::Produce(batches) => {
+                self.split_by_leader(batches, |encoded| encoded.place);
+                batches.first()?.place
             }
             Step::List { places, .. } => {
                 self.split_by_leader(places, |place| *place);
@@ -111,12 +111,12 @@ impl Client {
         match step {
             Step::Topics => self.send_metadata(task, None, false, acts),
             Step::ProducerId => self.send_producer_id(task, acts),
-            Step::Produce(parcels) => self.send_batches(task, -1, &parcels, None, acts),
+            Step::Produce(batches) => self.send_batches(task, -1, &batches, None, acts),
             Step::List { places, timestamp } => self.send_list(task, &places, timestamp, acts),
             Step::Fetch(from) => {
                 let version =
                     self.fetch_version(&mut task.stream, None, from.iter().map(|from| from.0));
-                let wants = from.iter().map(|(place, offset)| Want {
+                let targets = from.iter().map(|(place, offset)| FetchTarget {
                     place: *place,
                     named: self.topics.named(*place, version >= 13),
                     offset: *offset,
@@ -124,39 +124,48 @@ impl Client {
                     last_epoch: -1,
                     max_bytes: 256 << 10,
                 });
-                let wants: Vec<Want> = wants.collect();
+                let targets: Vec<FetchTarget> = targets.collect();
                 let limits = Limits {
                     max_wait_ms: 100,
                     min_bytes: 1,
                     max_bytes: 1 << 20,
                     committed: self.me().committed,
                 };
-                let plan = self.reader.alone(wants, false);
+                let plan = self.reader.sessionless(targets, false);
                 self.send_fetch_plan(task, version, limits, plan, acts);
             }
         }
     }
 
-    /// What is under way for nothing but what was damaged ends unfinished. Whether there was something, and nothing else is under way.
+    /// Abandons work that only involves corrupt data. Returns whether there was any and none
+    /// remains.
     pub fn let_go(&mut self, hurt: &Hurt) -> bool {
         let idle = |client: &Client| {
-            client.whole.is_none() && client.tasks.is_empty() && client.member.is_content()
+            client.sweep.is_none() && client.tasks.is_empty() && client.member.is_idle()
         };
-        let of_groups =
-            |task: &Task| matches!(task.what, What::Commit(_) | What::Group(_) | What::Find(_));
-        let asks_hurt = hurt.groups && self.seats().any(|seat| of_groups(&seat.task));
+        let of_groups = |task: &Task| {
+            matches!(
+                task.kind,
+                TaskKind::Commit(_) | TaskKind::Group(_) | TaskKind::Find(_)
+            )
+        };
+        let asks_hurt = hurt.groups && self.in_flight().any(|request| of_groups(&request.task));
         if idle(self) && !asks_hurt {
             return false;
         }
         if hurt.groups {
             self.tasks.retain(|task| !of_groups(task));
-            // What is under way at this moment is not tried again.
-            for seat in self.lines.iter_mut().flat_map(|line| &mut line.seats) {
-                if of_groups(&seat.task) {
-                    seat.task.until = self.now;
+            // Do not retry the requests that are in flight.
+            for request in self
+                .connections
+                .iter_mut()
+                .flat_map(|connection| &mut connection.in_flight)
+            {
+                if of_groups(&request.task) {
+                    request.task.until = self.now;
                 }
             }
-            if !self.member.is_content() {
+            if !self.member.is_idle() {
                 self.member.vanish();
             }
         }
@@ -166,25 +175,24 @@ impl Client {
                 index: place.partition,
             })
         };
-        let left = self.whole.as_ref().map(Whole::left).unwrap_or_default();
+        let left = self.sweep.as_ref().map(Sweep::left).unwrap_or_default();
         if !left.is_empty() && left.iter().all(is_hurt) {
-            self.whole = None;
+            self.sweep = None;
         }
         idle(self)
     }
 
-    /// A step was answered.
     pub(super) fn on_step(&mut self, step: &Step, reply: &Reply) {
-        // Every transaction ends, but for those that another broker has left.
+        // Every transaction ends, except those that the simulated Apache Kafka broker has left.
         let to_stable = self.me().committed && self.script.has_visits();
         let now = self.now;
-        let Some(whole) = &mut self.whole else {
+        let Some(sweep) = &mut self.sweep else {
             return;
         };
         match (step, reply) {
             (Step::Topics, Reply::Metadata { topics }) => {
-                self.topics.learn(now, topics);
-                whole.on_topics(now, topics);
+                self.topics.update(now, topics);
+                sweep.on_topics(now, topics);
             }
             (
                 _,
@@ -194,16 +202,16 @@ impl Client {
                     epoch,
                 },
             ) => {
-                whole.on_producer(now, *error, *producer, *epoch);
+                sweep.on_producer(now, *error, *producer, *epoch);
             }
-            (_, Reply::Produce { parts }) => whole.on_produced(now, parts),
+            (_, Reply::Produce { parts }) => sweep.on_produced(now, parts),
             (Step::List { timestamp, .. }, Reply::ListOffsets { parts }) => {
-                whole.on_listed(now, *timestamp, parts);
+                sweep.on_listed(now, *timestamp, parts);
             }
             (_, Reply::Fetch { error, parts, .. }) => {
-                whole.on_fetched(now, *error, parts, to_stable);
+                sweep.on_fetched(now, *error, parts, to_stable);
             }
-            _ => whole.failed(now),
+            _ => sweep.failed(now),
         }
     }
 }

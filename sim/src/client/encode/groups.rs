@@ -1,4 +1,4 @@
-//! Requests about groups as bytes, in any version.
+//! Encodes consumer group requests, in any version.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use ottla_protocol::messages::{
     OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
 };
 
-use super::speak::Frame;
+use super::Frame;
 use crate::groups::{Commit, Who};
 use crate::history::Named;
 
-/// What members of these groups are.
+/// The protocol type.
 const CONSUMER: &str = "consumer";
 
 impl Frame {
-    /// `transactional`: of the transactional id, not the group, that is called so.
+    /// `transactional` makes `key` a transactional id rather than a group id.
     pub fn find_coordinator(self, key: &str, transactional: bool) -> Bytes {
         let many = self.version >= 4;
         let request = FindCoordinatorRequest {
@@ -227,7 +227,7 @@ impl Frame {
     }
 }
 
-/// The partitions of each topic.
+/// Groups adjacent partitions by topic.
 pub(super) fn grouped(parts: &[Named]) -> Vec<(&Named, Vec<i32>)> {
     let mut topics: Vec<(&Named, Vec<i32>)> = Vec::new();
     for named in parts {

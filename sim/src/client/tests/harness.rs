@@ -1,12 +1,12 @@
-//! A tiny node, its clients, and a network with latencies between them: what happens in it, and what was seen.
+//! Connects clients to the mock broker over a network with latency, and records their history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::mock_broker::{Faults, MockBroker, Reaction};
 use crate::batch;
-use crate::client::toy::{Mind, Said, Toy};
 use crate::client::{Act, Client};
 use crate::draw::{Domain, Draw, Stream, entity, mix};
 use crate::history::{Ask, Asked, Batch, RecordId, Reply};
@@ -16,6 +16,7 @@ use crate::script::{
     Topology, Versions, Weather,
 };
 use crate::swarm::operations;
+
 pub(super) const WALL: i64 = 1_700_000_000_000;
 
 pub(super) enum Event {
@@ -27,56 +28,55 @@ pub(super) enum Event {
 pub(super) struct Wire {
     pub(super) client: usize,
     pub(super) input: Vec<u8>,
-    /// When the last answer arrives: they are in order.
+    /// The arrival time of the last response, which later ones must not overtake.
     pub(super) last: Nanos,
 }
 
-/// A node, its clients, and what was seen.
-pub(super) struct Town {
-    pub(super) toy: Toy,
+pub(super) struct Harness {
+    pub(super) broker: MockBroker,
     pub(super) clients: Vec<Client>,
     pub(super) wires: BTreeMap<Link, Wire>,
     pub(super) agenda: BTreeMap<(Nanos, u64), Event>,
     pub(super) count: u64,
     pub(super) now: Nanos,
     pub(super) stream: Stream,
-    /// What is changed in the bytes of an answer before it is sent.
-    pub(super) spoil: Option<fn(&mut Vec<u8>)>,
+    /// Corrupts each response before it is sent.
+    pub(super) corrupt: Option<fn(&mut Vec<u8>)>,
     pub(super) open: BTreeMap<u64, Arc<Asked>>,
     pub(super) answered: Vec<(Arc<Asked>, Reply)>,
     pub(super) lost: Vec<Arc<Asked>>,
     pub(super) garbled: Vec<String>,
-    /// The hash of all acts, when it is wanted.
+    /// The hash of all acts, if enabled.
     pub(super) trace: Option<u64>,
 }
 
-impl Town {
-    pub(super) fn new(seed: u64, clients: Vec<ClientScript>, mind: Mind) -> Town {
+impl Harness {
+    pub(super) fn new(seed: u64, clients: Vec<ClientScript>, faults: Faults) -> Harness {
         let script = Arc::new(script(seed, clients));
         let draw = Draw::new(seed);
         let clients =
             (0..script.clients.len()).map(|place| Client::new(Arc::clone(&script), place, draw));
-        let mut town = Town {
-            toy: Toy::new(draw.stream(Domain::Damage, 1), mind),
+        let mut harness = Harness {
+            broker: MockBroker::new(draw.stream(Domain::Damage, 1), faults),
             clients: clients.collect(),
             wires: BTreeMap::new(),
             agenda: BTreeMap::new(),
             count: 0,
             now: 0,
             stream: draw.stream(Domain::Latency, 1),
-            spoil: None,
+            corrupt: None,
             open: BTreeMap::new(),
             answered: Vec::new(),
             lost: Vec::new(),
             garbled: Vec::new(),
             trace: None,
         };
-        for client in 0..town.clients.len() {
-            if let Some(at) = town.clients[client].wake_at() {
-                town.at(at, Event::Time(client));
+        for client in 0..harness.clients.len() {
+            if let Some(at) = harness.clients[client].wake_at() {
+                harness.at(at, Event::Time(client));
             }
         }
-        town
+        harness
     }
 
     pub(super) fn at(&mut self, at: Nanos, event: Event) {
@@ -92,7 +92,7 @@ impl Town {
         self.stream.within(MS / 10, 5 * MS)
     }
 
-    /// Runs until then, or until nobody has anything to do.
+    /// Runs until this time, or until no events remain.
     pub(super) fn run(&mut self, until: Nanos) {
         let mut events = 0;
         while let Some(((at, _), event)) = self.agenda.pop_first() {
@@ -101,7 +101,7 @@ impl Town {
                 return;
             }
             events += 1;
-            assert!(events < 2_000_000, "it never comes to rest");
+            assert!(events < 2_000_000, "the run does not terminate");
             self.now = at;
             match event {
                 Event::ToNode(link, bytes) => self.serve(link, &bytes),
@@ -121,7 +121,7 @@ impl Town {
                         let wake = self.clients[client].wake_at();
                         assert!(
                             wake.is_none_or(|wake| wake > at),
-                            "it looks at the clock for nothing"
+                            "an expired timer is still set"
                         );
                     }
                 }
@@ -147,23 +147,23 @@ impl Town {
             }
             let frame: Vec<u8> = wire.input.drain(..length).collect();
             let client = wire.client;
-            match self.toy.take(&frame[4..]) {
-                Said::Nothing => {}
-                Said::HangUp => {
+            match self.broker.take(&frame[4..]) {
+                Reaction::Nothing => {}
+                Reaction::HangUp => {
                     self.wires.remove(&link);
                     let at = self.now + self.latency();
                     self.at(at, Event::ToClient(client, ClientTell::Gone(link)));
                 }
-                Said::Bytes(bytes, ms) => self.send(link, &bytes, ms as u64 * MS),
+                Reaction::Bytes(bytes, ms) => self.send(link, &bytes, ms as u64 * MS),
             }
         }
     }
 
-    /// An answer arrives in pieces.
+    /// Delivers a response in two pieces.
     pub(super) fn send(&mut self, link: Link, bytes: &[u8], waits: Nanos) {
         let mut bytes = bytes.to_vec();
-        if let Some(spoil) = self.spoil {
-            spoil(&mut bytes);
+        if let Some(corrupt) = self.corrupt {
+            corrupt(&mut bytes);
         }
         let latency = self.latency();
         let cut = self.stream.below(bytes.len() as u64 + 1) as usize;
@@ -207,7 +207,7 @@ impl Town {
                 }
                 Act::Asked(asked) => {
                     let before = self.open.insert(asked.number, asked);
-                    assert!(before.is_none(), "a request's number is its own");
+                    assert!(before.is_none(), "request numbers are unique");
                 }
                 Act::Answered(asked, reply) => {
                     self.end(&asked);
@@ -219,7 +219,7 @@ impl Town {
                 }
                 Act::HungUp(_, open) => {
                     let known = |asked: &Arc<Asked>| self.open.contains_key(&asked.number);
-                    assert!(open.iter().all(known), "what is told as open is open");
+                    assert!(open.iter().all(known), "HungUp lists only open requests");
                 }
                 Act::Garbled(_, what) => self.garbled.push(what),
             }
@@ -229,70 +229,64 @@ impl Town {
         }
     }
 
-    /// C1.
+    /// Checks that each request ends exactly once.
     pub(super) fn end(&mut self, asked: &Asked) {
         let open = self.open.remove(&asked.number);
-        assert!(open.is_some(), "C1: {asked:?} ended, and was not open");
+        assert!(open.is_some(), "{asked:?} ended but was not open");
     }
 
-    /// Operations end; what is under way goes on.
+    /// Stops the operations and the faults, and checks that all clients finish.
     pub(super) fn finish(&mut self, until: Nanos) {
         for client in 0..self.clients.len() {
             self.clients[client].finish();
             self.at(self.now, Event::Time(client));
         }
-        self.toy.mind = Mind::default();
+        self.broker.faults = Faults::default();
         self.run(until);
         for client in &self.clients {
-            assert!(
-                client.is_idle(),
-                "client {} has something under way",
-                client.id()
-            );
+            assert!(client.is_idle(), "client {} is not idle", client.id());
             assert_eq!(client.wake_at(), None);
         }
-        assert!(self.open.is_empty(), "C1: {:?}", self.open);
-        assert!(
-            self.wires.is_empty(),
-            "who has finished holds no connection"
-        );
+        assert!(self.open.is_empty(), "still open: {:?}", self.open);
+        assert!(self.wires.is_empty(), "a connection is still open");
     }
 
-    /// Each partition of each request, with what it was answered.
+    /// Each produced batch, with its request, error and base offset.
     pub(super) fn produced(&self) -> impl Iterator<Item = (&Asked, &Arc<Batch>, i16, i64)> {
         self.answered.iter().flat_map(|(asked, reply)| {
-            let (Ask::Produce { parts, .. }, Reply::Produce { parts: said }) = (&asked.ask, reply)
+            let (Ask::Produce { parts, .. }, Reply::Produce { parts: results }) =
+                (&asked.ask, reply)
             else {
                 return Vec::new();
             };
-            let said = said.iter().map(|(named, said)| {
+            let results = results.iter().map(|(named, results)| {
                 let batch = parts.iter().find(|(asked, _)| asked == named);
                 (
                     &**asked,
-                    &batch.expect("H2").1,
-                    said.error,
-                    said.base_offset,
+                    &batch.expect("a requested partition").1,
+                    results.error,
+                    results.base_offset,
                 )
             });
-            said.collect()
+            results.collect()
         })
     }
 
-    /// What every partition holds, by the records' ids.
-    pub(super) fn held(&self) -> BTreeMap<(String, usize), Vec<RecordId>> {
-        let mut held = BTreeMap::new();
-        for (name, topic) in &self.toy.topics {
+    /// The record ids in each partition.
+    pub(super) fn stored(&self) -> BTreeMap<(String, usize), Vec<RecordId>> {
+        let mut stored = BTreeMap::new();
+        for (name, topic) in &self.broker.topics {
             for (index, log) in topic.logs.iter().enumerate() {
                 let batches = log
                     .batches
                     .iter()
                     .flat_map(|bytes| batch::show(bytes).batches);
                 let records = batches.flat_map(|batch| batch.records);
-                let ids = records.map(|record| record.2.expect("B1"));
-                held.insert((name.clone(), index), ids.collect());
+                let ids = records.map(|record| record.2.expect("a record id"));
+                stored.insert((name.clone(), index), ids.collect());
             }
         }
-        held
+        stored
     }
 }
 
@@ -326,7 +320,7 @@ pub(super) fn script(seed: u64, clients: Vec<ClientScript>) -> Script {
     }
 }
 
-pub(super) fn drawn(seed: u64) -> Vec<ClientScript> {
+pub(super) fn generated(seed: u64) -> Vec<ClientScript> {
     let mut stream = Draw::new(seed).stream(Domain::Script, 3);
     operations::clients(&mut stream, 10 * SECOND)
 }
@@ -387,38 +381,39 @@ pub(super) fn read(places: &[Place]) -> Operation {
     }
 }
 
-/// Operations that were begun, and all.
-pub(super) fn begun(town: &Town) -> (usize, usize) {
-    let begun = town.clients.iter().map(|client| client.next_op);
-    let all = town.clients.iter().map(|client| client.me().ops.len());
+/// The number of started operations, and of all operations.
+pub(super) fn begun(harness: &Harness) -> (usize, usize) {
+    let begun = harness.clients.iter().map(|client| client.next_op);
+    let all = harness.clients.iter().map(|client| client.me().ops.len());
     (begun.sum(), all.sum())
 }
 
-/// How many of the batches that are right were taken, however often each was sent, and how many there were. None that is wrong was.
-pub(super) fn aimed(town: &Town, seed: u64) -> (usize, usize) {
-    let mut right: BTreeMap<RecordId, bool> = BTreeMap::new();
-    for (_, batch, error, _) in town.produced() {
+/// The number of acknowledged valid batches, and of all valid ones. Checks that no invalid batch
+/// was acknowledged.
+pub(super) fn acked_batches(harness: &Harness, seed: u64) -> (usize, usize) {
+    let mut valid: BTreeMap<RecordId, bool> = BTreeMap::new();
+    for (_, batch, error, _) in harness.produced() {
         assert!(batch.wrong.is_none() || error != 0, "seed {seed}");
         if let (None, Some((first, _))) = (batch.wrong, batch.records.first()) {
-            *right.entry(*first).or_default() |= error == 0;
+            *valid.entry(*first).or_default() |= error == 0;
         }
     }
-    let taken = right.values().filter(|taken| **taken).count();
-    (taken, right.len())
+    let acked = valid.values().filter(|acked| **acked).count();
+    (acked, valid.len())
 }
 
-/// How many records that are there were read.
-pub(super) fn seen(town: &Town) -> usize {
-    let held: BTreeSet<RecordId> = town.held().into_values().flatten().collect();
+/// The number of fetched records that are still stored.
+pub(super) fn seen(harness: &Harness) -> usize {
+    let stored: BTreeSet<RecordId> = harness.stored().into_values().flatten().collect();
     let mut seen = 0;
-    for (_, reply) in &town.answered {
+    for (_, reply) in &harness.answered {
         let Reply::Fetch { parts, .. } = reply else {
             continue;
         };
         for (_, fetched) in parts {
             assert_eq!((fetched.torn, &fetched.garbled), (0, &None));
             let records = fetched.batches.iter().flat_map(|batch| &batch.records);
-            let known = records.filter(|record| held.contains(&record.2.expect("B1")));
+            let known = records.filter(|record| stored.contains(&record.2.expect("a record id")));
             seen += known.count();
         }
     }

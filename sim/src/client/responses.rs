@@ -1,17 +1,17 @@
-//! What an answer changes, and what a loss does: the task goes on, is tried again, or ends.
+//! Handles responses and lost requests: the task continues, is retried, or ends.
 
-use super::task::{Meant, Task, What};
+use super::task::{Intent, Task, TaskKind};
 use super::{Act, Client, is_retriable, topics};
 use crate::history::{Asked, Listed, Named, Reply};
 use crate::script::{MS, Nanos};
 
-/// How often anything but a produce is tried again at least, however little the script allows.
+/// The minimum number of retries of requests other than Produce, regardless of the script.
 const TRIES: u32 = 3;
 
-/// Between two requests for metadata.
+/// The minimum interval between metadata refreshes.
 const REFRESH: Nanos = 20 * MS;
 
-/// Metadata has ids from this version on.
+/// The first Metadata version with topic ids.
 const IDS_SINCE: i16 = 10;
 
 const UNSUPPORTED_VERSION: i16 = 35;
@@ -29,18 +29,18 @@ impl Client {
         reply: &Reply,
         acts: &mut Vec<Act>,
     ) {
-        if let What::Whole(step) = &task.what {
+        if let TaskKind::Sweep(step) = &task.kind {
             return self.on_step(step, reply);
         }
-        if let What::Transact(step) = task.what {
+        if let TaskKind::Transact(step) = task.kind {
             return self.on_transacted(step, asked, reply);
         }
         match reply {
             Reply::ApiVersions { error, ranges } => self.on_versions(*error, ranges, acts),
             Reply::Metadata { topics } => {
-                self.topics.learn(self.now, topics);
-                if let What::Refresh { .. } = task.what {
-                    self.topics.asking = false;
+                self.topics.update(self.now, topics);
+                if let TaskKind::Refresh { .. } = task.kind {
+                    self.topics.pending = false;
                     self.topics.not_before = self.now + REFRESH;
                     self.topics.wants_ids &= version < IDS_SINCE;
                 }
@@ -63,25 +63,25 @@ impl Client {
             Reply::ListOffsets { parts } => self.on_listed(task, parts),
             Reply::EpochEnd { parts } => {
                 let errors = parts.iter().map(|(named, end)| (named, end.error));
-                if self.old(errors) {
-                    self.again_a_few_times(task);
+                if self.invalidate_metadata(errors) {
+                    self.retry_limited(task);
                 }
             }
             Reply::DeleteRecords { parts } => {
                 let errors = parts.iter().map(|(named, _, error)| (named, *error));
-                if self.old(errors) {
-                    self.again_a_few_times(task);
+                if self.invalidate_metadata(errors) {
+                    self.retry_limited(task);
                 }
             }
             Reply::CreateTopic { error, .. } | Reply::DeleteTopic { error } => {
                 if let Some(number) = self.topic_of(&task) {
-                    self.topics.stale(number, false);
+                    self.topics.invalidate(number, false);
                 }
                 if *error == INVALID_REPLICATION_FACTOR || is_retriable(*error) {
-                    self.again_a_few_times(task);
+                    self.retry_limited(task);
                 }
             }
-            Reply::Admin { error } if is_retriable(*error) => self.again_a_few_times(task),
+            Reply::Admin { error } if is_retriable(*error) => self.retry_limited(task),
             Reply::Group(reply) => self.on_group(task, &asked.ask, reply, asked.at),
             Reply::Admin { .. } | Reply::DescribeConfigs { .. } | Reply::Transaction(_) => {}
         }
@@ -95,33 +95,36 @@ impl Client {
             return self.send_versions(known.min(*most.end()), acts);
         }
         if error == 0 {
-            self.lines[self.at].ranges = Some(ranges.into());
+            self.connections[self.at].ranges = Some(ranges.into());
         }
-        self.lines[self.at].greeted = true;
+        self.connections[self.at].negotiated = true;
     }
 
     fn on_producer_id(&mut self, task: Task, error: i16, id: i64, epoch: i16) {
-        let What::ProducerId { anew } = task.what else {
+        let TaskKind::ProducerId { renew } = task.kind else {
             return;
         };
-        if !anew {
-            self.producer.asking = false;
+        if !renew {
+            self.producer.pending = false;
         }
         match error {
-            0 if self.me().idempotent => self.producer.begin(id, epoch),
+            0 if self.me().idempotent => self.producer.set_id(id, epoch),
             0 => {}
-            error if is_retriable(error) && anew => self.again_a_few_times(task),
-            // Who needs an id asks for it again.
+            error if is_retriable(error) && renew => self.retry_limited(task),
+            // The producer cannot work without an id, so retry until the deadline.
             error if is_retriable(error) => {
-                self.producer.asking = true;
-                self.again(task);
+                self.producer.pending = true;
+                self.retry(task);
             }
             _ => {}
         }
     }
 
-    /// What is known of topics that were answered so is old. Whether there are any.
-    pub(super) fn old<'a>(&mut self, errors: impl Iterator<Item = (&'a Named, i16)>) -> bool {
+    /// Invalidates the metadata of topics with a retriable error. Returns whether there was one.
+    pub(super) fn invalidate_metadata<'a>(
+        &mut self,
+        errors: impl Iterator<Item = (&'a Named, i16)>,
+    ) -> bool {
         let mut any = false;
         for (named, error) in errors {
             if error == 0 || !is_retriable(error) {
@@ -130,7 +133,7 @@ impl Client {
             any = true;
             if let Some(number) = topics::number(&named.topic) {
                 let id = matches!(error, UNKNOWN_TOPIC_ID | INCONSISTENT_TOPIC_ID);
-                self.topics.stale(number, id);
+                self.topics.invalidate(number, id);
             }
         }
         any
@@ -138,7 +141,7 @@ impl Client {
 
     fn topic_of(&self, task: &Task) -> Option<u32> {
         use crate::script::Operation::{CreateTopic, DeleteTopic};
-        let (What::Create(index) | What::Delete(index)) = task.what else {
+        let (TaskKind::Create(index) | TaskKind::Delete(index)) = task.kind else {
             return None;
         };
         match self.me().ops[index].what {
@@ -148,7 +151,7 @@ impl Client {
     }
 
     fn on_listed(&mut self, mut task: Task, parts: &[(Named, Listed)]) {
-        let What::List(list) = &mut task.what else {
+        let TaskKind::List(list) = &mut task.kind else {
             return;
         };
         let mut again = Vec::new();
@@ -159,74 +162,73 @@ impl Client {
             match listed.error {
                 0 if list.seek && listed.offset >= 0 => self.reader.seek(place, listed.offset),
                 error if is_retriable(error) => again.push(place),
-                _ => self.reader.stop_asking(place),
+                _ => self.reader.cancel_reset(place),
             }
         }
         list.places = again;
         let retries = !list.places.is_empty();
-        self.old(parts.iter().map(|(named, listed)| (named, listed.error)));
+        self.invalidate_metadata(parts.iter().map(|(named, listed)| (named, listed.error)));
         if retries {
-            self.again_a_few_times(task);
+            self.retry_limited(task);
         }
     }
 
-    /// A request was not answered, and will not be.
+    /// Handles a request that will get no response.
     pub(super) fn on_lost(&mut self, task: Task) {
-        match &task.what {
-            What::Versions => {}
-            What::Refresh { .. } => self.topics.asking = false,
-            What::Whole(_) => {
-                if let Some(whole) = &mut self.whole {
-                    whole.failed(self.now);
+        match &task.kind {
+            TaskKind::Versions => {}
+            TaskKind::Refresh { .. } => self.topics.pending = false,
+            TaskKind::Sweep(_) => {
+                if let Some(sweep) = &mut self.sweep {
+                    sweep.failed(self.now);
                 }
             }
-            What::Member => self.member_failed(),
-            What::Transact(step) => {
-                let again = self.now + self.rest(self.transactor.failures, task.order);
-                self.transactor.lost(*step, again);
+            TaskKind::Member => self.member_failed(),
+            TaskKind::Transact(step) => {
+                let again = self.now + self.backoff(self.transactor.failures, task.order);
+                self.transactor.on_lost(*step, again);
             }
-            What::Produce(_) => self.produce_again(task),
-            What::Fetch { .. } => {
+            TaskKind::Produce(_) => self.retry_produce(task),
+            TaskKind::Fetch { .. } => {
                 if self.reader.is_fetching() {
-                    self.reader.broken();
+                    self.reader.invalidate_session();
                 }
-                self.again_a_few_times(task);
+                self.retry_limited(task);
             }
-            What::ProducerId { anew: false } => self.again(task),
-            _ => self.again_a_few_times(task),
+            TaskKind::ProducerId { renew: false } => self.retry(task),
+            _ => self.retry_limited(task),
         }
     }
 
-    /// It is tried again some time later, or given up when that is too late.
-    pub(super) fn again(&mut self, mut task: Task) {
-        let rest = self.rest(task.tries, task.order);
+    /// Retries a task after a backoff, unless that would pass its deadline.
+    pub(super) fn retry(&mut self, mut task: Task) {
+        let backoff = self.backoff(task.tries, task.order);
         task.tries = task.tries.saturating_add(1);
-        task.not_before = self.now + rest;
+        task.not_before = self.now + backoff;
         if task.until <= task.not_before {
             return self.give_up(task);
         }
-        self.put(task);
+        self.enqueue(task);
     }
 
-    pub(super) fn again_a_few_times(&mut self, task: Task) {
-        let persists = matches!(task.what, What::Create(_)) && self.script.is_cluster();
+    pub(super) fn retry_limited(&mut self, task: Task) {
+        let persists = matches!(task.kind, TaskKind::Create(_)) && self.script.is_cluster();
         if persists || task.tries < self.me().retries.max(TRIES) {
-            self.again(task);
+            self.retry(task);
         } else {
             self.give_up(task);
         }
     }
 
-    /// It will not be sent again.
     pub(super) fn give_up(&mut self, mut task: Task) {
-        match &task.what {
-            What::List(list) if list.seek => {
+        match &task.kind {
+            TaskKind::List(list) if list.seek => {
                 list.places
                     .iter()
-                    .for_each(|place| self.reader.stop_asking(*place));
+                    .for_each(|place| self.reader.cancel_reset(*place));
             }
-            What::ProducerId { anew: false } => self.producer.asking = false,
-            What::Produce(produce) if produce.meant == Meant::Well => {
+            TaskKind::ProducerId { renew: false } => self.producer.pending = false,
+            TaskKind::Produce(produce) if produce.intent == Intent::Valid => {
                 let produce = produce.clone();
                 self.give_up_batches(&produce, &mut task.stream);
             }

@@ -1,0 +1,392 @@
+//! Builds and sends non-transactional batches, and handles Produce responses.
+//!
+//! | Error | Idempotent producer | Plain producer |
+//! |---|---|---|
+//! | none, DUPLICATE_SEQUENCE_NUMBER | acknowledged | acknowledged |
+//! | retriable | resends | resends |
+//! | OUT_OF_ORDER_SEQUENCE_NUMBER, UNKNOWN_PRODUCER_ID | resets if oldest, else resends | drops |
+//! | INVALID_PRODUCER_EPOCH, UNKNOWN_SERVER_ERROR | resets | drops |
+//! | any other | reuses the sequence if newest, else resets | drops |
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_protocol::ApiKey;
+use ottla_record::sequence_after;
+
+use super::producer::EncodedBatch;
+use super::sending::Places;
+use super::task::{Intent, Produce, Task, TaskKind};
+use super::topics::{self, NO_ID};
+use super::{Act, Client, Sent, is_retriable};
+use crate::batch::{self, Recipe};
+use crate::draw::Stream;
+use crate::history::{Ask, Asked, Batch, Named, Produced, Producer, Wrong};
+use crate::script::{Operation, Place};
+
+/// The width of a sequence gap. No later batch reaches that sequence.
+const GAP: i32 = 1 << 24;
+
+/// Kafka expires producers by their batches' timestamps. A gap is sent only if producers last at
+/// least `REMEMBERED_MS` and the last batch is younger than `YOUNG_MS`.
+const REMEMBERED_MS: i64 = 60_000;
+const YOUNG_MS: i64 = 10_000;
+
+/// The codec id of zstd, which needs Produce version 7.
+const ZSTD: u8 = 4;
+
+const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
+const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
+const UNKNOWN_PRODUCER_ID: i16 = 59;
+const INVALID_PRODUCER_EPOCH: i16 = 47;
+const UNKNOWN_SERVER_ERROR: i16 = -1;
+const UNKNOWN_TOPIC_ID: i16 = 100;
+
+/// Whether a task's batches can be sent.
+enum Ready {
+    Now,
+    Later,
+    /// The topic does not exist.
+    NoTopic,
+    /// Nothing is left to send.
+    Never,
+}
+
+impl Client {
+    pub(super) fn send_produce(&mut self, task: Task, acts: &mut Vec<Act>) -> Sent {
+        let mut task = match self.route_produce(task) {
+            Ok(task) => task,
+            Err(sent) => return *sent,
+        };
+        let TaskKind::Produce(mut produce) = task.kind.clone() else {
+            return Sent::Done;
+        };
+        let ready = match produce.batches.is_empty() {
+            true => self.make_batches(&mut task, &mut produce),
+            false => self.may_resend(&task, &produce),
+        };
+        match ready {
+            Ready::Now => {}
+            Ready::Later => return Sent::Blocked(task),
+            Ready::NoTopic => return self.wait_for_topic(task),
+            Ready::Never => return Sent::Done,
+        }
+        if self.is_numbered(&produce) {
+            for encoded in &produce.batches {
+                self.producer.set_in_flight(encoded.place, task.order, true);
+            }
+        }
+        let (acks, batches, first) = (produce.acks, produce.batches.clone(), produce.first);
+        task.kind = TaskKind::Produce(produce);
+        self.send_batches(task, acks, &batches, first, acts);
+        Sent::Done
+    }
+
+    /// Keeps the batches for one leader and chooses that leader. The others become a second task.
+    fn route_produce(&mut self, mut task: Task) -> Result<Task, Box<Sent>> {
+        let TaskKind::Produce(produce) = &mut task.kind else {
+            return Ok(task);
+        };
+        let mut rest = produce.clone();
+        if produce.batches.is_empty() {
+            produce.places = match self.resolve(task.raw, &produce.places) {
+                Places::At(places) => places,
+                Places::Later => return Err(Box::new(Sent::Blocked(task))),
+                Places::NoTopic => return Err(Box::new(self.wait_for_topic(task))),
+            };
+            rest.places = self.split_by_leader(&mut produce.places, |place| *place);
+            rest.first_batch += produce.places.len() as u16;
+        } else {
+            rest.batches = self.split_by_leader(&mut produce.batches, |encoded| encoded.place);
+            rest.places.clear();
+        }
+        let first = produce
+            .batches
+            .first()
+            .map(|encoded| encoded.place)
+            .or(produce.places.first().copied());
+        if !rest.places.is_empty() || !rest.batches.is_empty() {
+            self.enqueue(Task {
+                kind: TaskKind::Produce(rest),
+                ..task
+            });
+        }
+        self.reach_leader(task, first)
+    }
+
+    /// Whether the producer tracks the sequences of these batches.
+    fn is_numbered(&self, produce: &Produce) -> bool {
+        self.me().idempotent
+            && produce.intent == Intent::Valid
+            && produce.generation == self.producer.generation
+            && !produce.batches.is_empty()
+    }
+
+    fn may_resend(&mut self, task: &Task, produce: &Produce) -> Ready {
+        if produce.intent == Intent::Duplicate {
+            return Ready::Now;
+        }
+        if self.me().idempotent {
+            if !self.is_numbered(produce) {
+                return Ready::Never;
+            }
+            let first = |encoded: &EncodedBatch| self.producer.is_first(encoded.place, task.order);
+            if !produce.batches.iter().all(first) {
+                return Ready::Later;
+            }
+        }
+        let places: Vec<Place> = produce
+            .batches
+            .iter()
+            .map(|encoded| encoded.place)
+            .collect();
+        match self.resolve(task.raw, &places) {
+            Places::At(_) => Ready::Now,
+            Places::Later => Ready::Later,
+            Places::NoTopic => Ready::NoTopic,
+        }
+    }
+
+    /// Builds a task's batches if they can be sent now.
+    fn make_batches(&mut self, task: &mut Task, produce: &mut Produce) -> Ready {
+        let places = produce.places.clone();
+        if self.me().idempotent {
+            let renews = |other: &Task| {
+                other.order < task.order
+                    && matches!(other.kind, TaskKind::ProducerId { renew: true })
+            };
+            if self.producer.id.is_none() || self.tasks.iter().any(renews) {
+                return Ready::Later;
+            }
+            let counted = produce.intent == Intent::Valid;
+            if counted && !places.iter().all(|place| self.producer.may_send(*place)) {
+                return Ready::Later;
+            }
+        }
+        produce.generation = self.producer.generation;
+        for (number, place) in places.into_iter().enumerate() {
+            let Some(encoded) =
+                self.make_batch(task, produce, place, produce.first_batch + number as u16)
+            else {
+                return Ready::Never;
+            };
+            produce.batches.push(encoded);
+        }
+        Ready::Now
+    }
+
+    /// Builds one batch. Returns `None` for a gap that the broker might legitimately accept.
+    fn make_batch(
+        &mut self,
+        task: &mut Task,
+        produce: &Produce,
+        place: Place,
+        number: u16,
+    ) -> Option<EncodedBatch> {
+        let mut recipe = self.recipe(task, produce, place, number);
+        if let Some((id, epoch)) = self.producer.id.filter(|_| self.me().idempotent) {
+            let sequence = match produce.intent {
+                Intent::Valid | Intent::Duplicate => {
+                    self.producer
+                        .sequence(place, task.order, recipe.records as usize)
+                }
+                Intent::Corrupt => self.producer.next_sequence(place),
+                Intent::Gap => {
+                    let (topic, time) = self.producer.settled(place)?;
+                    let young = (self.wall - time).abs() < YOUNG_MS;
+                    let same = topic != NO_ID && topic == self.topics.id(place.topic);
+                    if !(same && young && self.producers_are_remembered()) {
+                        return None;
+                    }
+                    sequence_after(
+                        self.producer.next_sequence(place),
+                        GAP + task.stream.below(1_000) as i32,
+                    )
+                }
+            };
+            recipe.producer = Some(Producer {
+                id,
+                epoch,
+                sequence,
+            });
+        } else if produce.intent == Intent::Gap {
+            return None;
+        }
+        let (mut batch, mut bytes) = batch::make(self.draw, &recipe);
+        match produce.intent {
+            Intent::Gap => batch.wrong = Some(Wrong::Gap),
+            Intent::Corrupt => {
+                batch.wrong = Some(Wrong::Corrupt);
+                bytes = batch::corrupted(&bytes, &mut task.stream);
+            }
+            Intent::Valid | Intent::Duplicate => {}
+        }
+        Some(EncodedBatch {
+            place,
+            batch: Arc::new(batch),
+            bytes,
+        })
+    }
+
+    fn producers_are_remembered(&self) -> bool {
+        let set = self.script.settings.get("producer.id.expiration.ms");
+        let set = set.and_then(|value| value.parse::<i64>().ok());
+        set.is_none_or(|ms| ms >= REMEMBERED_MS)
+    }
+
+    fn recipe(&self, task: &mut Task, produce: &Produce, place: Place, number: u16) -> Recipe {
+        let ops = &self.me().ops;
+        let (records, bytes, codec, skew) = match &ops[produce.index].what {
+            Operation::Produce {
+                records,
+                bytes,
+                codec,
+                skew,
+                ..
+            } => (*records, *bytes, *codec, *skew),
+            _ => (1 + task.stream.below(4) as u32, 200, 0, 0),
+        };
+        Recipe {
+            client: self.id(),
+            op: task.op,
+            batch: number,
+            records: records.max(1),
+            bytes,
+            codec,
+            time: self.wall.saturating_add(skew),
+            keyed: self.topics.compacted(place.topic),
+            keys: batch::KEYS,
+            producer: None,
+        }
+    }
+
+    pub(super) fn send_batches(
+        &mut self,
+        mut task: Task,
+        acks: i16,
+        batches: &[EncodedBatch],
+        again: Option<u64>,
+        acts: &mut Vec<Act>,
+    ) {
+        let is_zstd = |encoded: &EncodedBatch| encoded.batch.codec == ZSTD;
+        let least = if batches.iter().any(is_zstd) { 7 } else { 0 };
+        let lacks_id = |encoded: &EncodedBatch| self.topics.id(encoded.place.topic) == NO_ID;
+        let most = if batches.iter().any(lacks_id) {
+            12
+        } else {
+            i16::MAX
+        };
+        let version = self.version(ApiKey::Produce, &mut task.stream, least, most);
+        let timeout = self.timeout_ms(&mut task.stream);
+        let parts = batches.iter().map(|encoded| {
+            let named = self.topics.named(encoded.place, version >= 13);
+            (named, Arc::clone(&encoded.batch))
+        });
+        let parts: Vec<(Named, Arc<Batch>)> = parts.collect();
+        let frame = self.frame(ApiKey::Produce, version);
+        if let TaskKind::Produce(produce) = &mut task.kind {
+            produce.first.get_or_insert(self.number(frame));
+        }
+        let bytes: Vec<&Bytes> = batches.iter().map(|encoded| &encoded.bytes).collect();
+        let entries = parts.iter().map(|(named, _)| named).zip(bytes);
+        let bytes = frame.produce(None, acks, timeout, entries);
+        let ask = Ask::Produce { acks, parts, again };
+        self.send_request(task, frame, ask, bytes, 0, acts);
+    }
+
+    pub(super) fn on_produced(
+        &mut self,
+        mut task: Task,
+        asked: &Asked,
+        parts: &[(Named, Produced)],
+    ) {
+        let TaskKind::Produce(produce) = &mut task.kind else {
+            return;
+        };
+        let numbered = self.is_numbered(produce);
+        let plain = !self.me().idempotent;
+        if produce.intent != Intent::Valid {
+            return;
+        }
+        let mut reset = false;
+        let mut again = Vec::new();
+        for encoded in std::mem::take(&mut produce.batches) {
+            let of = |(named, _): &&(Named, Produced)| topics::place(named) == Some(encoded.place);
+            let Some((named, produced)) = parts.iter().find(of) else {
+                continue;
+            };
+            let place = encoded.place;
+            if is_retriable(produced.error) {
+                self.topics
+                    .invalidate(place.topic, produced.error == UNKNOWN_TOPIC_ID);
+            }
+            match produced.error {
+                0 | DUPLICATE_SEQUENCE_NUMBER => {
+                    if numbered {
+                        let time = encoded.batch.records.last().map_or(-1, |record| record.1);
+                        self.producer.on_acked(place, task.order, named.id, time);
+                    }
+                    self.producer.remember(asked.number, encoded);
+                }
+                error if is_retriable(error) && (numbered || plain) => again.push(encoded),
+                OUT_OF_ORDER_SEQUENCE_NUMBER | UNKNOWN_PRODUCER_ID if numbered => {
+                    if self.producer.is_first(place, task.order) {
+                        reset = true;
+                    } else {
+                        again.push(encoded);
+                    }
+                }
+                INVALID_PRODUCER_EPOCH | UNKNOWN_SERVER_ERROR => reset |= numbered,
+                _ => reset |= numbered && !self.producer.on_rejected(place, task.order),
+            }
+        }
+        produce.batches = again;
+        if reset {
+            return self.reset_producer(&mut task.stream);
+        }
+        if !produce.batches.is_empty() {
+            self.retry_produce(task);
+        }
+    }
+
+    /// Retries batches after a loss or a retriable error, as often as the script allows.
+    pub(super) fn retry_produce(&mut self, task: Task) {
+        let TaskKind::Produce(produce) = &task.kind else {
+            return;
+        };
+        if produce.intent != Intent::Valid || self.me().idempotent && !self.is_numbered(produce) {
+            return;
+        }
+        if task.tries >= self.me().retries {
+            return self.give_up(task);
+        }
+        if self.is_numbered(produce) {
+            for encoded in &produce.batches {
+                self.producer
+                    .set_in_flight(encoded.place, task.order, false);
+            }
+        }
+        self.retry(task);
+    }
+
+    /// Abandons batches whose outcome is unknown.
+    pub(super) fn give_up_batches(&mut self, produce: &Produce, stream: &mut Stream) {
+        if self.is_numbered(produce) {
+            self.reset_producer(stream);
+        }
+    }
+
+    /// Resets the producer and drops its waiting batches, which the broker may have appended.
+    fn reset_producer(&mut self, stream: &mut Stream) {
+        self.producer.reset(stream.coin());
+        let generation = self.producer.generation;
+        self.tasks.retain(|task| match &task.kind {
+            TaskKind::Produce(produce) => {
+                produce.intent != Intent::Valid
+                    || produce.batches.is_empty()
+                    || produce.generation == generation
+            }
+            _ => true,
+        });
+    }
+}
