@@ -1,4 +1,4 @@
-//! What will happen, by time. Ties are broken by the seed: stable, and different in every seed.
+//! The event queue, ordered by virtual time. The seed breaks ties.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,12 +8,12 @@ use ottla_machine::{CloseReason, NodeId};
 use crate::draw::{Domain, Draw, mix};
 use crate::script::Nanos;
 
-/// A connection: its client, and which of that client's it is, counted from 1. Never used again.
+/// A connection id: the client, and its count of connections from 1. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Link(pub u64);
 
 impl Link {
-    /// The `nth` of this client.
+    /// The `nth` connection of this client.
     pub fn new(client: u32, nth: u64) -> Link {
         Link(u64::from(client) << 32 | nth)
     }
@@ -48,44 +48,44 @@ impl Side {
     }
 }
 
-/// What the network put on the agenda for itself.
+/// An event that the network schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NetEvent {
-    /// Something arrives at this end.
+    /// A packet arrives at this end.
     Arrive(Link, Side),
-    /// This end learns that the link is no more.
+    /// This end learns that the link is lost.
     End(Link, Side, CloseReason),
 }
 
-/// Something that a host put on the agenda for itself.
+/// An event that a host schedules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HostEvent {
-    /// An operation (contract) or call (driver core) comes to its next stage: its number.
+    /// The operation or system call with this number reaches its next stage.
     Stage(u64),
-    /// A connection is looked at again: its number.
+    /// The connection with this number is polled again.
     Look(u64),
 }
 
-/// One thing that will happen.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub enum Happening {
-    /// To the network.
+    /// For the network.
     Net(NetEvent),
-    /// To the process of this life, or to nobody when it is dead.
+    /// For the host of this incarnation. Dropped if the process is dead.
     Host(u32, HostEvent),
-    /// The process of this life takes a turn.
+    /// This incarnation takes a turn.
     Turn(u32),
-    /// A job of this life is done: its number.
+    /// The job with this number of this incarnation completes.
     Job(u32, u64),
-    /// A client looks at the clock.
+    /// A client's timer fires.
     Client(u32),
-    /// A fault of the script, by its place there.
+    /// The fault with this index in the script.
     Fault(usize),
     /// A fault whose trigger has occurred.
     Triggered(usize, Occasion),
-    /// Something that lasted is over.
+    /// A temporary condition ends.
     Over(Over),
-    /// The process is started.
+    /// A node's process starts.
     Start(NodeId),
     /// A cluster's periodic checks run.
     Tick,
@@ -94,7 +94,7 @@ pub enum Happening {
 }
 
 impl Happening {
-    /// Who meets it, and in what: the same whatever else happens in the world.
+    /// A key for breaking ties, which does not depend on other events.
     fn place(&self) -> u64 {
         let (kind, of, nth) = match self {
             Happening::Net(NetEvent::Arrive(link, side)) => (1, link.0, *side as u64),
@@ -126,10 +126,10 @@ pub struct Occasion {
     pub link: Option<Link>,
 }
 
-/// What lasted.
+/// A temporary condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Over {
-    /// The wall clock stood still.
+    /// The wall clock was frozen.
     WallFreeze,
     /// The disk was full.
     DiskFull(NodeId),
@@ -137,7 +137,7 @@ pub enum Over {
     Unmount(NodeId),
     /// A client did not read.
     SlowReader(u32),
-    /// Nobody had anything under way.
+    /// No client had a request in flight.
     Rest,
 }
 
@@ -170,7 +170,7 @@ impl Ord for Entry {
     }
 }
 
-/// What will happen, by time.
+/// The event queue.
 #[derive(Clone, Debug)]
 pub struct Agenda {
     draw: Draw,
@@ -179,7 +179,7 @@ pub struct Agenda {
 }
 
 impl Agenda {
-    /// An empty one.
+    /// An empty queue.
     pub fn new(draw: Draw) -> Agenda {
         Agenda {
             draw,
@@ -188,7 +188,7 @@ impl Agenda {
         }
     }
 
-    /// This will happen then.
+    /// Schedules an event.
     pub fn at(&mut self, at: Nanos, what: Happening) {
         self.number += 1;
         let tie = self.draw.at(Domain::Tie, what.place(), at);
@@ -200,12 +200,12 @@ impl Agenda {
         }));
     }
 
-    /// Takes what happens next, and when.
+    /// Takes the next event and its time.
     pub fn take(&mut self) -> Option<(Nanos, Happening)> {
         self.heap.pop().map(|Reverse(entry)| (entry.at, entry.what))
     }
 
-    /// When that is.
+    /// The time of the next event.
     pub fn next_at(&self) -> Option<Nanos> {
         self.heap.peek().map(|Reverse(entry)| entry.at)
     }
@@ -215,7 +215,7 @@ impl Agenda {
 mod tests {
     use super::*;
 
-    /// The clients 1 to 9 in the order in which the seed lets them look at the clock, all at once.
+    /// The order in which the simultaneous timers of clients 1 to 9 fire.
     fn order(seed: u64, with: Option<Happening>) -> Vec<u32> {
         let mut agenda = Agenda::new(Draw::new(seed));
         agenda.at(7, Happening::Client(1));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_is_taken_out_moves_no_tie() {
+    fn removing_a_fault_does_not_reorder_ties() {
         assert_eq!(order(3, None), order(3, Some(Happening::Fault(0))));
         assert_ne!(order(3, None), order(4, None));
     }

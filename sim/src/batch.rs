@@ -1,9 +1,8 @@
-//! Batches as clients make and see them: a recipe goes in, bytes and what oracles are told of them come out; bytes that a reader was given
-//! go in, what they hold comes out.
+//! Builds the record batches that clients produce, and parses those that they fetch.
 //!
-//! B1: every record says who made it: the value begins with its [`RecordId`], or, where the value is null, the key; or, where that is one
-//! that others have, too, the header "id" is.
-//! B2: what a batch holds depends on its recipe and the seed alone, never on when it is made; only its times do.
+//! Every record carries its [`RecordId`]: at the start of the value, or in the key of a tombstone,
+//! or in the header "id" if that key is shared. Apart from timestamps, a batch depends only on its
+//! [`Recipe`] and the seed, and not on when it is built.
 
 use bytes::Bytes;
 use ottla_record::{
@@ -14,52 +13,52 @@ use ottla_record::{
 use crate::draw::{Domain, Draw, Stream, mix};
 use crate::history::{Batch, BatchShown, Key, Producer, RecordId};
 
-/// What [`RecordId`] takes of a value.
+/// The encoded size of a [`RecordId`].
 const ID_BYTES: usize = 16;
 
-/// What packed records may unpack to.
-const UNPACKED: usize = 256 << 20;
+/// The limit on the decompressed size of a batch.
+const DECOMPRESSED_LIMIT: usize = 256 << 20;
 
-/// The header that names who made a record that has neither a value nor a key of its own.
+/// The header that identifies a tombstone with a shared key.
 const ID_HEADER: &[u8] = b"id";
 
-/// The keys that clients share: how they begin, and how many there are.
+/// The prefix and the number of the keys that clients share.
 pub(crate) const KEYS: (char, u64) = ('k', 16);
 
-/// What a batch is made of.
+/// The parameters of a batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Recipe {
     pub client: u32,
     pub op: u32,
     pub batch: u16,
     pub records: u32,
-    /// What the batch shall take, unpacked. It takes more when its records cannot be made so small.
+    /// The uncompressed size to aim for. The batch is larger if its records do not fit.
     pub bytes: u32,
     pub codec: u8,
-    /// The first record's time.
+    /// The first record's timestamp.
     pub time: i64,
     /// Whether every record needs a key.
     pub keyed: bool,
-    /// How shared keys begin, and how many there are.
+    /// The prefix and the number of the shared keys.
     pub keys: (char, u64),
     pub producer: Option<Producer>,
 }
 
-/// Makes it.
+/// Builds a batch, and its description for the oracles.
 pub(crate) fn make(draw: Draw, recipe: &Recipe) -> (Batch, Bytes) {
-    cook(draw, recipe, settings(recipe))
+    build(draw, recipe, settings(recipe))
 }
 
-/// Makes one as part of a transaction.
+/// Builds a transactional batch.
 pub(crate) fn make_transactional(draw: Draw, recipe: &Recipe) -> (Batch, Bytes) {
     let settings = BuilderSettings {
         transactional: true,
         ..settings(recipe)
     };
-    cook(draw, recipe, settings)
+    build(draw, recipe, settings)
 }
 
-/// Makes one that lies in a log already, as part of a transaction.
+/// Builds a transactional batch as a log stores it, with its offset and leader epoch.
 pub(crate) fn make_in_transaction(
     draw: Draw,
     recipe: &Recipe,
@@ -72,13 +71,13 @@ pub(crate) fn make_in_transaction(
         transactional: true,
         ..settings(recipe)
     };
-    cook(draw, recipe, settings)
+    build(draw, recipe, settings)
 }
 
-fn cook(draw: Draw, recipe: &Recipe, settings: BuilderSettings) -> (Batch, Bytes) {
+fn build(draw: Draw, recipe: &Recipe, settings: BuilderSettings) -> (Batch, Bytes) {
     let entity =
         u64::from(recipe.client) << 48 | u64::from(recipe.op) << 16 | u64::from(recipe.batch);
-    let mut kitchen = Kitchen {
+    let mut generator = Generator {
         stream: draw.stream(Domain::ClientValue, entity),
         builder: Builder::new(settings),
         value: Vec::new(),
@@ -87,22 +86,22 @@ fn cook(draw: Draw, recipe: &Recipe, settings: BuilderSettings) -> (Batch, Bytes
         contents: Vec::with_capacity(recipe.records as usize),
         keys: Vec::with_capacity(recipe.records as usize),
     };
-    // A producer whose newest batch has no time is forgotten at once.
-    let timeless = kitchen.stream.one_in(64) && recipe.producer.is_none();
+    // A producer whose last batch has no timestamp would expire immediately.
+    let timeless = generator.stream.one_in(64) && recipe.producer.is_none();
     let mut time = recipe.time;
     for record in 0..recipe.records.max(1) {
-        kitchen.add(recipe, record, if timeless { NO_TIMESTAMP } else { time });
-        time += kitchen.stream.below(5) as i64 - 1;
+        generator.add(recipe, record, if timeless { NO_TIMESTAMP } else { time });
+        time += generator.stream.below(5) as i64 - 1;
     }
-    let bytes = kitchen.builder.finish();
+    let bytes = generator.builder.finish();
     let batch = Batch {
         producer: recipe.producer,
         transactional: settings.transactional,
-        records: kitchen.records,
+        records: generator.records,
         codec: recipe.codec,
         wrong: None,
-        contents: kitchen.contents,
-        keys: kitchen.keys,
+        contents: generator.contents,
+        keys: generator.keys,
         bytes: bytes.len(),
     };
     (batch, bytes)
@@ -121,8 +120,8 @@ fn settings(recipe: &Recipe) -> BuilderSettings {
     settings
 }
 
-/// A batch in the making.
-struct Kitchen {
+/// A batch under construction.
+struct Generator {
     stream: Stream,
     builder: Builder,
     value: Vec<u8>,
@@ -132,7 +131,7 @@ struct Kitchen {
     keys: Vec<Key>,
 }
 
-impl Kitchen {
+impl Generator {
     fn add(&mut self, recipe: &Recipe, record: u32, time: i64) {
         let id = RecordId {
             client: recipe.client,
@@ -183,8 +182,9 @@ impl Kitchen {
         self.contents.push(content(key, value, headers));
     }
 
-    /// How much the last record's value must be filled with, so that the batch takes `room` more. A key is lengthened where the value's
-    /// length stands in the way; where the record's own does, no batch takes just that, and this one takes a byte less.
+    /// The padding of the last value that makes the batch grow by exactly `room`. Varint lengths
+    /// skip some sizes: a longer key makes up for the value's, and otherwise the batch is one byte
+    /// short.
     fn filler(
         &mut self,
         room: usize,
@@ -230,7 +230,7 @@ fn varint(value: i64) -> usize {
     (64 - (zigzag | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Some headers, mostly none.
+/// Random headers, usually none.
 fn headers(drawn: u64) -> &'static [RecordHeader<'static>] {
     const fn header(key: &'static [u8], value: Option<&'static [u8]>) -> RecordHeader<'static> {
         RecordHeader { key, value }
@@ -248,7 +248,7 @@ fn headers(drawn: u64) -> &'static [RecordHeader<'static>] {
     }
 }
 
-/// So many bytes, easily packed or not at all.
+/// Appends `length` bytes that are either highly compressible or incompressible.
 fn fill(stream: &mut Stream, length: usize, out: &mut Vec<u8>) {
     let seed = stream.bits();
     if seed.is_multiple_of(2) {
@@ -289,16 +289,16 @@ fn read_id(bytes: &[u8]) -> Option<RecordId> {
     (check(id) == u32::from_be_bytes([m, n, o, p])).then_some(id)
 }
 
-/// The same bytes but for one that the checksum covers, or the checksum.
+/// Flips one bit in the checksum or in the bytes that it covers.
 pub(crate) fn corrupted(bytes: &Bytes, stream: &mut Stream) -> Bytes {
     let mut bytes = bytes.to_vec();
-    // Before it stand base offset, length, leader epoch and magic, which it does not cover.
+    // The checksum does not cover the base offset, length, leader epoch and magic.
     let at = stream.within(17, bytes.len() as u64 - 1) as usize;
     bytes[at] ^= 1 << stream.below(8);
     Bytes::from(bytes)
 }
 
-/// What records bytes hold.
+/// The parsed records of a partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Shown {
     pub batches: Vec<BatchShown>,
@@ -306,7 +306,7 @@ pub(crate) struct Shown {
     pub garbled: Option<String>,
 }
 
-/// Reads what a partition was answered with.
+/// Parses the records of a partition in a Fetch response.
 pub(crate) fn show(mut bytes: &[u8]) -> Shown {
     let mut shown = Shown::default();
     while !bytes.is_empty() {
@@ -352,7 +352,7 @@ fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
     let Some(last) = shown.batches.last_mut() else {
         return Ok(());
     };
-    let records = batch.records(UNPACKED)?;
+    let records = batch.records(DECOMPRESSED_LIMIT)?;
     for record in &records {
         let record = record?;
         if header.is_control() {
@@ -396,7 +396,7 @@ fn content<'a>(
     })
 }
 
-/// Two strings of bytes that differ in one place never have the same hash.
+/// Inputs that differ in a single byte never have the same hash.
 fn hash(state: u64, bytes: &[u8]) -> u64 {
     let step =
         |state: u64, word: u64| (state.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_made_is_seen_again() {
+    fn batch_round_trips() {
         for codec in 0..5 {
             for records in [1, 2, 40] {
                 let (made, bytes) = make(Draw::new(5), &recipe(records, 5_000, codec));
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_exactly_what_it_shall() {
+    fn batch_has_the_requested_size() {
         let mut less = 0;
         for bytes in (400..700)
             .chain(8_000..8_400)
@@ -472,13 +472,13 @@ mod tests {
                 assert!(made.bytes + 1 >= bytes as usize, "{bytes}: {}", made.bytes);
             }
         }
-        assert!(less <= 3, "what no batch takes is rare: {less}");
+        assert!(less <= 3, "{less} batches missed their size");
         let (least, _) = make(Draw::new(1), &recipe(2, 0, 0));
         assert!(least.bytes < 200);
     }
 
     #[test]
-    fn bytes_that_are_wrong_are_seen_to_be() {
+    fn corruption_is_detected() {
         let (_, bytes) = make(Draw::new(5), &recipe(3, 500, 0));
         let mut stream = Draw::new(6).stream(Domain::ClientThink, 1);
         for _ in 0..200 {
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_tell_null_from_empty_and_key_from_value() {
+    fn hash_distinguishes_null_from_empty_and_key_from_value() {
         let none = || std::iter::empty();
         let all = [
             content(None, None, none()),

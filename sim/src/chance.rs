@@ -1,5 +1,5 @@
-//! What may go wrong at any call, decided by place: the `n`th call of an entity goes wrong or not, whatever else happens. In a replay
-//! from a list exactly the listed calls go wrong.
+//! Faults of single calls. Whether the `n`th call of an entity fails is independent of all other
+//! calls. If the script lists calls, exactly those fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,17 +8,17 @@ use crate::draw::{Domain, Draw, mix};
 use crate::script::{Chance, Chances, Fired};
 
 impl Chance {
-    /// All of them, with the name in scripts and what happens.
+    /// Every fault, with its name in scripts and its description.
     pub const ALL: [(Chance, &'static str, &'static str); 14] = [
         (
             Chance::SyncFailsKeeps,
             "sync-fails-keeps",
-            "a sync fails; what it should have covered reads well until the power goes",
+            "a sync fails; its data stays readable until a power loss",
         ),
         (
             Chance::SyncFailsReverts,
             "sync-fails-reverts",
-            "a sync fails; what it should have covered is gone at once",
+            "a sync fails; its data is lost immediately",
         ),
         (
             Chance::SyncDirFails,
@@ -28,7 +28,7 @@ impl Chance {
         (
             Chance::WriteFails,
             "write-fails",
-            "a write fails and leaves any of its sectors",
+            "a write fails and stores any of its sectors",
         ),
         (Chance::ReadFails, "read-fails", "a read fails"),
         (
@@ -36,8 +36,8 @@ impl Chance {
             "names-fail",
             "an open, rename, removal or listing fails",
         ),
-        (Chance::Busy, "busy", "out of descriptors for the moment"),
-        (Chance::Full, "full", "no room for the moment"),
+        (Chance::Busy, "busy", "temporarily out of file descriptors"),
+        (Chance::Full, "full", "temporarily out of disk space"),
         (
             Chance::ShortWrite,
             "short-write",
@@ -46,7 +46,7 @@ impl Chance {
         (
             Chance::ShortRead,
             "short-read",
-            "a system call reads or receives less than there is",
+            "a system call reads or receives less than is available",
         ),
         (
             Chance::Interrupted,
@@ -56,18 +56,14 @@ impl Chance {
         (
             Chance::SegmentBreaks,
             "segment-breaks",
-            "a connection breaks in the middle of what is sent",
+            "a connection breaks in the middle of a segment",
         ),
         (
             Chance::AcceptRefused,
             "accept-refused",
             "a connection is refused",
         ),
-        (
-            Chance::Stall,
-            "stall",
-            "an operation of the disk takes seconds",
-        ),
+        (Chance::Stall, "stall", "a disk operation takes seconds"),
     ];
 
     /// Its name in scripts.
@@ -77,7 +73,7 @@ impl Chance {
     }
 }
 
-/// Decides, and remembers what went wrong.
+/// Decides which calls fail, and records them.
 #[derive(Clone, Debug)]
 pub struct Dice {
     draw: Draw,
@@ -102,7 +98,7 @@ impl Dice {
         }
     }
 
-    /// Whether the `n`th call of `entity` goes wrong in this way.
+    /// Whether this fault hits the `n`th call of `entity`.
     pub fn fires(&mut self, chance: Chance, entity: u64, n: u64) -> bool {
         if self.stopped {
             return false;
@@ -128,7 +124,7 @@ impl Dice {
         wrong
     }
 
-    /// The next sync of a segment fails, if nothing stops the dice before.
+    /// Makes the next sync of a segment fail, unless faults stop first.
     pub fn arm(&mut self) {
         self.armed = true;
     }
@@ -138,12 +134,12 @@ impl Dice {
         std::mem::take(&mut self.armed) && !self.stopped
     }
 
-    /// From now on nothing goes wrong.
+    /// Stops injecting faults.
     pub fn stop(&mut self) {
         self.stopped = true;
     }
 
-    /// What went wrong so far.
+    /// The faults injected so far.
     pub fn fired(&self) -> &BTreeSet<Fired> {
         &self.fired
     }

@@ -1,5 +1,5 @@
-//! The node's two clocks over virtual time: the monotonic one begins anywhere in each life and never goes back; the wall clock drifts,
-//! jumps and freezes.
+//! The nodes' clocks. A monotonic clock starts at any value in each incarnation. The wall clock
+//! drifts, jumps and freezes, and each node may have its own skew.
 
 use ottla_machine::{Now, Time, WallMs};
 
@@ -25,14 +25,14 @@ pub struct Clock {
 #[derive(Clone, Copy, Debug)]
 struct Change {
     at: Nanos,
-    /// What it showed just before and after, milliseconds.
+    /// Its reading just before and after, in milliseconds.
     shown: [i64; 2],
-    /// It goes on.
-    goes: bool,
+    /// Whether it runs afterwards.
+    runs: bool,
 }
 
 impl Clock {
-    /// Clocks that go as the weather says.
+    /// Clocks with the start time and drift of `weather`.
     pub fn new(weather: &Weather) -> Clock {
         Clock {
             begins: weather.wall,
@@ -45,19 +45,19 @@ impl Clock {
         }
     }
 
-    /// How much older something has become at most until now, by the wall clock, that was written between two times; milliseconds.
+    /// The greatest wall-clock age, in milliseconds, of a record written between `from` and `to`.
     pub fn aged(&self, from: Nanos, to: Nanos, now: Nanos) -> i64 {
         let least = self.walls(from, to).min();
         let most = self.walls(from, now).max();
         most.unwrap_or(0) - least.unwrap_or(0) + self.extremes.1 - self.extremes.0
     }
 
-    /// The latest time that the wall clock has shown until then, milliseconds.
+    /// The latest reading of any wall clock so far, in milliseconds.
     pub fn latest(&self, now: Nanos) -> i64 {
         self.walls(0, now).max().unwrap_or(self.begins) + self.extremes.1
     }
 
-    /// What the wall clock showed between two times, where it turned: the others lie between these.
+    /// The readings at both times and at each change between them. These include the extremes.
     fn walls(&self, from: Nanos, to: Nanos) -> impl Iterator<Item = i64> {
         let changes = self.changes.iter();
         let within = changes.filter(move |change| (from..=to).contains(&change.at));
@@ -65,11 +65,11 @@ impl Clock {
         turns.chain([self.was(from), self.was(to)])
     }
 
-    /// What it showed then.
+    /// The reading at an earlier time.
     fn was(&self, at: Nanos) -> i64 {
         let before = self.changes.partition_point(|change| change.at <= at);
         match before.checked_sub(1).map(|last| self.changes[last]) {
-            Some(last) if last.goes => last.shown[1] + self.passed(at) - self.passed(last.at),
+            Some(last) if last.runs => last.shown[1] + self.passed(at) - self.passed(last.at),
             Some(last) => last.shown[1],
             None => self.begins + self.passed(at),
         }
@@ -121,7 +121,7 @@ impl Clock {
         self.extremes.1 - self.extremes.0
     }
 
-    /// The wall clock jumps.
+    /// Makes the wall clock jump.
     pub fn jump(&mut self, now: Nanos, ms: i64) {
         self.change(now, |clock| {
             clock.jumped += ms;
@@ -131,12 +131,12 @@ impl Clock {
         });
     }
 
-    /// The wall clock stands still.
+    /// Stops the wall clock.
     pub fn freeze(&mut self, now: Nanos) {
         self.change(now, |clock| clock.frozen = Some(clock.wall(now)));
     }
 
-    /// It goes on, at the true time.
+    /// Restarts the wall clock at the true time.
     pub fn thaw(&mut self, now: Nanos) {
         self.change(now, |clock| clock.frozen = None);
     }
@@ -148,7 +148,7 @@ impl Clock {
         self.changes.push(Change {
             at: now,
             shown: [before, after],
-            goes: self.frozen.is_none(),
+            runs: self.frozen.is_none(),
         });
     }
 }
@@ -160,7 +160,7 @@ mod tests {
     use crate::script::SECOND;
 
     #[test]
-    fn what_was_written_before_a_jump_is_older_by_that() {
+    fn forward_jump_ages_earlier_writes() {
         let mut clock = Clock::new(&script(Vec::new()).weather);
         let at = |seconds: u64| seconds * SECOND;
         assert_eq!(clock.aged(at(1), at(1), at(5)), 4_000);
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(clock.aged(at(1), at(1), at(5)), 64_000);
         assert_eq!(clock.aged(at(1), at(1), at(20)), 66_000);
         assert_eq!(clock.aged(at(8), at(8), at(20)), 12_000);
-        // It may have been written before the clock went back, or after.
+        // The write may precede or follow the backward jump.
         assert_eq!(clock.aged(at(6), at(8), at(9)), 90_000);
         assert_eq!(clock.wall(at(9)) - clock.wall(at(8)), 1_000);
     }

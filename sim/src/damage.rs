@@ -1,8 +1,7 @@
-//! Damage to files at rest, while no process lives: in the page cache and on the media alike. What it may have cost is said at once, by
-//! the bytes as they were before: the first byte that differs, and for a segment the first offset that may be lost.
+//! Corrupts the files of a stopped node, in both the page cache and the media.
 //!
-//! A file that lost its end or its name, lost it for good: the kernel is taken to have written everything else of it back before, which
-//! it may do at any time.
+//! The atlas entry has the first changed byte and, for a segment, the first offset that may be
+//! lost. A truncation or deletion is durable, as if the kernel had written everything back first.
 
 use ottla_media::{Media, Node, SECTOR};
 use ottla_record::Header;
@@ -14,13 +13,13 @@ use crate::on_disk;
 use crate::script::{Damage, DamageKind, Target};
 use ottla_media::Opening;
 
-/// The log that says which topics there are: losing any of it would be excused by nothing.
+/// The metadata log's segments are spared, because no oracle would excuse their loss.
 const METADATA: &str = "__cluster_metadata-0";
 
-/// At most so many bytes in a row have flipped bits.
+/// The longest run of bytes with flipped bits.
 const ROTTEN: u64 = 8;
 
-/// A file that may be damaged.
+/// A file that may be corrupted.
 struct Candidate {
     dir: String,
     path: String,
@@ -28,7 +27,7 @@ struct Candidate {
     len: u64,
 }
 
-/// Does it. `None`: there is nothing of that kind, or nothing in it that could be another.
+/// Corrupts one file. Returns `None` if no such file exists or none can be changed this way.
 pub fn damage(media: &mut Media, damage: &Damage, draw: Draw) -> Option<Entry> {
     let needs_bytes = damage.kind != DamageKind::Gone;
     let mut candidates = candidates(media, damage.target);
@@ -71,14 +70,14 @@ pub fn damage(media: &mut Media, damage: &Damage, draw: Draw) -> Option<Entry> {
             if has_segments(media, &chosen.dir) {
                 first_lost(base(&chosen.path), &before, from)
             } else {
-                // Nothing says any more which offsets had been given.
+                // No segment remains to show which offsets were assigned.
                 0
             }
         }),
     })
 }
 
-/// The files of a kind in the partitions' directories, by path.
+/// The files of this kind in the partition directories, sorted by path.
 fn candidates(media: &Media, target: Target) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     for dir in on_disk::names(media, "") {
@@ -88,7 +87,7 @@ fn candidates(media: &Media, target: Target) -> Vec<Candidate> {
             continue;
         }
         for (name, status) in media.list(&dir, None, usize::MAX).unwrap_or_default() {
-            if is(&name, target) && !status.is_dir {
+            if is_target(&name, target) && !status.is_dir {
                 candidates.push(Candidate {
                     path: format!("{dir}/{name}"),
                     dir: dir.clone(),
@@ -101,7 +100,7 @@ fn candidates(media: &Media, target: Target) -> Vec<Candidate> {
     candidates
 }
 
-fn is(name: &str, target: Target) -> bool {
+fn is_target(name: &str, target: Target) -> bool {
     let suffix = match target {
         Target::OffsetIndex => ".index",
         Target::TimeIndex => ".timeindex",
@@ -115,7 +114,7 @@ fn is(name: &str, target: Target) -> bool {
 
 fn has_segments(media: &Media, dir: &str) -> bool {
     let files = on_disk::names(media, dir);
-    files.iter().any(|name| is(name, Target::Segment))
+    files.iter().any(|name| is_target(name, Target::Segment))
 }
 
 /// The offset in a segment's name.
@@ -125,7 +124,7 @@ fn base(path: &str) -> i64 {
     base.expect("a segment's name is its first offset")
 }
 
-/// Bits flip in a few bytes from `at` on; in the first for sure.
+/// Flips bits in a few bytes from `at` on, always including the first.
 fn rot(media: &mut Media, chosen: &Candidate, at: u64, stream: &mut Stream) {
     let to = (at + stream.within(1, ROTTEN)).min(chosen.len);
     let mask = |byte| {
@@ -134,11 +133,11 @@ fn rot(media: &mut Media, chosen: &Candidate, at: u64, stream: &mut Stream) {
         if byte == at { one | more } else { more }
     };
     let rotten = media.rot(chosen.node, at, to, mask);
-    rotten.expect("the file is there");
+    rotten.expect("the file exists");
 }
 
-/// Another sector's bytes for the sector of byte `at`: of the same file or, in a small one, of another. Never a whole producer snapshot for
-/// another, nor bytes with which a segment has whole batches that are another's: nothing says whose they are, so that nobody could tell.
+/// The bytes of a misdirected write to the sector of `at`, from the same file or another one. Never
+/// a complete producer snapshot or valid foreign batches, which no broker could detect.
 fn stray(
     media: &Media,
     target: Target,
@@ -159,21 +158,23 @@ fn stray(
     let far = (1..candidates.len().min(5)).filter_map(|step| {
         let other = &candidates[(nth + step) % candidates.len()];
         let whole = other.len == chosen.len && chosen.len <= SECTOR;
-        let tells = target != Target::ProducerSnapshot || !whole;
-        tells.then(|| read(other.node, 0)).flatten()
+        let detectable = target != Target::ProducerSnapshot || !whole;
+        detectable.then(|| read(other.node, 0)).flatten()
     });
     let before = on_disk::file(media, &chosen.path)?;
-    let tells = |bytes: &[u8]| {
+    let detectable = |bytes: &[u8]| {
         let mut after = before.to_vec();
         let at = (here * SECTOR) as usize;
         after[at..at + bytes.len()].copy_from_slice(bytes);
         target != Target::Segment || !on_disk::has_others(&before, &after)
     };
-    let mut found = near.chain(far).filter(|bytes| other(bytes) && tells(bytes));
+    let mut found = near
+        .chain(far)
+        .filter(|bytes| other(bytes) && detectable(bytes));
     found.next().map(|bytes| bytes.to_vec())
 }
 
-/// The first byte that is another.
+/// The position of the first difference.
 fn differs(before: &[u8], after: &[u8]) -> usize {
     let pairs = before.iter().zip(after);
     let same = pairs.take_while(|(before, after)| before == after);
@@ -269,7 +270,7 @@ mod tests {
     fn disk() -> Media {
         let mut media = Media::new(1 << 20);
         for dir in ["t1-0", "t1-12", "__cluster_metadata-0", "t2-0.aa-delete"] {
-            media.make_dir(dir).expect("room");
+            media.make_dir(dir).expect("the disk has space");
             let metadata = format!("version: 0\ntopic_id: {}", Uuid(TOPIC));
             put(
                 &mut media,
@@ -290,10 +291,10 @@ mod tests {
                 put(&mut media, &at("snapshot"), &snapshot);
             }
             put(&mut media, &format!("{dir}/{:020}.log", 60), b"");
-            media.sync_dir(dir).expect("there");
+            media.sync_dir(dir).expect("the directory exists");
         }
         put(&mut media, "recovery-point-offset-checkpoint", b"0\n0\n");
-        media.sync_dir("").expect("there");
+        media.sync_dir("").expect("the directory exists");
         media
     }
 
@@ -321,7 +322,7 @@ mod tests {
         (Target::Segment, ".log"),
     ];
 
-    /// The one file that is another, and what should be said of it.
+    /// The expected atlas entry for the one file that has changed.
     fn expected(
         before: &BTreeMap<String, Vec<u8>>,
         after: &BTreeMap<String, Vec<u8>>,
@@ -330,7 +331,7 @@ mod tests {
         let others = |path: &&String| before.get(*path) != after.get(*path);
         let changed: Vec<&String> = before.keys().filter(others).collect();
         let [path] = changed[..] else {
-            panic!("{changed:?} are others after {damage:?}");
+            panic!("{damage:?} must change one file, but changed {changed:?}");
         };
         let none = Vec::new();
         let (old, new) = (&before[path], after.get(path).unwrap_or(&none));
@@ -355,16 +356,16 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_batch_of_another_is_no_damage() {
+    fn misdirected_write_never_forms_a_valid_batch() {
         let mut media = Media::new(1 << 20);
         for (dir, of, torn) in [("t1-0", 0, &b""[..]), ("t1-1", 1, b"!")] {
             let segment = segment(of);
             let mut batch = segment[..segment.len() / 10].to_vec();
             batch[..8].fill(0);
             batch.extend(torn);
-            media.make_dir(dir).expect("room");
+            media.make_dir(dir).expect("the disk has space");
             put(&mut media, &format!("{dir}/{:020}.log", 0), &batch);
-            media.sync_dir(dir).expect("there");
+            media.sync_dir(dir).expect("the directory exists");
         }
         for place in 0..50 {
             let how = Damage {
@@ -377,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn one_file_is_damaged_for_good_and_the_entry_says_where() {
+    fn one_file_is_durably_corrupted_and_reported() {
         let intact = disk();
         let before = files(&intact);
         let mut damaged = BTreeMap::<Target, BTreeSet<String>>::new();
@@ -393,7 +394,7 @@ mod tests {
                     kind,
                 };
                 let Some(entry) = damage(&mut media, &asked, Draw::new(3)) else {
-                    // All that could lie there looks the same.
+                    // All candidate sectors have the same content.
                     let same = target == Target::LeaderEpochs;
                     assert!(kind == DamageKind::Misdirected && same);
                     continue;
@@ -412,12 +413,12 @@ mod tests {
             assert_eq!(metadata, *target != Target::Segment, "{target:?}");
             assert!(paths.iter().any(|path| path.starts_with("t1-12")));
         }
-        // Of an empty segment there is nothing but the name to lose.
+        // An empty segment can only be deleted.
         assert!(damaged[&Target::Segment].contains(&format!("t1-0/{:020}.log", 60)));
     }
 
     #[test]
-    fn nothing_to_damage() {
+    fn empty_disk_is_left_alone() {
         let mut media = Media::new(1 << 20);
         let asked = Damage {
             target: Target::Segment,

@@ -1,4 +1,4 @@
-//! Is a run the same everywhere? Every seed is run in two processes with other surroundings, and their hashes are compared.
+//! Checks determinism: runs each seed in two processes and compares the trace hashes.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use crate::script::Script;
 use crate::swarm::Profile;
 use crate::world::World;
 
-/// The hashes of these seeds, one line each, as a child prints them. `shipped`: with the core's limits as they ship, whatever the seed
-/// says, for a build that has no others.
+/// One line with the hash of each seed. `shipped` forces the production limits, for comparison with
+/// a build that has no others.
 pub fn hashes(
     seeds: impl Iterator<Item = u64>,
     profile: Profile,
@@ -25,7 +25,7 @@ pub fn hashes(
     })
 }
 
-/// Runs these seeds in two processes: this program and `other` (this program again when there is none). What differs, line by line.
+/// Runs the seeds in this program and in `other`, or twice in this one. Returns the differences.
 pub fn compare(
     first: u64,
     last: u64,
@@ -40,10 +40,10 @@ pub fn compare(
             .args(["hashes", "--seeds", &format!("{first}..{last}")])
             .args(["--profile", profile])
             .args(shipped.then_some("--shipped"))
-            // Surroundings that must not matter: the environment's size moves the stack.
+            // The size of the environment moves the stack, which must not matter.
             .env("SURROUNDINGS", "x".repeat(number.len() * 997))
             .output()
-            .map_err(|why| format!("{}: {why}", program.display()))
+            .map_err(|why| format!("cannot run {}: {why}", program.display()))
     };
     let (one, two) = (run(&me, "1")?, run(&other, "seven")?);
     let lines = |output: &std::process::Output| -> Vec<String> {
@@ -53,7 +53,7 @@ pub fn compare(
     let (one, two) = (lines(&one), lines(&two));
     if one.len() as u64 != last - first + 1 {
         return Err(format!(
-            "{} of {} seeds were run",
+            "the child process ran only {} of {} seeds",
             one.len(),
             last - first + 1
         ));

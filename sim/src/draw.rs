@@ -1,10 +1,10 @@
-//! Randomness by counting: what is drawn depends on the seed, on what is drawn for (domain, entity), and on how often that was done
-//! before; never on what else was drawn. So one fault can be taken out of a run and every other draw stays.
+//! Counter-based randomness. A value depends only on the seed, a domain, an entity and a counter,
+//! so removing one fault from a run leaves every other random choice unchanged.
 
-/// What a draw is for. Two domains never share draws.
+/// The purpose of a random choice. Domains are independent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u64)]
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Domain {
     Script = 1,
     Tie,
@@ -34,24 +34,24 @@ pub enum Domain {
     Visit,
 }
 
-/// The draws of one seed.
+/// The random values of one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Draw {
     seed: u64,
 }
 
 impl Draw {
-    /// Those of `seed`.
+    /// The values of `seed`.
     pub fn new(seed: u64) -> Draw {
         Draw { seed }
     }
 
-    /// Independent draws for the node with this index. The first node uses the seed's own.
+    /// Independent values for the node with this index. The first node uses the seed's own.
     pub fn of_node(self, index: usize) -> Draw {
         Draw::new(self.seed ^ (index as u64).wrapping_mul(0xd6e8_feb8_6659_fd93))
     }
 
-    /// The `n`th draw for `entity` in `domain`: 64 random bits.
+    /// The `n`th 64 random bits of `entity` in `domain`.
     pub fn at(self, domain: Domain, entity: u64, n: u64) -> u64 {
         let entity = mix(entity ^ mix(domain as u64));
         mix(self.seed ^ mix(entity ^ mix(n)))
@@ -59,7 +59,7 @@ impl Draw {
 
     /// A number below `limit`, which is not 0.
     pub fn below(self, domain: Domain, entity: u64, n: u64, limit: u64) -> u64 {
-        assert!(limit > 0, "a draw needs room");
+        assert!(limit > 0, "cannot choose from an empty range");
         ((u128::from(self.at(domain, entity, n)) * u128::from(limit)) >> 64) as u64
     }
 
@@ -68,7 +68,7 @@ impl Draw {
         many > 0 && self.below(domain, entity, n, many) == 0
     }
 
-    /// A stream for whoever draws in a fixed order anyway, like the writer of a script.
+    /// A stream for a caller whose choices have a fixed order, such as the script generator.
     pub fn stream(self, domain: Domain, entity: u64) -> Stream {
         Stream {
             draw: self,
@@ -79,7 +79,7 @@ impl Draw {
     }
 }
 
-/// Draws one after the other.
+/// A sequence of random values.
 #[derive(Clone, Copy, Debug)]
 pub struct Stream {
     draw: Draw,
@@ -101,7 +101,7 @@ impl Stream {
         self.draw.below(self.domain, self.entity, self.n, limit)
     }
 
-    /// A number from `least` to `most`, both possible.
+    /// A number from `least` to `most`, inclusive.
     pub fn within(&mut self, least: u64, most: u64) -> u64 {
         least + self.below(most - least + 1)
     }
@@ -121,7 +121,7 @@ impl Stream {
         &from[self.below(from.len() as u64) as usize]
     }
 
-    /// A number from `least` to `most` whose size is drawn evenly: small ones are as likely as large ones.
+    /// A roughly log-uniform number from `least` to `most`, inclusive.
     pub fn size(&mut self, least: u64, most: u64) -> u64 {
         let (low, high) = (least.max(1).ilog2(), most.max(1).ilog2());
         let bits = self.within(u64::from(low), u64::from(high));
@@ -131,7 +131,7 @@ impl Stream {
     }
 }
 
-/// Splitmix64's finalizer: every bit of the input moves half of the output's.
+/// The finalizer of SplitMix64: each input bit flips about half of the output bits.
 pub fn mix(mut z: u64) -> u64 {
     z = z.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -139,7 +139,7 @@ pub fn mix(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// A number for a name, the same in every process.
+/// A hash of a name that is the same in every process.
 pub fn entity(name: &str) -> u64 {
     name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         mix(hash ^ u64::from(byte))
@@ -151,7 +151,7 @@ mod tests {
     use super::{Domain, Draw};
 
     #[test]
-    fn a_draw_depends_on_nothing_but_its_place() {
+    fn value_depends_only_on_seed_domain_entity_and_counter() {
         let draw = Draw::new(7);
         assert_eq!(
             draw.at(Domain::Tie, 3, 9),

@@ -1,4 +1,4 @@
-//! What is said of a script that failed: which sources, which world, which oracle, and what had happened just before.
+//! Describes a failed run: the oracle, the commit, the configuration and the end of the trace.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use crate::script::Script;
 use crate::world::{Failure, World};
 
-/// So much of the trace is shown.
+/// The number of trace lines to show.
 const LAST: usize = 4;
 
-/// A paragraph about it.
+/// Runs the script again with tracing, and describes its failure.
 pub fn describe(name: &str, script: &Arc<Script>, failure: &Failure) -> String {
     let world = World::new(Arc::clone(script), true).run();
     let mut text = format!(
@@ -28,12 +28,12 @@ pub fn describe(name: &str, script: &Arc<Script>, failure: &Failure) -> String {
     text
 }
 
-/// What the broker was given, in a line.
+/// The configuration of the run, in one line.
 fn configuration(script: &Script) -> String {
-    let mut said = vec![format!("{:?}", script.arm).to_lowercase()];
-    said.push(match script.limits {
-        Some(from) => format!("limits drawn from {from}"),
-        None => "limits as shipped".to_owned(),
+    let mut parts = vec![format!("{:?}", script.arm).to_lowercase()];
+    parts.push(match script.limits {
+        Some(from) => format!("random limits from seed {from}"),
+        None => "production limits".to_owned(),
     });
     let roles = script.topology.nodes.iter().map(|node| {
         format!(
@@ -42,24 +42,24 @@ fn configuration(script: &Script) -> String {
             if node.older { " (older)" } else { "" }
         )
     });
-    said.push(roles.collect::<Vec<_>>().join(" + "));
+    parts.push(roles.collect::<Vec<_>>().join(" + "));
     let flags = [
         ("dynamic quorum", script.topology.dynamic_quorum),
         ("aged", script.aged),
     ];
-    said.extend(
+    parts.extend(
         flags
             .iter()
             .filter(|(_, is_set)| *is_set)
             .map(|(name, _)| (*name).to_owned()),
     );
-    said.extend(script.planted.iter().map(|id| format!("planted {id}")));
+    parts.extend(script.planted.iter().map(|id| format!("planted {id}")));
     let settings = script.settings.iter();
-    said.extend(settings.map(|(key, value)| format!("{key}={value}")));
-    said.join(", ")
+    parts.extend(settings.map(|(key, value)| format!("{key}={value}")));
+    parts.join(", ")
 }
 
-/// The commit of the sources beside this program, which are those it was built from when it was started by `cargo run`.
+/// The commit of the source tree. It matches the binary if `cargo run` started it.
 fn commit() -> String {
     let described = Command::new("git")
         .args(["describe", "--always", "--dirty", "--abbrev=12"])
@@ -80,7 +80,7 @@ mod tests {
     use crate::swarm::Profile;
 
     #[test]
-    fn a_failure_names_the_sources_the_world_and_what_came_last() {
+    fn report_has_commit_configuration_and_end_of_trace() {
         let planted = Some("read-past-high-watermark");
         let scripts = (1..500).map(|seed| hunt::script(seed, Profile::Mixed, planted));
         let failed = scripts.filter_map(|script| {
@@ -88,11 +88,11 @@ mod tests {
             Some((script, failure))
         });
         let (script, failure) = failed.take(1).next().expect("a planted bug is found");
-        let said = describe("seed 1", &script, &failure);
-        let lines: Vec<&str> = said.lines().collect();
+        let report = describe("seed 1", &script, &failure);
+        let lines: Vec<&str> = report.lines().collect();
         assert!(lines[0].starts_with("seed 1: ") && lines[0].contains(failure.violation.oracle));
         assert!(lines[1].starts_with("  commit "));
         assert!(lines[2].contains("planted read-past-high-watermark"));
-        assert_eq!(lines.len(), 3 + LAST, "{said}");
+        assert_eq!(lines.len(), 3 + LAST, "{report}");
     }
 }

@@ -1,4 +1,4 @@
-//! Many seeds on several cores. Each run is alone in its thread and knows of no other; what comes out is in the order of the seeds.
+//! Runs many seeds in parallel. Runs share nothing, and the results are sorted by seed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use crate::swarm::{self, Profile};
 use crate::tally::Tally;
 use crate::world::{Report, World};
 
-/// What a campaign came to.
+/// The results of a campaign.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
     /// Seeds that were run.
@@ -24,33 +24,33 @@ pub struct Summary {
     pub events: u64,
     /// Virtual time, nanoseconds.
     pub virtual_time: u128,
-    /// Processor time that threads spent in runs.
+    /// The CPU time of the runs.
     pub busy: Duration,
-    /// Seeds at which an oracle fired, with what they came to.
+    /// The seeds that failed, with their reports.
     pub failures: Vec<(u64, Report)>,
-    /// Rare situations, how often, over all seeds.
+    /// How often each `sometimes!` site was reached.
     pub sites: BTreeMap<&'static str, u64>,
-    /// Requests asked and answered.
+    /// The numbers of requests and responses.
     pub asked: (u64, u64),
-    /// What they came to.
+    /// The responses by API.
     pub tally: Tally,
-    /// How each seed went: its steps, and the hash of what happened.
+    /// The step count and trace hash of each seed.
     pub hashes: BTreeMap<u64, (u64, String)>,
 }
 
-/// How seeds went, a line each.
+/// Formats the hashes, one seed per line.
 pub fn lines(hashes: &BTreeMap<u64, (u64, String)>) -> impl Iterator<Item = String> {
     let lines = hashes.iter();
     lines.map(|(seed, (steps, hash))| format!("{seed} {steps} {hash}"))
 }
 
 impl Summary {
-    /// Events per second of one core.
+    /// Events per CPU-second.
     pub fn speed(&self) -> u64 {
         (self.events as f64 / self.busy.as_secs_f64().max(1e-9)) as u64
     }
 
-    /// Virtual seconds per second of one core.
+    /// Virtual seconds per CPU-second.
     pub fn pace(&self) -> u64 {
         (self.virtual_time as f64 / 1e9 / self.busy.as_secs_f64().max(1e-9)) as u64
     }
@@ -74,20 +74,20 @@ impl Summary {
     }
 }
 
-/// How to hunt.
+/// The parameters of a campaign.
 #[derive(Clone, Debug)]
 pub struct Hunt {
-    /// Which seeds.
+    /// The seeds to run.
     pub seeds: RangeInclusive<u64>,
-    /// How hard.
+    /// The kind of scripts to generate.
     pub profile: Profile,
-    /// On how many threads.
+    /// The number of threads.
     pub jobs: usize,
-    /// The planted bug that is switched on.
+    /// The planted bug to enable.
     pub planted: Option<String>,
     /// Stop at the first failure.
     pub first: bool,
-    /// Stop after so much time.
+    /// Stop after this long.
     pub time: Option<Duration>,
 }
 
@@ -98,7 +98,7 @@ pub fn script(seed: u64, profile: Profile, planted: Option<&str>) -> Arc<Script>
     Arc::new(script)
 }
 
-/// Runs them all. `progress` is called now and then with what there is so far.
+/// Runs the seeds, and calls `progress` every few seconds.
 pub fn hunt(hunt: &Hunt, mut progress: impl FnMut(&Summary)) -> Summary {
     let next = AtomicU64::new(*hunt.seeds.start());
     let stop = AtomicBool::new(false);
@@ -118,7 +118,7 @@ pub fn hunt(hunt: &Hunt, mut progress: impl FnMut(&Summary)) -> Summary {
                     let script = script(seed, hunt.profile, hunt.planted.as_deref());
                     let start = ThreadTime::now();
                     let report = World::new(script, false).run();
-                    // The one who counts may have stopped listening: then nobody counts.
+                    // The send fails only if the collecting thread has panicked.
                     let _ = send.send((seed, report, start.elapsed()));
                 }
             });

@@ -1,5 +1,5 @@
-//! The simulator: exactly the broker that ships, in a world that is drawn from one seed. One thread, virtual time, no clock and no
-//! entropy: a script gives the same run on every machine, byte by byte.
+//! The deterministic simulator. It runs one to five production brokers on one thread, in virtual
+//! time and without entropy, so a script gives the same run on every machine.
 
 pub mod agenda;
 pub mod atlas;
@@ -7,7 +7,6 @@ mod batch;
 pub mod chance;
 pub mod client;
 pub mod clock;
-mod cut;
 pub mod damage;
 pub mod determinism;
 pub mod draw;
@@ -31,6 +30,7 @@ pub mod oracle;
 pub mod panics;
 pub mod places;
 pub mod planted;
+mod power_loss;
 pub mod script;
 pub mod shrink;
 pub mod sites;

@@ -1,13 +1,16 @@
-//! `ottla-sim`: the command line of the simulator.
+//! The commands of `ottla-sim`. [`arguments`] defines the command line.
+
+mod arguments;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::ops::RangeInclusive;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::Parser;
 use ottla_sim::draw::mix;
 use ottla_sim::hunt::{self, Hunt, Summary};
 use ottla_sim::mutants::{self, Search};
@@ -16,340 +19,77 @@ use ottla_sim::swarm::Profile;
 use ottla_sim::world::{Failure, Report, World};
 use ottla_sim::{determinism, failing, panics, shrink, sites, text};
 
+use arguments::{Arguments, Command, CoverageArgs, Generator, HuntArgs, MutantsArgs, Outputs};
+
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Runs the broker that ships in worlds drawn from seeds, and looks for what cannot be.
-#[derive(Parser)]
-#[command(name = "ottla-sim", version, max_term_width = 100)]
-struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
-    /// One seed: what it came to, and with --trace everything that happened
-    Run {
-        /// The seed
-        seed: u64,
-        #[command(flatten)]
-        how: How,
-        /// Print everything that happens
-        #[arg(long)]
-        trace: bool,
-    },
-    /// Many seeds; exit code 1 when an oracle fired
-    Hunt {
-        /// First and last seed: A..B
-        #[arg(long, value_parser = seeds)]
-        seeds: (u64, u64),
-        #[command(flatten)]
-        how: How,
-        /// On how many threads
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-        /// Stop at the first failure
-        #[arg(long)]
-        first: bool,
-        /// Stop after so many minutes
-        #[arg(long)]
-        minutes: Option<u64>,
-        /// Print a line of JSON at the end
-        #[arg(long)]
-        json: bool,
-        /// Shrink the first failure and save it in this folder
-        #[arg(long)]
-        save: Option<PathBuf>,
-        /// Write the hash of each seed to this file: a second process must write the same
-        #[arg(long)]
-        hashes: Option<PathBuf>,
-    },
-    /// Run a script that was saved
-    Replay {
-        /// The file
-        file: PathBuf,
-        /// Print everything that happens
-        #[arg(long)]
-        trace: bool,
-    },
-    /// Make a script that fails as short as it can be; prints it
-    Shrink {
-        /// The file, or a seed
-        what: String,
-        #[command(flatten)]
-        how: How,
-        /// For at most so many seconds
-        #[arg(long, default_value_t = 60)]
-        seconds: u64,
-    },
-    /// Print everything that happens in a script that was saved
-    Trace {
-        /// The file
-        file: PathBuf,
-    },
-    /// Print the script of a seed
-    Script {
-        /// The seed
-        seed: u64,
-        #[command(flatten)]
-        how: How,
-    },
-    /// Look for every planted bug; exit code 0 only if all were found
-    Mutants {
-        /// Where the searches begin; drawn when it is not given
-        #[arg(long)]
-        from_seed: Option<u64>,
-        /// How many starting seeds
-        #[arg(long, default_value_t = 10)]
-        starts: usize,
-        /// Only this bug; may be given several times
-        #[arg(long, value_name = "ID", value_parser = planted)]
-        only: Vec<String>,
-        /// Give a search up after so many seeds
-        #[arg(long, default_value_t = 3_000)]
-        within: u64,
-        /// Give a search up after so many CPU-seconds
-        #[arg(long, default_value_t = 120)]
-        seconds: u64,
-        /// The kind of seeds
-        #[arg(long, value_enum, default_value = "mixed")]
-        profile: Hardness,
-        /// On how many threads
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-        /// Print a line of JSON per search instead of a table
-        #[arg(long)]
-        json: bool,
-    },
-    /// Which rare situations of the core a campaign meets; exit code 1 if too many are never met
-    Coverage {
-        /// First and last seed: A..B
-        #[arg(long, value_parser = seeds, default_value = "1..2000")]
-        seeds: (u64, u64),
-        #[command(flatten)]
-        how: How,
-        /// On how many threads
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-        /// So many may be missing
-        #[arg(long, default_value_t = 0)]
-        most: usize,
-        /// Shrink the first failure and save it in this folder
-        #[arg(long)]
-        save: Option<PathBuf>,
-        /// Write the hash of each seed to this file: a second process must write the same
-        #[arg(long)]
-        hashes: Option<PathBuf>,
-    },
-    /// Seeds of three to five nodes and their clients; exit code 1 when one fails
-    Cluster {
-        /// First and last seed: A..B
-        #[arg(long, value_parser = seeds)]
-        seeds: (u64, u64),
-        /// Switch a planted bug on
-        #[arg(long, value_name = "ID", value_parser = planted)]
-        planted: Option<String>,
-        /// On how many threads
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-    },
-    /// Print what the clients of one seed of `cluster` did and were told, for jepsen/check; exit code 1 when the seed fails
-    History {
-        seed: u64,
-        /// Switch a planted bug on
-        #[arg(long, value_name = "ID", value_parser = planted)]
-        planted: Option<String>,
-    },
-    /// Run every seed in two processes and compare the hashes of what happened; exit code 1 if they differ
-    CheckDeterminism {
-        /// First and last seed: A..B
-        #[arg(long, value_parser = seeds, default_value = "1..100")]
-        seeds: (u64, u64),
-        #[command(flatten)]
-        how: How,
-        /// The second process is this program: another build of the same sources
-        #[arg(long)]
-        beside: Option<PathBuf>,
-    },
-    /// Print the hash of each seed
-    #[command(hide = true)]
-    Hashes {
-        #[arg(long, value_parser = seeds)]
-        seeds: (u64, u64),
-        #[command(flatten)]
-        how: How,
-        /// The core's own limits as they ship
-        #[arg(long)]
-        shipped: bool,
-    },
-}
-
-#[derive(clap::Args, Clone)]
-struct How {
-    /// How hard the world is
-    #[arg(long, value_enum, default_value = "mixed")]
-    profile: Hardness,
-    /// Switch a planted bug on
-    #[arg(long, value_name = "ID", value_parser = planted)]
-    planted: Option<String>,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Hardness {
-    Mixed,
-    Calm,
-    Crashes,
-    Network,
-    Idle,
-    Single,
-    Cluster,
-    Quorum,
-}
-
-impl From<Hardness> for Profile {
-    fn from(hardness: Hardness) -> Profile {
-        match hardness {
-            Hardness::Mixed => Profile::Mixed,
-            Hardness::Calm => Profile::Calm,
-            Hardness::Crashes => Profile::Crashes,
-            Hardness::Network => Profile::Network,
-            Hardness::Idle => Profile::Idle,
-            Hardness::Single => Profile::Single,
-            Hardness::Cluster => Profile::Cluster,
-            Hardness::Quorum => Profile::Quorum,
-        }
-    }
-}
-
-fn seeds(text: &str) -> Result<(u64, u64), String> {
-    let wrong = || format!("{text}: seeds are given as A..B");
-    let (first, last) = text.split_once("..").ok_or_else(wrong)?;
-    let number = |text: &str| text.parse().map_err(|_| wrong());
-    Ok((number(first)?, number(last)?))
-}
-
-fn planted(id: &str) -> Result<String, String> {
-    match ottla_sim::planted::PLANTED.iter().any(|bug| bug.id == id) {
-        true => Ok(id.to_owned()),
-        false => Err("no bug of this name is planted; sim/planted/ lists them".to_owned()),
-    }
-}
 
 fn main() -> ExitCode {
     panics::listen();
     match Arguments::parse().command {
-        Command::Run { seed, how, trace } => {
-            let script = hunt::script(seed, how.profile.into(), how.planted.as_deref());
-            run(&format!("seed {seed}"), script, trace)
-        }
-        Command::Hunt {
-            seeds,
-            how,
-            jobs,
-            first,
-            minutes,
-            json,
-            save,
-            hashes,
-        } => {
-            let hunt = Hunt {
-                seeds: seeds.0..=seeds.1,
-                profile: how.profile.into(),
-                jobs,
-                planted: how.planted,
-                first,
-                time: minutes.map(|minutes| Duration::from_secs(60 * minutes)),
-            };
-            campaign(&hunt, json, save.as_deref(), hashes.as_deref())
-        }
-        Command::Replay { file, trace } => with_script(&file, |script| {
-            run(&file.display().to_string(), Arc::new(script), trace)
-        }),
-        Command::Trace { file } => with_script(&file, |script| {
-            run(&file.display().to_string(), Arc::new(script), true)
-        }),
-        Command::Shrink { what, how, seconds } => match what.parse::<u64>() {
-            Ok(seed) => {
-                let script = hunt::script(seed, how.profile.into(), how.planted.as_deref());
-                shorten(&script, &format!("seed {seed}"), seconds)
-            }
-            Err(_) => with_script(Path::new(&what), |script| shorten(&script, &what, seconds)),
+        Command::Run {
+            seed,
+            generator,
+            trace,
+        } => run(&format!("seed {seed}"), generator.script(seed), trace),
+        Command::Hunt(args) => hunt_seeds(args),
+        Command::Replay { file, trace } => replay(&file, trace),
+        Command::Trace { file } => replay(&file, true),
+        Command::Shrink {
+            source,
+            generator,
+            seconds,
+        } => match source.parse::<u64>() {
+            Ok(seed) => print_shrunk(&generator.script(seed), &format!("seed {seed}"), seconds),
+            Err(_) => with_script(Path::new(&source), |script| {
+                print_shrunk(&script, &source, seconds)
+            }),
         },
-        Command::Script { seed, how } => {
-            let script = hunt::script(seed, how.profile.into(), how.planted.as_deref());
+        Command::Script { seed, generator } => {
+            let script = generator.script(seed);
             print!("{}", text::print(&script, &format!("seed {seed}")));
             ExitCode::SUCCESS
         }
-        Command::Mutants {
-            from_seed,
-            starts,
-            only,
-            within,
-            seconds,
-            profile,
-            jobs,
-            json,
-        } => look_for_bugs(
-            Search {
-                starts: starting(from_seed, starts),
-                only,
-                within,
-                jobs,
-                budget: Duration::from_secs(seconds),
-                profile: profile.into(),
-            },
-            json,
-        ),
-        Command::Coverage {
-            seeds,
-            how,
-            jobs,
-            most,
-            save,
-            hashes,
-        } => {
-            let hunt = Hunt {
-                seeds: seeds.0..=seeds.1,
-                profile: how.profile.into(),
-                jobs,
-                planted: None,
-                first: false,
-                time: None,
-            };
-            coverage(&hunt, most, save.as_deref(), hashes.as_deref())
-        }
+        Command::Mutants(args) => search_planted(args),
+        Command::Coverage(args) => coverage(args),
         Command::Cluster {
             seeds,
             planted,
             jobs,
-        } => {
-            let hunt = Hunt {
-                seeds: seeds.0..=seeds.1,
+        } => hunt_seeds(HuntArgs {
+            seeds,
+            generator: Generator {
                 profile: Profile::Cluster,
-                jobs,
                 planted,
-                first: false,
-                time: None,
-            };
-            campaign(&hunt, false, None, None)
-        }
+            },
+            jobs,
+            first: false,
+            minutes: None,
+            json: false,
+            outputs: Outputs::default(),
+        }),
         Command::History { seed, planted } => history(seed, planted.as_deref()),
-        Command::CheckDeterminism { seeds, how, beside } => {
-            check_determinism(seeds, how.profile, beside.as_deref())
-        }
+        Command::CheckDeterminism {
+            seeds,
+            generator,
+            beside,
+        } => check_determinism(seeds, generator.profile, beside.as_deref()),
         Command::Hashes {
             seeds,
-            how,
+            generator,
             shipped,
         } => {
-            let seeds = seeds.0..=seeds.1;
-            for line in determinism::hashes(seeds, how.profile.into(), shipped) {
-                println!("{line}");
-            }
+            determinism::hashes(seeds, generator.profile, shipped)
+                .for_each(|line| println!("{line}"));
             ExitCode::SUCCESS
         }
     }
+}
+
+fn replay(file: &Path, trace: bool) -> ExitCode {
+    with_script(file, |script| {
+        run(&file.display().to_string(), Arc::new(script), trace)
+    })
 }
 
 /// Starting seeds far from each other.
@@ -368,31 +108,40 @@ fn with_script(file: &Path, act: impl FnOnce(Script) -> ExitCode) -> ExitCode {
     match script {
         Ok(script) => act(script),
         Err(why) => {
-            eprintln!("{}: {why}", file.display());
+            eprintln!("cannot load {}: {why}", file.display());
             ExitCode::from(2)
         }
     }
 }
 
-/// Writes how each seed went.
-fn keep(hashes: Option<&Path>, summary: &Summary) -> Result<(), ExitCode> {
-    let Some(file) = hashes else {
-        return Ok(());
-    };
-    let lines: Vec<String> = hunt::lines(&summary.hashes).collect();
-    fs::write(file, lines.join("\n") + "\n").map_err(|why| {
-        eprintln!("{}: {why}", file.display());
-        ExitCode::from(2)
-    })
+/// Runs the seeds, reports their failures and writes the output files.
+fn campaign(hunt: &Hunt, outputs: &Outputs) -> Result<Summary, ExitCode> {
+    let summary = hunt::hunt(hunt, |summary| eprintln!("{}", line(summary)));
+    if let Some(file) = &outputs.hashes {
+        let lines: Vec<String> = hunt::lines(&summary.hashes).collect();
+        if let Err(why) = fs::write(file, lines.join("\n") + "\n") {
+            eprintln!("cannot write {}: {why}", file.display());
+            return Err(ExitCode::from(2));
+        }
+    }
+    show_failures(hunt, &summary, outputs.save.as_deref());
+    Ok(summary)
 }
 
-fn campaign(hunt: &Hunt, json: bool, save: Option<&Path>, hashes: Option<&Path>) -> ExitCode {
-    let summary = hunt::hunt(hunt, |summary| eprintln!("{}", line(summary)));
-    if let Err(code) = keep(hashes, &summary) {
-        return code;
-    }
-    show_failures(hunt, &summary, save);
-    if json {
+fn hunt_seeds(args: HuntArgs) -> ExitCode {
+    let hunt = Hunt {
+        seeds: args.seeds,
+        profile: args.generator.profile,
+        jobs: args.jobs,
+        planted: args.generator.planted,
+        first: args.first,
+        time: args.minutes.map(|it| Duration::from_secs(60 * it)),
+    };
+    let summary = match campaign(&hunt, &args.outputs) {
+        Ok(summary) => summary,
+        Err(code) => return code,
+    };
+    if args.json {
         let failures: Vec<_> = summary
             .failures
             .iter()
@@ -419,25 +168,25 @@ fn campaign(hunt: &Hunt, json: bool, save: Option<&Path>, hashes: Option<&Path>)
     code(summary.failures.is_empty())
 }
 
-/// Shows every failure; the first is shrunk and saved in this folder.
+/// Prints every failure. With `save`, shrinks the first and stores it in that directory.
 fn show_failures(hunt: &Hunt, summary: &Summary, save: Option<&Path>) {
     let script = |seed| hunt::script(seed, hunt.profile, hunt.planted.as_deref());
     for (seed, report) in &summary.failures {
         show(&format!("seed {seed}"), &script(*seed), report);
     }
     if let (Some(folder), Some((seed, _))) = (save, summary.failures.first())
-        && let Some(text) = shortened(&script(*seed), &format!("seed {seed}"), 60)
+        && let Some(text) = shrunk_text(&script(*seed), &format!("seed {seed}"), 60)
     {
         let file = folder.join(format!("{seed}.ron"));
         match fs::write(&file, text) {
             Ok(()) => println!("saved as {}", file.display()),
-            Err(why) => eprintln!("{}: {why}", file.display()),
+            Err(why) => eprintln!("cannot write {}: {why}", file.display()),
         }
     }
 }
 
-fn shorten(script: &Script, name: &str, seconds: u64) -> ExitCode {
-    match shortened(script, name, seconds) {
+fn print_shrunk(script: &Script, name: &str, seconds: u64) -> ExitCode {
+    match shrunk_text(script, name, seconds) {
         Some(text) => {
             print!("{text}");
             ExitCode::SUCCESS
@@ -449,7 +198,7 @@ fn shorten(script: &Script, name: &str, seconds: u64) -> ExitCode {
     }
 }
 
-fn shortened(script: &Script, name: &str, seconds: u64) -> Option<String> {
+fn shrunk_text(script: &Script, name: &str, seconds: u64) -> Option<String> {
     let shrunk = shrink::shrink(script, Duration::from_secs(seconds))?;
     let Failure { at, violation, .. } = &shrunk.failure;
     let about = format!(
@@ -458,11 +207,20 @@ fn shortened(script: &Script, name: &str, seconds: u64) -> Option<String> {
         *at as f64 / 1e9,
         violation.what
     );
-    eprintln!("{} scripts were tried", shrunk.tried);
+    eprintln!("tried {} scripts", shrunk.tried);
     Some(text::print(&shrunk.script, &about))
 }
 
-fn look_for_bugs(search: Search, json: bool) -> ExitCode {
+fn search_planted(args: MutantsArgs) -> ExitCode {
+    let json = args.json;
+    let search = Search {
+        starts: starting(args.from_seed, args.starts),
+        only: args.only,
+        within: args.within,
+        jobs: args.jobs,
+        budget: Duration::from_secs(args.seconds),
+        profile: args.profile,
+    };
     println!("starting seeds: {:?}", search.starts);
     let found = mutants::search(&search, |one| {
         let (seed, oracle) = one.by.unzip();
@@ -512,12 +270,19 @@ fn look_for_bugs(search: Search, json: bool) -> ExitCode {
     code(all == bugs.len() && !bugs.is_empty())
 }
 
-fn coverage(hunt: &Hunt, most: usize, save: Option<&Path>, hashes: Option<&Path>) -> ExitCode {
-    let summary = hunt::hunt(hunt, |summary| eprintln!("{}", line(summary)));
-    if let Err(code) = keep(hashes, &summary) {
-        return code;
-    }
-    show_failures(hunt, &summary, save);
+fn coverage(args: CoverageArgs) -> ExitCode {
+    let hunt = Hunt {
+        seeds: args.seeds,
+        profile: args.generator.profile,
+        jobs: args.jobs,
+        planted: None,
+        first: false,
+        time: None,
+    };
+    let summary = match campaign(&hunt, &args.outputs) {
+        Ok(summary) => summary,
+        Err(code) => return code,
+    };
     let met = sites::met(&summary.sites);
     let mut rows: Vec<(&String, &u64)> = met.iter().collect();
     rows.sort_by_key(|(name, count)| (**count, (*name).clone()));
@@ -525,16 +290,16 @@ fn coverage(hunt: &Hunt, most: usize, save: Option<&Path>, hashes: Option<&Path>
         println!("{count:>12}  {name}");
     }
     for (kind, (answered, done)) in &summary.tally.0 {
-        println!("{done:>12}  {kind} did what was asked, of {answered}");
+        println!("{done:>12}  {kind} succeeded, of {answered}");
     }
     let never = rows.iter().filter(|(_, count)| **count == 0).count();
     println!(
-        "{} of {} rare situations met in {} seeds",
+        "{} of {} sites reached in {} seeds",
         rows.len() - never,
         rows.len(),
         summary.seeds
     );
-    code(never <= most && !rows.is_empty() && summary.failures.is_empty())
+    code(never <= args.most && !rows.is_empty() && summary.failures.is_empty())
 }
 
 fn history(seed: u64, planted: Option<&str>) -> ExitCode {
@@ -548,11 +313,15 @@ fn history(seed: u64, planted: Option<&str>) -> ExitCode {
     code(report.failure.is_none())
 }
 
-fn check_determinism(seeds: (u64, u64), profile: Hardness, beside: Option<&Path>) -> ExitCode {
-    let name = profile
-        .to_possible_value()
-        .expect("every profile has a name");
-    match determinism::compare(seeds.0, seeds.1, name.get_name(), beside) {
+fn check_determinism(
+    seeds: RangeInclusive<u64>,
+    profile: Profile,
+    beside: Option<&Path>,
+) -> ExitCode {
+    let (first, last) = seeds.into_inner();
+    let found = Profile::ALL.into_iter().find(|(_, it)| *it == profile);
+    let (name, _) = found.expect("every profile has a name");
+    match determinism::compare(first, last, name, beside) {
         Err(why) => {
             eprintln!("{why}");
             ExitCode::from(2)
@@ -561,7 +330,7 @@ fn check_determinism(seeds: (u64, u64), profile: Hardness, beside: Option<&Path>
             for line in &differ {
                 println!("{line}");
             }
-            let all = seeds.1 - seeds.0 + 1;
+            let all = last - first + 1;
             println!(
                 "{} of {all} seeds are the same in both processes",
                 all - differ.len() as u64
@@ -586,7 +355,7 @@ fn run(name: &str, script: Arc<Script>, trace: bool) -> ExitCode {
     }
     show(name, &script, &report);
     println!(
-        "{name}: {} steps, {} lives, {}/{} requests answered, {:.3} virtual seconds, hash {}",
+        "{name}: {} steps, {} processes, {}/{} requests answered, {:.3} virtual seconds, hash {}",
         report.counts.steps,
         report.counts.lives,
         report.counts.answered,

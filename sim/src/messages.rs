@@ -1,8 +1,8 @@
-//! What happened, in a line for people.
+//! Formats observations for the trace.
 
 use crate::history::{Appended, Ask, Reply, Seen, What};
 
-/// One line.
+/// Formats one observation as a line.
 pub fn say(seen: &Seen<'_>) -> String {
     match seen {
         Seen::Asked(asked) => format!(
@@ -10,24 +10,24 @@ pub fn say(seen: &Seen<'_>) -> String {
             asked.number,
             asked.node.0,
             asked.version,
-            ask(&asked.ask)
+            request(&asked.ask)
         ),
         Seen::Rpc(rpc) => format!("to node {}: {:?}", rpc.to.0, rpc.event),
         Seen::DiskLost => "has lost data".to_owned(),
         Seen::Cluster(_) | Seen::Tick => String::new(),
-        Seen::Answered(asked, reply) => format!("#{} -> {}", asked.number, answer(reply)),
-        Seen::Lost(asked) => format!("#{} -> nothing: lost", asked.number),
+        Seen::Answered(asked, reply) => format!("#{} -> {}", asked.number, response(reply)),
+        Seen::Lost(asked) => format!("#{} -> no response: connection lost", asked.number),
         Seen::HungUp { client, open } => {
             let open: Vec<String> = open
                 .iter()
                 .map(|open| format!("#{}", open.number))
                 .collect();
-            format!("client {client} was hung up on: {}", open.join(" "))
+            format!("broker disconnected client {client}: {}", open.join(" "))
         }
-        Seen::Garbled { client, what } => format!("client {client} was sent no answer: {what}"),
-        Seen::Started { life } => format!("life {life} begins"),
-        Seen::Ready { life } => format!("life {life} serves"),
-        Seen::Died { life, how } => format!("life {life} ended: {how:?}"),
+        Seen::Garbled { client, what } => format!("client {client} got a bad response: {what}"),
+        Seen::Started { life } => format!("process {life} starts"),
+        Seen::Ready { life } => format!("process {life} is ready"),
+        Seen::Died { life, how } => format!("process {life} ended: {how:?}"),
         Seen::Visited { left } => {
             let left = left.iter().map(|left| {
                 let Appended {
@@ -47,13 +47,13 @@ pub fn say(seen: &Seen<'_>) -> String {
                 )
             });
             let left: Vec<String> = left.collect();
-            format!("Apache Kafka was here: {}", left.join(", "))
+            format!("Apache Kafka appended: {}", left.join(", "))
         }
         Seen::Over => "everything was read".to_owned(),
     }
 }
 
-fn ask(ask: &Ask) -> String {
+fn request(ask: &Ask) -> String {
     match ask {
         Ask::Produce { acks, parts, again } => {
             let parts = parts.iter().map(|(named, batch)| {
@@ -70,7 +70,7 @@ fn ask(ask: &Ask) -> String {
                     batch.records.len()
                 )
             });
-            let again = again.map_or(String::new(), |number| format!(" (again #{number})"));
+            let again = again.map_or(String::new(), |number| format!(" (retry of #{number})"));
             format!(
                 "Produce acks={acks}{again}: {}",
                 parts.collect::<Vec<_>>().join(", ")
@@ -92,7 +92,7 @@ fn ask(ask: &Ask) -> String {
     }
 }
 
-fn answer(reply: &Reply) -> String {
+fn response(reply: &Reply) -> String {
     match reply {
         Reply::Fetch {
             error,

@@ -1,8 +1,8 @@
-//! Virtual time, and how it is written in scripts: `20ms`, `3us`, `7ns`; whole numbers of the largest unit that fits.
+//! Virtual time. Scripts write it as an integer in the largest unit that fits: `20ms`, `3us`.
 
 use serde::{Deserialize, Deserializer, Serializer, de};
 
-/// Virtual nanoseconds since the beginning of the run.
+/// Virtual nanoseconds since the start of the run.
 pub type Nanos = u64;
 
 /// A microsecond.
@@ -21,7 +21,7 @@ pub(crate) fn serialize<S: Serializer>(nanos: &Nanos, to: S) -> Result<S::Ok, S:
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Nanos, D::Error> {
     let text = String::deserialize(from)?;
     parse(&text)
-        .ok_or_else(|| de::Error::custom(format!("{text}: a time is a number and s, ms, us or ns")))
+        .ok_or_else(|| de::Error::custom(format!("invalid time {text}: use s, ms, us or ns")))
 }
 
 fn print(nanos: Nanos) -> String {

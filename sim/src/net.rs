@@ -1,21 +1,22 @@
-//! A network like TCP's between clients and nodes. Both sides' kernels live here: what a client sends comes in from the world, what a
-//! node's process does comes in as system calls ([`Net::recv`], [`Net::send`], ..); what each side is told goes out as [`NetTell`]s.
+//! A TCP-like network between clients and nodes, including the kernels at both ends.
 //!
-//! | a link's end is | by | then |
+//! The simulation sends for the clients, and a node's host makes system calls ([`Net::recv`],
+//! [`Net::send`]). Notifications for both go out as [`NetTell`]s.
+//!
+//! | State of an end | Entered by | Behavior |
 //! |---|---|---|
-//! | connecting, absent | [`Net::connect`] | the node's end is open when the greeting comes and somebody listens; the client's when its answer comes |
-//! | open | the greeting | sends and receives |
-//! | broken (node) | a reset that came behind unread bytes | these can be read, nothing else; gone when they were |
-//! | closed | closed by its owner, or told `Gone` | gets and sends nothing; answers what still comes with a reset |
+//! | connecting, absent | [`Net::connect`] | the node's end opens on the SYN, if it listens; the client's on the SYN-ACK |
+//! | open | the handshake | sends and receives |
+//! | broken (node) | a reset behind unread bytes | only those can be read; then it is gone |
+//! | closed | its owner, or `Gone` | replies to any data with a reset |
 //!
-//! N1: per direction bytes arrive in order, none twice, none made up; whole unless the link broke.
-//! N2: an end that was told `Connected` or `Incoming` is told `Gone` once, or is closed by its owner; nothing is told after either. The
-//! end of a peer that finished in order is not `Gone` for the node: [`Net::recv`] says `Finished`, and the node closes.
-//! N3: latencies and sizes of a link's pieces are drawn by the client, which of its connections it is, the direction, and the count of
-//! pieces: nothing that happens to another link moves them.
-//! N4: at most `weather.socket` bytes of a direction are between the sender and what the receiver has read.
-//! N5: in a cut nothing arrives. What was sent arrives after it, unless its sender's patience ended: then that end is gone (`TimedOut`), and
-//! the other one finds out by sending, or much later.
+//! - Bytes arrive in order, once, and unchanged. All arrive unless the link breaks.
+//! - After `Connected` or `Incoming`, an end gets one `Gone` or its owner closes it, and nothing
+//!   follows. A peer's FIN is not `Gone` for a node: it reads `Finished`, and closes.
+//! - Segment sizes and latencies depend only on the link, the direction and the segment's number.
+//! - At most `weather.socket` bytes per direction are in flight or unread.
+//! - A partition holds data until it ends or the sender times out (`TimedOut`). The other end then
+//!   finds out when it sends, or by a keepalive.
 
 mod link;
 mod peers;
@@ -40,24 +41,24 @@ use peers::Peers;
 pub use peers::{CONTROLLER_PORT, LISTENERS};
 pub use tap::{Rpc, RpcEvent};
 
-/// What every call needs.
+/// The context of a call to the network.
 pub struct Air<'a> {
-    /// Now.
+    /// The current time.
     pub now: Nanos,
-    /// Draws by place.
+    /// The source of random choices.
     pub draw: Draw,
-    /// How long things take.
+    /// Latencies and buffer sizes.
     pub weather: &'a Weather,
-    /// What goes wrong.
+    /// Decides which calls fail.
     pub dice: &'a mut Dice,
-    /// What will happen.
+    /// The pending events.
     pub agenda: &'a mut Agenda,
 }
 
 /// The first node.
 pub const NODE: NodeId = NodeId(1);
 
-/// Whose connections a fault concerns.
+/// The connections that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
     /// Those of all clients.
@@ -76,75 +77,75 @@ impl From<Option<u32>> for Whose {
     }
 }
 
-/// What a node's kernel knows.
+/// A notification for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeTell {
     /// A connection can be accepted.
     Incoming {
-        /// Which.
+        /// The connection.
         link: Link,
-        /// Which listener: an index into those of the broker's start.
+        /// The index of the listener in the broker's list.
         listener: u16,
-        /// The client's address, for people.
+        /// The client's address, for display.
         address: Box<str>,
     },
     /// A connection from [`Net::dial`] is established.
     Connected(Link, Box<str>),
-    /// [`Net::recv`] would say something else than `Nothing`; told when that begins.
+    /// [`Net::recv`] has stopped returning `Nothing`.
     Readable(Link),
-    /// [`Net::send`] would take something again, or say that it is broken; told once after a send that took less than it was given.
+    /// [`Net::send`] would accept bytes or fail. Sent once after a partial send.
     Writable(Link),
-    /// It is no more.
+    /// The connection is lost.
     Gone(Link, CloseReason),
 }
 
-/// What a client is told.
+/// A notification for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientTell {
-    /// The connection is there.
+    /// The connection is established.
     Connected(Link),
     /// Bytes, in order.
     Received(Link, Bytes),
-    /// It was the node that closed it; `Gone` follows.
+    /// The node closed the connection. `Gone` follows.
     HungUp(Link),
-    /// Refused, reset, finished, timed out: it is no more.
+    /// The connection was refused, reset or closed, or it timed out.
     Gone(Link),
 }
 
-/// Who is told what.
+/// A notification and its recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetTell {
-    /// A node's kernel.
+    /// For a node.
     Node(NodeId, NodeTell),
-    /// A client.
+    /// For a client.
     Client(u32, ClientTell),
 }
 
-/// What a receive brought.
+/// The result of a receive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Got {
-    /// The next bytes, at most what arrived as one piece.
+    /// The next bytes, at most one segment.
     Bytes(Bytes),
-    /// Nothing yet: `Readable` or `Gone` will be told.
+    /// The call would block. `Readable` or `Gone` follows.
     Nothing,
-    /// The client has finished and all it sent was read.
+    /// End of stream.
     Finished,
-    /// The link is no more.
+    /// The connection is lost.
     Broken,
 }
 
-/// What a send did.
+/// The result of a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Took {
-    /// So many bytes from the front are the kernel's now.
+    /// The kernel accepted this many bytes.
     Some(usize),
-    /// None: `Writable` or `Gone` will be told.
+    /// The call would block. `Writable` or `Gone` follows.
     Full,
-    /// The link is no more.
+    /// The connection is lost.
     Broken,
 }
 
-/// A node's own.
+/// The network state of a node.
 #[derive(Clone, Debug, Default)]
 struct Host {
     listening: bool,
@@ -174,13 +175,13 @@ pub struct Net {
     links: BTreeMap<Link, State>,
     peers: BTreeMap<u32, Peer>,
     hosts: BTreeMap<NodeId, Host>,
-    /// All clients are cut off until then.
+    /// All clients are partitioned from the nodes until then.
     cut_until: Nanos,
     between_nodes: Peers,
 }
 
 impl Net {
-    /// A network without connections, on which nobody listens.
+    /// A network without connections or listeners.
     pub fn new(topology: &Topology) -> Net {
         Net {
             between_nodes: Peers::new(topology),
@@ -188,7 +189,7 @@ impl Net {
         }
     }
 
-    /// What was on the agenda has come.
+    /// Handles an event that the network has scheduled.
     pub fn happen(&mut self, event: NetEvent, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
         let (NetEvent::Arrive(link, side) | NetEvent::End(link, side, _)) = event;
         let Some(state) = self.links.get_mut(&link) else {
@@ -226,7 +227,7 @@ impl Net {
         self.sweep(link);
     }
 
-    /// A client connects to a node. It is told `Connected`, or `Gone`.
+    /// Connects a client to a node. The client gets `Connected` or `Gone`.
     pub fn connect(&mut self, client: u32, node: NodeId, listener: u16, air: &mut Air<'_>) -> Link {
         let peer = self.peers.entry(client).or_default();
         peer.connections += 1;
@@ -236,14 +237,14 @@ impl Net {
         link
     }
 
-    /// A client sends: its own queue is as long as it likes.
+    /// Sends for a client, whose queue is unbounded.
     pub fn client_send(&mut self, link: Link, bytes: Bytes, air: &mut Air<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
             state.client_send(bytes, air);
         }
     }
 
-    /// A client closes; it is told nothing more.
+    /// Closes the client's end. It gets no more notifications.
     pub fn client_close(&mut self, link: Link, air: &mut Air<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
             state.client_close(air);
@@ -251,7 +252,7 @@ impl Net {
         }
     }
 
-    /// A client stops reading, or goes on.
+    /// Stops or resumes a client's reading.
     pub fn reading(&mut self, client: u32, reads: bool, air: &mut Air<'_>) {
         self.peers.entry(client).or_default().reads = reads;
         let links = self.links.values_mut();
@@ -260,12 +261,12 @@ impl Net {
         }
     }
 
-    /// Whether a process of this node listens; else connections are refused.
+    /// Sets whether a node accepts connections or refuses them.
     pub fn listening(&mut self, node: NodeId, up: bool) {
         self.hosts.entry(node).or_default().listening = up;
     }
 
-    /// A node's process is no more. Its kernel ends its connections, in order or at once.
+    /// Ends the connections of a dead process, each with a FIN or a reset.
     pub fn process_died(&mut self, node: NodeId, air: &mut Air<'_>) {
         self.listening(node, false);
         for state in self.links.values_mut().filter(|state| state.node == node) {
@@ -275,7 +276,7 @@ impl Net {
         self.links.retain(|_, state| !state.is_over());
     }
 
-    /// The node receives at most `most` bytes.
+    /// Receives at most `most` bytes for a node.
     pub fn recv(&mut self, link: Link, most: usize, air: &mut Air<'_>) -> Got {
         if let Some(link) = link.dialed() {
             return self.between_nodes.recv(link, most);
@@ -286,7 +287,7 @@ impl Net {
         }
     }
 
-    /// The node sends; at most what there is room for is taken, from the front.
+    /// Sends for a node, as much as the socket buffer takes.
     pub fn send(&mut self, link: Link, bytes: &[Bytes], air: &mut Air<'_>) -> Took {
         if let Some(link) = link.dialed() {
             return self.send_dialed(link, bytes, air);
@@ -305,7 +306,8 @@ impl Net {
         self.links.get(&link).map_or(0, |state| state.room(air))
     }
 
-    /// The node closes; it is told nothing more. What it sent still goes out, unless there are bytes that it did not read.
+    /// Closes the node's end, without notification. Sent data is delivered, unless unread input
+    /// causes a reset.
     pub fn node_close(&mut self, link: Link, air: &mut Air<'_>) {
         if let Some(link) = link.dialed() {
             self.between_nodes.forget(link);
@@ -317,7 +319,7 @@ impl Net {
         }
     }
 
-    /// Links break.
+    /// Breaks connections.
     pub fn break_links(
         &mut self,
         whose: Whose,
@@ -342,7 +344,7 @@ impl Net {
         self.links.retain(|_, state| !state.is_over());
     }
 
-    /// Nothing passes until then; nobody is told.
+    /// Silently partitions connections until then.
     pub fn cut(&mut self, whose: Whose, until: Nanos) {
         let cut_until = match whose {
             Whose::All => &mut self.cut_until,
@@ -356,7 +358,7 @@ impl Net {
         *cut_until = until.max(*cut_until);
     }
 
-    /// Nothing goes wrong any more: cuts are over, everyone reads, and who is alone on a link will know it.
+    /// Ends all faults: partitions heal, clients read, and half-open ends get a reset.
     pub fn heal(&mut self, air: &mut Air<'_>) {
         self.cut_until = 0;
         self.between_nodes.heal();
@@ -372,7 +374,7 @@ impl Net {
         }
     }
 
-    /// A client says nothing more, and reads on.
+    /// Shuts down a client's sending side.
     #[cfg(test)]
     pub(crate) fn client_finish(&mut self, link: Link, air: &mut Air<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
@@ -380,7 +382,7 @@ impl Net {
         }
     }
 
-    /// The client's address, and how much its kernel has not taken of what it sent.
+    /// The client's address, and how many of its bytes wait for buffer space.
     #[cfg(test)]
     pub(crate) fn client_end(&self, link: Link) -> Option<(Box<str>, usize)> {
         let state = self.links.get(&link)?;

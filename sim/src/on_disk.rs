@@ -1,5 +1,5 @@
-//! What lies on the disk, read by nothing that the broker reads it with but the batch format itself: each partition's batches from its first
-//! segment on, in a row, until the first that is not whole.
+//! Reads logs from a simulated disk, sharing only the batch parser with the broker. A log ends at
+//! its first invalid or out-of-sequence batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use ottla_protocol::Uuid;
 use ottla_record::{Batch, HEADER_LEN};
 
 use crate::draw::mix;
-use crate::history::{Partition, Producer};
+use crate::places::{Partition, Producer};
 
-/// Where a batch's attributes stand: its checksum covers them and all that follows.
+/// The position of a batch's attributes, where the checksummed bytes start.
 const COVERED_FROM: usize = 21;
 
 /// The directory of the metadata log.
@@ -20,7 +20,7 @@ pub const METADATA_DIR: &str = "__cluster_metadata-0";
 /// More than any batch of a run decompresses to.
 pub const DECOMPRESSED_LIMIT: usize = 64 << 20;
 
-/// One whole batch.
+/// One valid batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchOnDisk {
     /// The first record's offset.
@@ -33,7 +33,7 @@ pub struct BatchOnDisk {
     pub producer: Option<Producer>,
     /// Whether it is a marker.
     pub control: bool,
-    /// How many records.
+    /// The number of records.
     pub records: i32,
     /// The hash of all of its bytes.
     pub hash: u64,
@@ -44,27 +44,27 @@ pub struct BatchOnDisk {
 pub struct LogOnDisk {
     /// The directory's name.
     pub dir: String,
-    /// Where the first segment begins.
+    /// The base offset of the first segment.
     pub first: i64,
-    /// The batches, in a row.
+    /// The batches, in order.
     pub batches: Vec<BatchOnDisk>,
-    /// The offset after the last whole batch.
+    /// The offset after the last valid batch.
     pub end: i64,
-    /// How many bytes the batches take.
+    /// The total size of the batches.
     pub bytes: u64,
-    /// Why it ends there: nothing more, or what follows is not whole.
+    /// Whether invalid data or a gap follows the batches.
     pub torn: bool,
 }
 
 impl LogOnDisk {
-    /// Whether a batch begins there.
+    /// Whether a batch has this base offset.
     pub fn has_batch_at(&self, base: i64) -> bool {
         let found = self.batches.binary_search_by_key(&base, |batch| batch.base);
         found.is_ok()
     }
 }
 
-/// All of a file.
+/// The content of a file.
 pub fn file(media: &Media, path: &str) -> Option<Bytes> {
     let status = media.status(path).ok()?;
     media.read(status.node, 0, status.len as usize).ok()
@@ -76,7 +76,7 @@ pub fn names(media: &Media, dir: &str) -> Vec<String> {
     listed.into_iter().map(|(name, _)| name).collect()
 }
 
-/// The logs of all topics, by the identity in their `partition.metadata`.
+/// The logs of all topics, by the topic id in their `partition.metadata`.
 pub fn logs(media: &Media, compacted: &BTreeSet<Arc<str>>) -> BTreeMap<Partition, LogOnDisk> {
     let mut logs = BTreeMap::new();
     for dir in names(media, "") {
@@ -112,7 +112,7 @@ pub fn directory_id(media: &Media) -> Option<Uuid> {
         .ok()
 }
 
-/// What one of the offset checkpoints says, by the partition's directory.
+/// The offsets in a checkpoint file, by partition directory.
 pub fn checkpoint(media: &Media, name: &str) -> BTreeMap<String, i64> {
     let bytes = file(media, name).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
@@ -125,8 +125,8 @@ pub fn checkpoint(media: &Media, name: &str) -> BTreeMap<String, i64> {
     text.lines().filter_map(entry).collect()
 }
 
-/// One directory's log: below its start nothing is missed. `compacted`: it may have holes, and a segment that is being put in place counts when those that it replaces have
-/// begun to go.
+/// The log in a directory. Gaps are allowed below the log start offset, and anywhere if it is
+/// `compacted`. A `.swap` segment counts once the deletion of those that it replaces has started.
 pub fn log(media: &Media, dir: &str, compacted: bool) -> LogOnDisk {
     let mut log = LogOnDisk {
         dir: dir.to_owned(),
@@ -157,7 +157,7 @@ pub fn log(media: &Media, dir: &str, compacted: bool) -> LogOnDisk {
     log
 }
 
-/// Whether a segment has whole batches at its front now that it did not have there before.
+/// Whether `after` starts with valid batches that `before` did not have there.
 pub fn has_others(before: &[u8], after: &[u8]) -> bool {
     let whole = |segment| {
         let mut log = LogOnDisk::default();
@@ -167,7 +167,7 @@ pub fn has_others(before: &[u8], after: &[u8]) -> bool {
     !whole(before).starts_with(&whole(after))
 }
 
-/// What the checksum covers of the batch that begins at this offset.
+/// The checksummed bytes of the batch with this base offset.
 pub fn covered(media: &Media, dir: &str, base: i64) -> Option<Bytes> {
     let segments = segments(media, dir);
     let (_, name) = segments.range(..=base).next_back()?;
@@ -183,7 +183,7 @@ pub fn covered(media: &Media, dir: &str, base: i64) -> Option<Bytes> {
     None
 }
 
-/// Whether a segment of this directory has these bytes somewhere.
+/// Whether a segment of this directory contains these bytes.
 pub fn holds(media: &Media, dir: &str, bytes: &[u8]) -> bool {
     let paths = segments(media, dir).into_values();
     let mut files = paths.filter_map(|name| file(media, &format!("{dir}/{name}")));
@@ -206,7 +206,7 @@ pub fn segments(media: &Media, dir: &str) -> BTreeMap<i64, String> {
     segments
 }
 
-/// Takes the whole batches at the front in; whether there was nothing else.
+/// Appends the leading valid batches to `log`. Returns whether nothing else follows them.
 fn batches(bytes: &[u8], compacted: bool, log: &mut LogOnDisk) -> bool {
     let mut at = 0;
     while at < bytes.len() {
@@ -255,21 +255,21 @@ pub fn hash(bytes: &[u8]) -> u64 {
     })
 }
 
-/// What tests put on a disk.
+/// Disk content for tests.
 #[cfg(test)]
 pub(crate) mod made {
     use ottla_media::{Media, Opening};
     use ottla_record::{Builder, BuilderSettings};
 
-    /// A file that no power cut takes.
+    /// Writes and syncs a file.
     pub(crate) fn put(media: &mut Media, path: &str, bytes: &[u8]) {
         let how = Opening {
             create: true,
             truncate: true,
         };
-        let node = media.open(path, how).expect("room").node;
-        media.write(node, 0, bytes).expect("room");
-        media.sync(node).expect("there");
+        let node = media.open(path, how).expect("the disk has space").node;
+        media.write(node, 0, bytes).expect("the disk has space");
+        media.sync(node).expect("the file exists");
         media.close(node);
     }
 

@@ -1,34 +1,34 @@
-//! A panic of the machine is a finding, not the end of the simulator: what it said, and where.
+//! Captures the message and location of a panic, so that a run can report it as a failure.
 
 use std::any::Any;
 use std::cell::RefCell;
 use std::panic;
 
 thread_local! {
-    static WHERE: RefCell<Option<String>> = const { RefCell::new(None) };
+    static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// From now on panics are silent, and their place is remembered until somebody asks for it. Only for whole programs.
+/// Installs a process-wide hook that records each panic's location and prints nothing.
 pub fn listen() {
     panic::set_hook(Box::new(|info| {
         let place = info
             .location()
             .map(|at| format!("{}:{}", at.file(), at.line()));
-        WHERE.with(|known| *known.borrow_mut() = place);
+        LOCATION.with(|known| *known.borrow_mut() = place);
     }));
 }
 
-/// What it said, and where, if somebody listened.
+/// The message of a panic, with its location if the hook is installed.
 pub fn words(payload: &(dyn Any + Send)) -> String {
-    let said = if let Some(text) = payload.downcast_ref::<&str>() {
+    let message = if let Some(text) = payload.downcast_ref::<&str>() {
         (*text).to_owned()
     } else if let Some(text) = payload.downcast_ref::<String>() {
         text.clone()
     } else {
-        "without words".to_owned()
+        "panic without a message".to_owned()
     };
-    match WHERE.with(|known| known.borrow_mut().take()) {
-        Some(place) => format!("{said} ({place})"),
-        None => said,
+    match LOCATION.with(|known| known.borrow_mut().take()) {
+        Some(place) => format!("{message} ({place})"),
+        None => message,
     }
 }

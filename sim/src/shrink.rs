@@ -1,8 +1,7 @@
-//! From a script that fails to a short one that fails in the same way: the same oracle fires. What can be taken out is taken out, what can
-//! be simple is made simple, until nothing more can or the time is up.
+//! Shrinks a failing script by removing and simplifying its parts, within a time limit.
 //!
-//! S1: every script on the way fails, so what comes out fails.
-//! S2: because draws are by place, taking one thing out moves nothing else; that is why this works.
+//! A change is kept only if the same oracle still fires. This works because random choices are
+//! independent ([`crate::draw`]): removing one part does not change the others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +10,7 @@ use crate::script::NodeScript;
 use crate::script::{Arm, Chances, Operation, Script, Span, TimedOp};
 use crate::world::{Failure, World};
 
-/// What came out.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The script.
@@ -68,7 +67,7 @@ impl Shrinker {
         Instant::now() > self.until
     }
 
-    /// Takes a script if it fails in the same way.
+    /// Keeps a script if the same oracle fires.
     fn attempt(&mut self, script: Script) -> bool {
         if self.late() || script == self.best {
             return false;
@@ -98,7 +97,7 @@ impl Shrinker {
         self.values();
     }
 
-    /// Nothing after the failure matters; perhaps less is enough.
+    /// Drops everything after the failure, and then tries shorter runs.
     fn horizon(&mut self) {
         if self.failure.at < self.best.horizon {
             let mut script = self.best.clone();
@@ -115,7 +114,7 @@ impl Shrinker {
         }
     }
 
-    /// Takes out as much of a list as can be: halves, quarters, down to single entries.
+    /// Removes as much of a list as possible: halves, then quarters, down to single entries.
     fn list<T: Clone>(&mut self, of: impl Fn(&mut Script) -> &mut Vec<T>) {
         let mut size = of(&mut self.best.clone()).len();
         while size > 0 && !self.late() {
@@ -229,7 +228,7 @@ impl Shrinker {
     }
 }
 
-/// Simpler operations than this one, each by one step.
+/// The operations that are one step simpler than this one.
 fn simpler(op: &TimedOp) -> Vec<Operation> {
     let mut found = Vec::new();
     let mut add = |change: &dyn Fn(&mut Operation)| {

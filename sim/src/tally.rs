@@ -1,4 +1,4 @@
-//! How often each kind of request was answered, and how often it did what was asked. Whoever is always refused shows nothing.
+//! Counts responses and successes by API. A request that always fails tests nothing.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,20 @@ use crate::groups::GroupReply;
 use crate::history::{Named, Reply};
 use crate::transactions::TransactionReply;
 
-/// By kind: how many were answered, and how many of those did what was asked.
+/// The numbers of responses and of successful ones, by API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally(pub BTreeMap<&'static str, (u64, u64)>);
 
 impl Tally {
-    /// One more was answered.
+    /// Counts a response.
     pub fn count(&mut self, reply: &Reply) {
-        let (kind, well) = outcome(reply);
+        let (kind, succeeded) = outcome(reply);
         let (answered, done) = self.0.entry(kind).or_default();
         *answered += 1;
-        *done += u64::from(well);
+        *done += u64::from(succeeded);
     }
 
-    /// Those of another run.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Tally) {
         for (kind, (answered, done)) in &other.0 {
             let own = self.0.entry(kind).or_default();
@@ -29,7 +29,7 @@ impl Tally {
     }
 }
 
-/// Its kind, and whether it did what was asked; of several partitions, for one of them.
+/// The API of a response, and whether it succeeded for at least one partition.
 fn outcome(reply: &Reply) -> (&'static str, bool) {
     match reply {
         Reply::ApiVersions { error, .. } => ("ApiVersions", *error == 0),

@@ -1,26 +1,25 @@
-//! A script as text: RON, one line per operation and fault, times with their units. What is printed is parsed back as the same script.
+//! Prints and parses scripts as RON, with one line per operation or fault.
 
 use ron::extensions::Extensions;
 use ron::ser::PrettyConfig;
 
 use crate::script::Script;
 
-/// Lists and maps are broken into lines down to here: an operation or a fault is one line.
+/// The nesting depth down to which lists and maps are broken into lines.
 const DEPTH: usize = 3;
 
-/// The text of a script; each line of `about` stands above it as a comment.
+/// Prints a script, with `about` as a comment above it.
 pub fn print(script: &Script, about: &str) -> String {
     let config = PrettyConfig::new()
         .depth_limit(DEPTH)
         .indentor("  ")
         .extensions(Extensions::IMPLICIT_SOME);
-    let text =
-        ron::ser::to_string_pretty(script, config).expect("a script has nothing that has no text");
+    let text = ron::ser::to_string_pretty(script, config).expect("every script can be serialized");
     let about: String = about.lines().map(|line| format!("// {line}\n")).collect();
     format!("{about}{text}\n")
 }
 
-/// The script of a text.
+/// Parses a script.
 pub fn parse(text: &str) -> Result<Script, String> {
     let options = ron::Options::default().with_default_extension(Extensions::IMPLICIT_SOME);
     options.from_str(text).map_err(|why| why.to_string())
@@ -32,7 +31,7 @@ mod tests {
     use crate::swarm::{self, Profile};
 
     #[test]
-    fn a_script_is_read_back_as_it_was() {
+    fn script_round_trips() {
         for seed in 0..50 {
             let script = swarm::script(seed, Profile::Mixed);
             let text = print(&script, "a seed\nand more");
@@ -41,10 +40,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_script_is_refused_in_words() {
+    fn invalid_time_is_rejected_with_a_message() {
         let text = print(&swarm::script(1, Profile::Mixed), "");
         let wrong = text.replacen("horizon: \"", "horizon: \"x", 1);
-        let why = parse(&wrong).expect_err("no time");
-        assert!(why.contains("a time is a number"), "{why}");
+        let why = parse(&wrong).expect_err("the time is invalid");
+        assert!(why.contains("invalid time"), "{why}");
     }
 }

@@ -1,4 +1,4 @@
-//! What a run did, twice: as a hash that two runs of one script must share, and as lines of text for people when somebody reads.
+//! The trace of a run: a hash that every run of the script must reproduce, and optional text.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::draw::mix;
 use crate::script::{Nanos, SECOND};
 use ottla_machine::NodeId;
 
-/// A rolling hash of 128 bits over everything that happened.
+/// A rolling 128-bit hash of all events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hash {
     high: u64,
@@ -16,13 +16,13 @@ pub struct Hash {
 }
 
 impl Hash {
-    /// Takes one number in.
+    /// Adds a number.
     pub fn number(&mut self, number: u64) {
         self.low = mix(self.low ^ number);
         self.high = mix(self.high.rotate_left(23) ^ self.low);
     }
 
-    /// Takes bytes in.
+    /// Adds bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         let mut words = bytes.chunks_exact(8);
@@ -41,7 +41,7 @@ impl Hash {
     }
 }
 
-/// Who a line is about: the lanes of the text.
+/// The subject of a trace line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
     /// A node.
@@ -52,23 +52,23 @@ pub enum Lane {
     Cluster,
     /// A client.
     Client(u32),
-    /// What goes wrong.
+    /// An injected fault.
     Fault,
-    /// Who judges.
+    /// An oracle.
     Oracle,
 }
 
-/// Lines for people, when somebody reads.
+/// The text of the trace.
 #[derive(Clone, Debug, Default)]
 pub struct Lines {
     wanted: bool,
     lines: Vec<String>,
-    /// Where the cursors of each log stood when that was written last.
+    /// The last offsets written for each log.
     cursors: BTreeMap<(NodeId, String), [i64; 5]>,
 }
 
 impl Lines {
-    /// With `wanted`, lines are kept.
+    /// Lines are recorded only if `wanted`.
     pub fn new(wanted: bool) -> Lines {
         Lines {
             wanted,
@@ -77,7 +77,7 @@ impl Lines {
         }
     }
 
-    /// Writes a line, if anybody reads.
+    /// Records a line, if tracing is on.
     pub fn say(&mut self, at: Nanos, lane: Lane, what: impl FnOnce() -> String) {
         if !self.wanted {
             return;
@@ -95,7 +95,7 @@ impl Lines {
             .push(format!("{seconds:4}.{rest:09} {lane:<9} {}", what()));
     }
 
-    /// Writes where the cursors of these logs stand, if anybody reads and they have moved.
+    /// Records the offsets of the logs that have changed, if tracing is on.
     pub fn cursors<'a>(
         &mut self,
         at: Nanos,
@@ -105,18 +105,18 @@ impl Lines {
         if !self.wanted {
             return;
         }
-        for held in logs.filter(ReplicaView::is_open) {
-            let name = format!("{}-{}", held.topic, held.id.index);
-            let stand = [
-                held.log_start,
-                held.high_watermark,
-                held.flushed,
-                held.written,
-                held.assigned,
+        for replica in logs.filter(ReplicaView::is_open) {
+            let name = format!("{}-{}", replica.topic, replica.id.index);
+            let offsets = [
+                replica.log_start,
+                replica.high_watermark,
+                replica.flushed,
+                replica.written,
+                replica.assigned,
             ];
-            let stand = stand.map(|offset| offset.0);
-            if self.cursors.insert((node, name.clone()), stand) != Some(stand) {
-                let [start, high, flushed, written, assigned] = stand;
+            let offsets = offsets.map(|offset| offset.0);
+            if self.cursors.insert((node, name.clone()), offsets) != Some(offsets) {
+                let [start, high, flushed, written, assigned] = offsets;
                 self.say(at, Lane::Node(node), || {
                     format!("= {name}: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {assigned}")
                 });
@@ -124,7 +124,7 @@ impl Lines {
         }
     }
 
-    /// What was written.
+    /// The recorded lines.
     pub fn lines(&self) -> &[String] {
         &self.lines
     }
@@ -135,7 +135,7 @@ mod tests {
     use super::Hash;
 
     #[test]
-    fn every_byte_and_the_order_count() {
+    fn hash_depends_on_every_byte_and_on_order() {
         let of = |parts: &[&[u8]]| {
             let mut hash = Hash::default();
             parts.iter().for_each(|part| hash.bytes(part));

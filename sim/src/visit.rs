@@ -1,8 +1,8 @@
-//! A visit: Apache Kafka ran on the node's directory while the node did not, served transactions, and was killed.
+//! Simulates a visit: Apache Kafka runs on a stopped node's log directory, serves transactions, and
+//! is killed.
 //!
-//! V1: what it leaves is durable, and what Kafka leaves: batches in a row behind what was there, markers of transactions, and no marker of a
-//! clean stop.
-//! V2: what one visit leaves open the next may end.
+//! Like Kafka, it durably appends batches and markers, and leaves no clean shutdown file. A later
+//! visit may end the transactions that stay open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,26 +16,27 @@ use crate::draw::{Domain, Draw, Stream, entity};
 use crate::history::{Appended, Partition, Producer, What};
 use crate::on_disk;
 
-/// Who makes the visitors' records: no client of a script has this number.
+/// The client id in the visitor's records. No client of a script has it.
 const CLIENT: u32 = 0;
 
-/// Producer ids that no node gives out; each visit has some of its own.
+/// The first of the visitors' producer ids. No node allocates these.
 const PRODUCERS: i64 = 1 << 40;
-const OF_A_VISIT: u64 = 3;
+const PER_VISIT: u64 = 3;
 
-/// Few keys that no client writes: what is aborted is often of one that was committed, and nobody else supersedes it.
+/// A few keys that no client writes, so aborted records often share one with a committed record
+/// that nothing else supersedes.
 const OWN_KEYS: (char, u64) = ('v', 3);
 
-/// By which a node knows that its last stop was clean.
+/// The clean shutdown file.
 const CLEAN: &str = ".kafka_cleanshutdown";
 
-/// What it has appended, in order. `nth`: no other visit of the run has this number.
+/// Returns what was appended, in order. `nth` must be unique in the run.
 pub(crate) fn visit(
     media: &mut Media,
     draw: Draw,
     nth: u32,
     wall: i64,
-    is_hurt: impl Fn(Partition) -> bool,
+    is_corrupt: impl Fn(Partition) -> bool,
 ) -> Vec<Appended> {
     let mut visitor = Visitor {
         draw,
@@ -46,16 +47,16 @@ pub(crate) fn visit(
     };
     for dir in on_disk::names(media, "") {
         let mut stream = draw.stream(Domain::Visit, entity(&dir) ^ u64::from(nth));
-        let tail = Tail::of(media, &dir).filter(|tail| !is_hurt(tail.partition));
+        let tail = Tail::of(media, &dir).filter(|tail| !is_corrupt(tail.partition));
         if let Some(mut tail) = tail.filter(|_| !stream.one_in(3)) {
             visitor.serve(&mut tail, &mut stream);
-            let room = "a disk that served a moment ago";
-            media.write(tail.node, tail.at, &tail.new).expect(room);
-            media.sync(tail.node).expect(room);
+            let writable = "the disk was writable before the stop";
+            media.write(tail.node, tail.at, &tail.new).expect(writable);
+            media.sync(tail.node).expect(writable);
         }
     }
     if media.unlink(CLEAN).is_ok() {
-        media.sync_dir("").expect("the directory is there");
+        media.sync_dir("").expect("the root exists");
     }
     visitor.left
 }
@@ -64,10 +65,10 @@ pub(crate) fn visit(
 struct Tail {
     partition: Partition,
     topic: Arc<str>,
-    /// The last segment, and where its last batch ends.
+    /// The last segment, and the end of its last batch.
     node: Node,
     at: u64,
-    /// What is appended.
+    /// The bytes to append.
     new: Vec<u8>,
     /// The next offset.
     next: i64,
@@ -77,7 +78,7 @@ struct Tail {
 }
 
 impl Tail {
-    /// Of a topic's partition in which there is something.
+    /// Returns `None` for an empty log or an internal topic.
     fn of(media: &Media, dir: &str) -> Option<Tail> {
         let (topic, index) = dir.rsplit_once('-')?;
         let partition = Partition {
@@ -104,7 +105,7 @@ impl Tail {
                 tail.pass(&batch);
             }
         }
-        // An epoch may have begun in which nothing was written.
+        // The latest leader epoch may have no records.
         let epochs = on_disk::file(media, &format!("{dir}/leader-epoch-checkpoint"));
         let epochs = String::from_utf8_lossy(&epochs.unwrap_or_default()).into_owned();
         let begun = epochs
@@ -133,18 +134,18 @@ struct Visitor {
     draw: Draw,
     nth: u32,
     wall: i64,
-    /// Batches of this visit.
+    /// The number of batches built in this visit.
     made: u16,
     left: Vec<Appended>,
 }
 
 impl Visitor {
-    /// Some producers write in turn; most of their transactions end.
+    /// Interleaves the writes of a few producers, and ends most of their transactions.
     fn serve(&mut self, tail: &mut Tail, stream: &mut Stream) {
-        let mut sequences = [0; OF_A_VISIT as usize];
+        let mut sequences = [0; PER_VISIT as usize];
         for _ in 0..stream.size(1, 12) {
-            let nth = stream.below(OF_A_VISIT);
-            let id = PRODUCERS + i64::from(self.nth) * OF_A_VISIT as i64 + nth as i64;
+            let nth = stream.below(PER_VISIT);
+            let id = PRODUCERS + i64::from(self.nth) * PER_VISIT as i64 + nth as i64;
             if tail.open.contains_key(&id) && stream.one_in(3) {
                 self.end(tail, id, stream.coin());
             } else {
@@ -163,7 +164,7 @@ impl Visitor {
         }
     }
 
-    /// How many records it has written.
+    /// Writes a batch and returns its number of records.
     fn write(&mut self, tail: &mut Tail, producer: Producer, stream: &mut Stream) -> i32 {
         self.made += 1;
         let recipe = Recipe {
@@ -207,7 +208,7 @@ impl Visitor {
         });
         tail.new.extend_from_slice(bytes);
         let at = tail.at;
-        tail.pass(&Batch::parse(bytes).expect("a batch that was just made"));
+        tail.pass(&Batch::parse(bytes).expect("a generated batch is valid"));
         tail.at = at;
     }
 }
@@ -218,7 +219,7 @@ mod tests {
     use crate::oracle::rig::{create, node, script, write};
 
     #[test]
-    fn what_is_left_lies_in_a_row_and_some_transactions_stay_open() {
+    fn visit_appends_contiguously_and_leaves_some_transactions_open() {
         let (_, media) = node(script(vec![create(1), write()]));
         let (mut open, mut ended) = (0, 0);
         for nth in 1..40 {
@@ -232,7 +233,7 @@ mod tests {
             open += tail.open.len();
             let is_end = |left: &&Appended| matches!(left.what, What::End { .. });
             ended += left.iter().filter(is_end).count();
-            // The next visit knows what this one has left open.
+            // The next visit finds the transactions that this one left open.
             let later = visit(&mut media, Draw::new(nth.into()), nth + 100, 5, |_| false);
             let known = tail.open.keys();
             let end_of = |id: &&i64| later.iter().any(|left| left.producer == **id);

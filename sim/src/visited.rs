@@ -1,4 +1,4 @@
-//! Transactions that another broker has left in a log ([`crate::visit`]), as it knows them: which batches belong to each, and what became of it.
+//! The transactions that Apache Kafka left in a log ([`crate::visit`]), and their outcomes.
 
 use std::sync::Arc;
 
@@ -7,20 +7,20 @@ use crate::history::{Appended, Batch, What};
 /// One transaction.
 #[derive(Clone, Debug)]
 pub struct Transaction {
-    /// Whose it is.
+    /// The producer id.
     pub producer: i64,
     /// Its batches by their base offsets.
     pub batches: Vec<(i64, Arc<Batch>)>,
-    /// Its marker's offset, and whether it holds; none: it is open.
+    /// The marker's offset and whether it commits, or `None` while the transaction is open.
     pub end: Option<(i64, bool)>,
 }
 
-/// Those of one partition, in the order in which they began.
+/// The transactions of one partition, in the order in which they started.
 #[derive(Clone, Debug, Default)]
 pub struct Transactions(Vec<Transaction>);
 
 impl Transactions {
-    /// Takes in what was appended. The transaction that it belongs to.
+    /// Records an appended batch or marker, and returns its transaction.
     pub fn take(&mut self, appended: &Appended) -> &Transaction {
         let producer = appended.producer;
         let is_its = |of: &Transaction| of.producer == producer && of.end.is_none();
@@ -43,7 +43,7 @@ impl Transactions {
         transaction
     }
 
-    /// The one to which the batch at this offset belongs, or the marker.
+    /// The transaction of the batch or marker at this offset.
     pub fn with(&self, base: i64) -> Option<&Transaction> {
         self.0.iter().find(|of| {
             let mut bases = of.batches.iter().map(|(base, _)| *base);
@@ -51,7 +51,7 @@ impl Transactions {
         })
     }
 
-    /// Those that have not ended.
+    /// The open transactions.
     pub fn open(&self) -> impl Iterator<Item = &Transaction> {
         self.0.iter().filter(|of| of.end.is_none())
     }

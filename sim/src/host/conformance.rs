@@ -1,5 +1,5 @@
-//! Both hosts pass the conformance suite, as the arms of `io` do: what CONTRACT.md says is tried there, once for all. The calls of the
-//! driver core are short and interrupted on every other seed, and its limits are drawn smaller on most, which must change nothing.
+//! Runs the conformance suite of CONTRACT.md against both hosts. Every other seed has short and
+//! interrupted system calls, and most have smaller driver limits. Neither may affect the result.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ use crate::topology;
 
 const SEEDS: Range<u64> = 0..40;
 
-/// What changes nothing but the number of calls.
+/// Faults that only change the number of system calls.
 const HARMLESS: [Chance; 3] = [Chance::ShortWrite, Chance::ShortRead, Chance::Interrupted];
 
 /// Both hosts for every seed.
@@ -38,7 +38,7 @@ fn name(seed: u64, rig: &Rig) -> String {
     format!("{:?} of seed {seed}", rig.arm)
 }
 
-/// Some of them stalled at first.
+/// Half of the disks start stalled.
 fn disks(capacity: u64) -> Vec<(String, Rig)> {
     let disks = hosts(SEEDS).map(|(seed, mut rig)| {
         rig.around.nodes[0].media.resize(capacity);
@@ -52,16 +52,16 @@ fn disks(capacity: u64) -> Vec<(String, Rig)> {
 struct Caller {
     link: Link,
     address: Box<str>,
-    /// What it will do when it is connected; `None` when it is.
+    /// The actions to perform once connected. `None` after that.
     waits: Option<Vec<PeerAction>>,
 }
 
-/// A host, and the clients that dial it.
+/// A host and its clients.
 struct Wire {
     rig: Rig,
     callers: Vec<Caller>,
-    /// What of [`Rig::heard`] was told.
-    heard: usize,
+    /// How many of [`Rig::client_events`] were reported.
+    reported: usize,
 }
 
 impl Wire {
@@ -69,20 +69,20 @@ impl Wire {
         Wire {
             rig,
             callers: Vec::new(),
-            heard: 0,
+            reported: 0,
         }
     }
 
-    /// What a client hears next.
-    fn news(&mut self) -> Option<Observation> {
-        while let Some(tell) = self.rig.heard.get(self.heard) {
-            self.heard += 1;
+    /// The next event that a client observes.
+    fn client_observation(&mut self) -> Option<Observation> {
+        while let Some(tell) = self.rig.client_events.get(self.reported) {
+            self.reported += 1;
             let (ClientTell::Connected(link)
             | ClientTell::HungUp(link)
             | ClientTell::Received(link, _)
             | ClientTell::Gone(link)) = tell;
             let known = self.callers.iter().position(|caller| caller.link == *link);
-            let peer = known.expect("a caller's link");
+            let peer = known.expect("the link belongs to a caller");
             match tell {
                 ClientTell::Received(_, bytes) => {
                     return Some(Observation::PeerReceived(peer, bytes.clone()));
@@ -100,7 +100,7 @@ impl Wire {
     }
 }
 
-/// Each peer is a client of its own.
+/// Each peer is a separate client.
 fn client(peer: usize) -> u32 {
     peer as u32 + 1
 }
@@ -120,7 +120,7 @@ impl Network for Wire {
         let end = self.rig.around.net.client_end(link);
         self.callers.push(Caller {
             link,
-            address: end.expect("it was just made").0,
+            address: end.expect("the link was just created").0,
             waits: Some(Vec::new()),
         });
         peer
@@ -142,25 +142,25 @@ impl Network for Wire {
             PeerAction::StopReading => net.reading(client, false, air),
             PeerAction::ResumeReading => net.reading(client, true, air),
         });
-        self.rig.told(out);
+        self.rig.deliver(out);
     }
 
     fn next(&mut self) -> Observation {
         loop {
-            if let Some(news) = self.news() {
-                return news;
+            if let Some(client_observation) = self.client_observation() {
+                return client_observation;
             }
             if self.rig.is_ready() {
                 self.rig.turn();
-                let told: Vec<TestEvent> =
+                let events: Vec<TestEvent> =
                     std::iter::from_fn(|| self.rig.event().map(TestEvent::of)).collect();
-                if !told.is_empty() {
-                    return Observation::Turn(told);
+                if !events.is_empty() {
+                    return Observation::Turn(events);
                 }
             }
             assert!(
                 self.rig.happen() || self.rig.is_ready(),
-                "nothing happens any more"
+                "the check waits, but no event is pending"
             );
         }
     }
@@ -190,7 +190,7 @@ impl Network for Wire {
     }
 
     fn own_endpoint(&mut self) -> Endpoint {
-        unreachable!("there is one node: nobody listens anywhere else")
+        unreachable!("the outbound checks do not run here")
     }
 }
 
@@ -200,20 +200,20 @@ fn wires(seeds: Range<u64>) -> Vec<(String, Wire)> {
 }
 
 #[test]
-fn both_hosts_keep_what_is_said_of_disks() {
+fn both_hosts_pass_disk_checks() {
     run_disk_checks(DISK_CHECKS, || disks(64 << 20));
     run_disk_checks(FULL_DISK_CHECKS, || disks(SMALL_DISK_BYTES));
     run_disk_checks(POWER_LOSS_CHECKS, || disks(64 << 20));
 }
 
 #[test]
-fn both_hosts_keep_what_is_said_of_connections() {
+fn both_hosts_pass_network_checks() {
     run_network_checks(NETWORK_CHECKS, || wires(0..24));
 }
 
-/// F3 of `core/files`: what changes nothing excuses nothing.
+/// Harmless faults must not reach the atlas, where they would excuse failures.
 #[test]
-fn calls_are_short_and_interrupted_and_excuse_nothing() {
+fn short_and_interrupted_calls_are_not_recorded_as_failures() {
     let (mut fired, mut on_wires) = (0, 0);
     let harmless = || hosts(0..2).filter(|(seed, rig)| *seed == 0 && rig.arm == Arm::DriverCore);
     for (_, act) in DISK_CHECKS {

@@ -1,15 +1,13 @@
-//! The arm that is the contract itself: it promises what CONTRACT.md promises and nothing more. Effects come in by [`Host::take`], what
-//! the network and the agenda say by [`Host::net`] and [`Host::happen`]; events go out by [`Host::event`].
+//! The host that guarantees only what CONTRACT.md does. Effects enter by [`Host::take`], other
+//! input by [`Host::net`] and [`Host::happen`], and events leave by [`Host::event`].
 //!
-//! | freedom | where |
+//! | It chooses at random | In |
 //! |---|---|
-//! | an effect is performed at once or later | `disk`: when it begins; `connections`: when it is looked at |
-//! | a disk operation changes the disk at any time before it ends, in parts if it may | `disk`, `names` |
-//! | writes and truncations of a file are in order, a sync covers what was issued before, nothing else is ordered | `files` |
-//! | what is told is told in any order, except within a connection and among the changes of a file | `ready` |
-//! | input in any portion between least and most, output counted now or later, ranges read at any time | `connections` |
-//!
-//! All of it is drawn by place.
+//! | whether an effect is performed now or later | `disk`, `connections` |
+//! | when an operation changes the disk, and in which parts | `disk`, `names` |
+//! | the order of operations, except a file's changes and the syncs that cover them | `files` |
+//! | the order of events, except within a connection or a file's changes | `ready` |
+//! | the size of input, when `Sent` is reported, and when ranges are read | `connections` |
 
 mod connections;
 mod dirs;
@@ -18,6 +16,7 @@ mod files;
 mod names;
 mod ready;
 mod slots;
+mod task;
 #[cfg(test)]
 mod tests;
 
@@ -30,7 +29,7 @@ use self::ready::{Coming, Ready};
 use super::{Host, HostEvent, Outside};
 use crate::net::NodeTell;
 
-/// The contract arm of one life.
+/// The contract host of one incarnation.
 #[derive(Clone, Debug)]
 pub struct Contract {
     disk: Disk,
@@ -39,7 +38,7 @@ pub struct Contract {
 }
 
 impl Contract {
-    /// A process that knows nothing but its log directory.
+    /// A new process with this log directory.
     pub fn new(root: Dir) -> Contract {
         Contract {
             disk: Disk::new(root),
@@ -61,7 +60,7 @@ impl Host for Contract {
             Effect::Close(conn, how) => self.connections.close(conn, how, disk, outside, ready),
             Effect::Connect(conn, to) => self.connections.connect(conn, &to, outside),
             Effect::Reply(_) | Effect::Work(..) | Effect::Note(_) => {
-                unreachable!("none of a host's business")
+                unreachable!("the effect is not for a host")
             }
         }
     }

@@ -1,15 +1,15 @@
-//! The arm of the driver that ships: `ottla-driver` decides, this makes its calls on the simulated disk and network. Effects come in by
-//! [`Host::take`]; what is answered goes back to the driver core, and its events go out by [`Host::event`].
+//! The host that runs the production `ottla-driver`, and performs its system calls on the simulated
+//! disk and network. Effects enter by [`Host::take`], and events leave by [`Host::event`].
 //!
-//! | freedom of `call.rs` | here |
+//! | The driver allows | This host |
 //! |---|---|
-//! | a call is completed at once, on another thread, or through a ring | calls of the lanes take their time; those inline are made at once, and in some lives some of their answers come late |
-//! | calls of one lane are made in order; nothing is said about answers | answers that came between two turns go back in order or in none |
-//! | effects are performed one by one or together | in some turns calls are made after each effect (the process may die between), in others when all were taken |
-//! | a call is short, interrupted, fails, finds a range cold | `files`, `sockets`; drawn for the call's path or peer |
-//! | `CloseConn` ends other calls | answers that were already on their way still come |
+//! | completion inline, on a thread or through a ring | lane calls take time; some incarnations delay some inline results |
+//! | results in any order, though a lane runs in order | sometimes shuffles the results between two turns |
+//! | effects performed singly or together | in some turns, makes calls after each effect, so the process can die between them |
+//! | short, interrupted, failed and cold calls | chooses them by path or peer, in `files` and `sockets` |
+//! | `CloseConn` cancels other calls | still returns the results that are in flight |
 //!
-//! K1: a turn begins as the driver's does: what was sent is told, answers go back, connections are accepted, calls are made.
+//! As in production, a turn reports sent bytes, returns results, accepts, and then makes calls.
 
 mod files;
 mod lane;
@@ -31,13 +31,13 @@ use crate::agenda::Happening;
 use crate::draw::{Domain, entity};
 use crate::net::NodeTell;
 
-/// An answer.
+/// The result of a call.
 type Finished = (CallId, CallDone);
 
 const FLUSH: u64 = 0;
 const BULK: u64 = 1;
 
-/// The driver core arm of one life.
+/// The driver host of one incarnation.
 #[derive(Clone, Debug)]
 pub struct DriverHost {
     core: DriverCore,
@@ -45,22 +45,22 @@ pub struct DriverHost {
     flush: Lane,
     bulk: Lane,
     sockets: Sockets,
-    /// Answers that go back when the next turn begins.
+    /// Results to return when the next turn starts.
     finished: Vec<Finished>,
-    /// Answers that are on their way, by the numbers of their stages.
+    /// Delayed results, by stage number.
     late: BTreeMap<u64, Finished>,
     stages: u64,
-    /// One answer in so many of the calls that are made inline comes late; 0: none.
+    /// One in this many inline results is delayed. Zero means none.
     late_one_in: u64,
     turns: u64,
     /// Calls are made after each effect of this turn.
     eager: bool,
     /// There may be calls to make.
-    stirred: bool,
+    may_have_calls: bool,
 }
 
 impl DriverHost {
-    /// A process that knows nothing but its log directory; the driver core's limits are those of the switch.
+    /// A new process with this log directory. `switch` selects the driver's limits.
     pub fn new(root: Dir, switch: Switch) -> DriverHost {
         DriverHost {
             core: DriverCore::new([root], switch),
@@ -74,11 +74,11 @@ impl DriverHost {
             late_one_in: 0,
             turns: 0,
             eager: false,
-            stirred: false,
+            may_have_calls: false,
         }
     }
 
-    /// What this turn is like: 64 bits.
+    /// The random bits of this turn.
     fn turn_bits(&mut self, outside: &Outside<'_>) -> u64 {
         let own = entity("driver core");
         let life = u64::from(outside.life) << 32;
@@ -91,7 +91,7 @@ impl DriverHost {
     }
 
     fn make_calls(&mut self, outside: &mut Outside<'_>) {
-        self.stirred = false;
+        self.may_have_calls = false;
         while let Some((id, call)) = self.core.next_call() {
             let made = match call {
                 Syscall::File(LaneOf::Inline, _, call) => {
@@ -110,13 +110,13 @@ impl DriverHost {
                 Syscall::Net(call) => self.sockets.submit(id, call, &mut self.files, outside),
             };
             if let Some((done, bits)) = made {
-                self.answer((id, done), bits, outside);
+                self.complete((id, done), bits, outside);
             }
         }
     }
 
-    /// A call that was made at once is answered, now or later.
-    fn answer(&mut self, (id, done): Finished, bits: u64, outside: &mut Outside<'_>) {
+    /// Returns the result of an inline call, now or later.
+    fn complete(&mut self, (id, done): Finished, bits: u64, outside: &mut Outside<'_>) {
         let is_late = self.late_one_in > 0 && (bits >> 48).is_multiple_of(self.late_one_in);
         if !is_late {
             return self.core.back(id, done);
@@ -132,7 +132,7 @@ impl DriverHost {
     }
 }
 
-/// In an order that these bits stand for.
+/// Shuffles a list, with `bits` as the seed.
 fn shuffle<T>(list: &mut [T], mut bits: u64) {
     for last in (1..list.len()).rev() {
         bits = crate::draw::mix(bits);
@@ -143,8 +143,8 @@ fn shuffle<T>(list: &mut [T], mut bits: u64) {
 impl Host for DriverHost {
     fn take(&mut self, effect: Effect<Broker>, outside: &mut Outside<'_>) {
         let other = self.core.take(effect);
-        assert!(other.is_none(), "none of a host's business");
-        self.stirred = true;
+        assert!(other.is_none(), "the effect is not for a host");
+        self.may_have_calls = true;
         if self.eager {
             self.make_calls(outside);
         }
@@ -187,14 +187,17 @@ impl Host for DriverHost {
     }
 
     fn event(&mut self, outside: &mut Outside<'_>) -> Option<Event<Broker>> {
-        if self.stirred {
+        if self.may_have_calls {
             self.make_calls(outside);
         }
         self.core.event().map(Event::from)
     }
 
     fn is_ready(&self) -> bool {
-        self.stirred || !self.finished.is_empty() || self.sockets.is_ready() || self.core.is_ready()
+        self.may_have_calls
+            || !self.finished.is_empty()
+            || self.sockets.is_ready()
+            || self.core.is_ready()
     }
 
     fn open(&self) -> (usize, usize) {

@@ -1,5 +1,7 @@
-//! What a process stands on: it performs the broker's effects on the network and the disk, and makes events of what comes back. There
-//! are two: [`contract::Contract`] uses every freedom that CONTRACT.md leaves, [`driver::DriverHost`] performs the system calls of `ottla-driver`.
+//! Hosts perform a broker's effects on the simulated network and disk, and return events.
+//!
+//! [`contract::Contract`] does everything that CONTRACT.md allows a driver to do.
+//! [`driver::DriverHost`] performs the system calls of the production `ottla-driver`.
 
 #[cfg(test)]
 mod conformance;
@@ -21,29 +23,29 @@ use crate::net::{Air, Link, Net, NodeTell};
 use crate::script::{Chances, Nanos, Topology, Weather};
 use crate::topology::{index, node_of};
 
-/// The world around a process while it does something.
+/// The context of a call to a host.
 pub struct Outside<'a> {
-    /// Now.
+    /// The current time.
     pub now: Nanos,
-    /// Which life of the process this is: things put on the agenda carry it.
+    /// The incarnation of the process. It tags the events that the host schedules.
     pub life: u32,
-    /// Draws by place.
+    /// The source of random choices.
     pub draw: Draw,
-    /// How long things take.
+    /// Latencies and buffer sizes.
     pub weather: &'a Weather,
-    /// Until when no disk operation ends.
+    /// No disk operation ends until then.
     pub stalled: Nanos,
-    /// Whether the disk has no room at the moment.
+    /// Whether the disk is full.
     pub full: bool,
-    /// What goes wrong.
+    /// Decides which calls fail.
     pub dice: &'a mut Dice,
-    /// What will happen.
+    /// The pending events.
     pub agenda: &'a mut Agenda,
     /// The network.
     pub net: &'a mut Net,
     /// The disk.
     pub media: &'a mut Media,
-    /// What was done to the disk on purpose: calls that were made to fail, for the atlas.
+    /// Injected disk failures that are not in the atlas yet.
     pub failed: &'a mut Vec<String>,
 }
 
@@ -55,7 +57,7 @@ impl Outside<'_> {
         net.dial(node, to, &mut air)
     }
 
-    /// The network, and what every call to it needs.
+    /// The network, and the context for calls to it.
     pub fn air(&mut self) -> (&mut Net, Air<'_>) {
         let air = Air {
             now: self.now,
@@ -148,7 +150,7 @@ impl Surroundings {
         }
     }
 
-    /// The network, and what every call to it needs.
+    /// The network, and the context for calls to it.
     pub fn air(&mut self, now: Nanos) -> (&mut Net, Air<'_>) {
         let air = Air {
             now,
@@ -161,26 +163,26 @@ impl Surroundings {
     }
 }
 
-/// What a process stands on.
+/// The driver and operating system of one process.
 pub trait Host {
-    /// An effect other than `Tell`, `Work` and `Note`.
+    /// Performs an effect other than `Reply`, `Work` and `Note`.
     fn take(&mut self, effect: Effect<Broker>, outside: &mut Outside<'_>);
 
-    /// The network tells the node's kernel something.
+    /// Handles a notification from the network.
     fn net(&mut self, tell: NodeTell, outside: &mut Outside<'_>);
 
-    /// What it put on the agenda has come.
+    /// Handles an event that this host has scheduled.
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>);
 
-    /// A turn begins: `Sent` is told at most once per connection and turn.
+    /// Starts a turn. A connection gets at most one `Sent` per turn.
     fn turn(&mut self, outside: &mut Outside<'_>);
 
-    /// The next event for the broker. The order among independent events is the host's freedom.
+    /// The next event for the broker. The host may reorder independent events.
     fn event(&mut self, outside: &mut Outside<'_>) -> Option<Event<Broker>>;
 
     /// Whether there is an event.
     fn is_ready(&self) -> bool;
 
-    /// How many operations and connections are open: for the bounds.
+    /// The numbers of pending operations and open connections, for the bounds oracle.
     fn open(&self) -> (usize, usize);
 }

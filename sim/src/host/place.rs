@@ -1,4 +1,5 @@
-//! Where a call of the disk draws: for its path, in its life, by its count; so nothing that another path does moves it.
+//! The random choices of one disk call. They depend on its path, the incarnation and its number, so
+//! calls on other paths do not affect them.
 
 use ottla_media::{Fate, SECTOR};
 
@@ -6,19 +7,19 @@ use crate::draw::{Domain, Draw, mix};
 use crate::host::Outside;
 use crate::script::Chance;
 
-/// A place to draw, and 64 bits of its own.
+/// Identifies a call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
-    /// Whose: a path's hash.
+    /// The hash of the path.
     pub entity: u64,
-    /// Which of its calls.
+    /// The number of the call.
     pub n: u64,
-    /// What is drawn for it.
+    /// Its random bits.
     pub bits: u64,
 }
 
 impl Place {
-    /// The `n`th of this entity.
+    /// The `n`th call of this entity.
     pub(super) fn new(entity: u64, n: u64, draw: Draw) -> Place {
         let bits = draw.at(Domain::DiskOrder, entity, n);
         Place { entity, n, bits }
@@ -29,7 +30,7 @@ impl Place {
         (self.bits >> from) & ((1 << count) - 1)
     }
 
-    /// Whether this call goes wrong; then the atlas is told.
+    /// Whether this call fails. Records the failure for the atlas.
     pub(super) fn fails(&self, chance: Chance, path: &str, outside: &mut Outside<'_>) -> bool {
         let fails = outside.dice.fires(chance, self.entity, self.n)
             || chance == Chance::SyncFailsKeeps && is_segment(path) && outside.dice.fails_armed();
@@ -39,7 +40,7 @@ impl Place {
         fails
     }
 
-    /// Which sectors of a write between these bytes are there when only some are: all, none, those in front, or any; some of them torn.
+    /// Chooses the sectors that a partial write stores: all, none, a prefix or any, some torn.
     pub(super) fn some_sectors(self, draw: Draw, (at, end): (u64, u64)) -> impl FnMut(u64) -> Fate {
         let (first, count) = (
             at / SECTOR,
@@ -67,7 +68,7 @@ impl Place {
     }
 }
 
-/// Whether it is a segment of a topic.
+/// Whether the path is a segment of a topic.
 fn is_segment(path: &str) -> bool {
     path.ends_with(".log") && !path.contains("__cluster_metadata")
 }

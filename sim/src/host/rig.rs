@@ -1,4 +1,4 @@
-//! An arm with nobody but a test on it: effects in, events out, the agenda worked off in between.
+//! A test fixture that drives a host without a broker: effects go in, and events come out.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ use crate::host::{Host, Outside, Surroundings};
 use crate::net::{Air, ClientTell, NODE, Net, NetTell};
 use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, Topology, US, Weather};
 
-/// A world with one process and no broker.
+/// One process and its surroundings.
 #[derive(Clone)]
 pub(super) struct Rig {
     pub(super) arm: Arm,
@@ -28,11 +28,11 @@ pub(super) struct Rig {
     pub(super) around: Surroundings,
     pub(super) now: Nanos,
     pub(super) life: u32,
-    /// What the driver core's limits are drawn from.
+    /// Selects the driver's limits.
     pub(super) switch: Switch,
     pub(super) seq: u64,
-    /// What clients were told.
-    pub(super) heard: Vec<ClientTell>,
+    /// The notifications for clients.
+    pub(super) client_events: Vec<ClientTell>,
 }
 
 pub(super) fn weather() -> Weather {
@@ -61,7 +61,7 @@ impl Rig {
         Rig::with(seed, Chances::default())
     }
 
-    /// One of each arm.
+    /// One rig for each host.
     pub(super) fn arms(seed: u64) -> [Rig; 2] {
         let core = Rig {
             arm: Arm::DriverCore,
@@ -70,12 +70,12 @@ impl Rig {
         [Rig::new(seed), core]
     }
 
-    /// One of each arm for every seed.
+    /// One rig for each host and seed.
     pub(super) fn both(seeds: Range<u64>) -> impl Iterator<Item = (u64, Rig)> {
         seeds.flat_map(|seed| Rig::arms(seed).map(|rig| (seed, rig)))
     }
 
-    /// One in so many calls goes wrong in each of these ways.
+    /// Each of these faults hits one call in `many`.
     pub(super) fn failing(seed: u64, many: u64, chances: &[Chance]) -> Rig {
         let rates = chances.iter().map(|chance| (*chance, many)).collect();
         Rig::with(seed, Chances { rates, only: None })
@@ -94,11 +94,11 @@ impl Rig {
             life: 1,
             switch: Switch::default(),
             seq: 0,
-            heard: Vec::new(),
+            client_events: Vec::new(),
         }
     }
 
-    /// With limits of the driver core that are drawn from a number.
+    /// Randomizes the driver's limits with this seed.
     #[cfg_attr(not(feature = "planted"), allow(unused_mut, unused_variables))]
     pub(super) fn drawn(self, limits: u64) -> Rig {
         let mut fx: Effects<Broker> = Effects::new();
@@ -111,7 +111,7 @@ impl Rig {
         }
     }
 
-    /// Does something with the host in its world.
+    /// Calls the host.
     pub(super) fn on_host<T>(
         &mut self,
         act: impl FnOnce(&mut dyn Host, &mut Outside<'_>) -> T,
@@ -124,7 +124,7 @@ impl Rig {
         act(host, &mut outside)
     }
 
-    /// Does something with the network.
+    /// Calls the network.
     pub(super) fn on_net<T>(&mut self, act: impl FnOnce(&mut Net, &mut Air<'_>) -> T) -> T {
         let (net, mut air) = self.around.air(self.now);
         act(net, &mut air)
@@ -134,7 +134,7 @@ impl Rig {
         self.on_host(|host, outside| host.take(effect, outside));
     }
 
-    /// Issues an operation; answers its number.
+    /// Issues an operation and returns its number.
     pub(super) fn issue(&mut self, what: DiskOp) -> u64 {
         self.seq += 1;
         let owner = Owner {
@@ -154,12 +154,12 @@ impl Rig {
         self.on_host(|host, _| host.is_ready())
     }
 
-    /// A turn begins.
+    /// Starts a turn.
     pub(super) fn turn(&mut self) {
         self.on_host(|host, outside| host.turn(outside));
     }
 
-    /// The next thing on the agenda happens; `false` when there is nothing.
+    /// Handles the next scheduled event. Returns false if there is none.
     pub(super) fn happen(&mut self) -> bool {
         let Some((at, what)) = self.around.agenda.take() else {
             return false;
@@ -173,23 +173,23 @@ impl Rig {
             Happening::Net(event) => {
                 let mut out = Vec::new();
                 self.on_net(|net, air| net.happen(event, air, &mut out));
-                self.told(out);
+                self.deliver(out);
             }
-            other => panic!("{other:?} is nobody's here"),
+            other => panic!("unexpected event {other:?}"),
         }
         true
     }
 
-    pub(super) fn told(&mut self, tells: Vec<NetTell>) {
+    pub(super) fn deliver(&mut self, tells: Vec<NetTell>) {
         for tell in tells {
             match tell {
                 NetTell::Node(_, tell) => self.on_host(|host, outside| host.net(tell, outside)),
-                NetTell::Client(_, tell) => self.heard.push(tell),
+                NetTell::Client(_, tell) => self.client_events.push(tell),
             }
         }
     }
 
-    /// The `Done`s that are there.
+    /// Takes the completions that are ready.
     pub(super) fn dones(&mut self) -> Vec<(u64, DiskResult)> {
         let mut dones = Vec::new();
         self.turn();
@@ -197,7 +197,7 @@ impl Rig {
             let (Op { seq, .. }, result) = match event {
                 Event::Done(op, result) => (op, result),
                 Event::Sent(..) => continue,
-                other => panic!("{other:?} is no Done"),
+                other => panic!("expected Done, got {other:?}"),
             };
             let answer = result.map(|output| match output {
                 Output::Disk(output) => output,
@@ -208,7 +208,7 @@ impl Rig {
         dones
     }
 
-    /// Works the agenda off; all `Done`s in the order told.
+    /// Runs until nothing is scheduled, and returns the completions in order.
     pub(super) fn rest(&mut self) -> Vec<(u64, DiskResult)> {
         let mut dones = self.dones();
         while self.is_ready() || self.happen() {
@@ -217,7 +217,7 @@ impl Rig {
         dones
     }
 
-    /// The process dies, and another begins.
+    /// Kills and restarts the process.
     pub(super) fn dies(&mut self) {
         self.around.nodes[0].media.kill();
         self.begins();
@@ -229,13 +229,13 @@ impl Rig {
         self.life += 1;
     }
 
-    /// The power goes; all that may be lost is.
+    /// Cuts the power, losing everything that is not synced, and restarts the process.
     pub(super) fn loses_power(&mut self) {
         self.around.nodes[0].media.power_cut(|_| Fate::Old);
         self.begins();
     }
 
-    /// All of a file.
+    /// The content of a file.
     pub(super) fn bytes(&self, path: &str) -> Option<Bytes> {
         crate::on_disk::file(&self.around.nodes[0].media, path)
     }
@@ -247,9 +247,12 @@ impl Disk for Rig {
         for op in ops {
             self.issue(op);
         }
-        let number = |seq: u64| seq.checked_sub(first).expect("D1") as usize;
-        let told = self.rest().into_iter();
-        told.map(|(seq, answer)| (number(seq), answer)).collect()
+        let number =
+            |seq: u64| seq.checked_sub(first).expect("an operation completes once") as usize;
+        let completed = self.rest().into_iter();
+        completed
+            .map(|(seq, answer)| (number(seq), answer))
+            .collect()
     }
 
     fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>> {

@@ -1,26 +1,26 @@
-//! A link with its two ends. The states of the ends stand in the table of [`super`].
+//! One connection and its two ends. [`super`] lists their states.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_machine::CloseReason;
 
-use super::pipe::{Item, Pipe, What};
+use super::pipe::{Item, Packet, Pipe};
 use super::{Air, ClientTell, Got, Link, NetEvent, NetTell, NodeId, NodeTell, Side, Took};
 use crate::agenda::Happening;
 use crate::draw::Domain;
 use crate::script::{BreakHow, Chance, Nanos, SECOND};
 
-/// How long a kernel sends again before it gives up, at least; at most five times that.
+/// The minimum retransmission timeout. See [`State::timeout`].
 const RETRANSMIT: Nanos = 15 * SECOND;
-/// How long a client's kernel knocks, at least; at most five times that.
-const KNOCK: Nanos = 5 * SECOND;
-/// When an end whose peer is gone without a word finds out by itself, at least; at most five times that.
+/// The minimum connect timeout.
+const CONNECT: Nanos = 5 * SECOND;
+/// The minimum time until a keepalive detects a vanished peer.
 const KEEPALIVE: Nanos = 60 * SECOND;
 
-/// The places of single draws of a link in [`Domain::Accept`]; above them its resets and delays are counted.
+/// The indexes of a link's one-time choices in [`Domain::Accept`]. Delays count from `COUNTED`.
 mod place {
-    pub(super) const KNOCK: u64 = 1;
+    pub(super) const CONNECT: u64 = 1;
     pub(super) const RETRANSMIT: u64 = 2;
     pub(super) const KEEPALIVE: u64 = 4;
     pub(super) const UNREAD: u64 = 6;
@@ -51,7 +51,7 @@ pub(super) struct State {
     pub(super) client: u32,
     pub(super) node: NodeId,
     pub(super) listener: u16,
-    /// Nothing arrives until then, and no end gives up because of it.
+    /// Nothing arrives until then, and neither end times out because of it.
     pub(super) stalled_until: Nanos,
     /// Why the client's end was lost.
     pub(super) lost_by: CloseReason,
@@ -60,22 +60,22 @@ pub(super) struct State {
     node_end: NodeEnd,
     up: Pipe,
     down: Pipe,
-    /// What has arrived at the node and was not read.
+    /// Bytes that have arrived at the node.
     pub(super) unread: VecDeque<Bytes>,
-    /// The client has finished, behind what is unread.
+    /// The client's FIN has arrived behind the unread bytes.
     finished: bool,
-    /// The node is told when there is room.
+    /// The node waits for `Writable`.
     wants_room: bool,
-    /// Nobody answers for the client's end: what arrives there vanishes.
-    mute: bool,
-    /// The node's process has closed it while it lived.
+    /// Data for the client's end vanishes without a reset.
+    black_hole: bool,
+    /// The node's process closed the connection, and did not just die.
     hung_up: bool,
-    /// The client's next request is late, and its end is gone by then.
-    doomed: Option<Nanos>,
+    /// The client's next request is delayed by this long, and its end is reset meanwhile.
+    late_request: Option<Nanos>,
 }
 
 impl State {
-    /// A client knocks.
+    /// Sends a client's SYN.
     pub(super) fn connect(
         link: Link,
         client: u32,
@@ -97,11 +97,11 @@ impl State {
             unread: VecDeque::new(),
             finished: false,
             wants_room: false,
-            mute: false,
+            black_hole: false,
             hung_up: false,
-            doomed: None,
+            late_request: None,
         };
-        state.up.push(What::Hello, air);
+        state.up.push(Packet::Syn, air);
         state.up.plan(link, Side::Node, air);
         state
     }
@@ -112,8 +112,8 @@ impl State {
         }
         self.up.waiting.push_back(bytes);
         self.refill(air);
-        if let Some(after) = self.doomed.take() {
-            self.mute = true;
+        if let Some(after) = self.late_request.take() {
+            self.black_hole = true;
             self.up.delay(air.now + after);
             self.end_later(Side::Client, CloseReason::Reset, air);
         }
@@ -125,7 +125,7 @@ impl State {
         }
         self.client_end = ClientEnd::Closed;
         if self.down.has_come(air.now) {
-            // With bytes unread a kernel does not finish, it resets.
+            // A kernel resets a socket that is closed with unread bytes.
             self.end_later(Side::Node, CloseReason::Reset, air);
         } else {
             self.finish_up(air);
@@ -136,16 +136,16 @@ impl State {
         self.down.plan(self.link, Side::Client, air);
     }
 
-    /// The node's kernel ends what its process had open: in order, or by a reset.
+    /// Closes the node's end for its dead process, with a FIN or a reset.
     pub(super) fn process_died(&mut self, air: &mut Air<'_>) {
-        if self.is_there(Side::Node) {
+        if self.is_alive(Side::Node) {
             let in_order = self.draw(place::DIED, air).is_multiple_of(3);
             self.close_node(in_order, air);
         }
     }
 
     pub(super) fn recv(&mut self, most: usize, air: &mut Air<'_>) -> Got {
-        if !self.is_there(Side::Node) {
+        if !self.is_alive(Side::Node) {
             return Got::Broken;
         }
         let Some(front) = self.unread.front_mut() else {
@@ -158,7 +158,7 @@ impl State {
         let bytes = if front.len() > most {
             front.split_to(most)
         } else {
-            self.unread.pop_front().expect("there is a front")
+            self.unread.pop_front().expect("the queue is not empty")
         };
         self.up.inside -= bytes.len();
         match self.node_end {
@@ -202,8 +202,8 @@ impl State {
     }
 
     pub(super) fn node_close(&mut self, air: &mut Air<'_>) {
-        if self.is_there(Side::Node) {
-            // What the network has broken is not the node's doing.
+        if self.is_alive(Side::Node) {
+            // If the network broke the link first, the node did not hang up.
             self.hung_up = self.node_end == NodeEnd::Open;
             self.close_node(true, air);
         }
@@ -224,15 +224,15 @@ impl State {
         air.draw.at(Domain::Accept, self.link.0, place)
     }
 
-    /// One way of something that is not a piece of a pipe.
+    /// The one-way latency of a packet outside the pipes, such as a reset.
     fn trip(&mut self, air: &Air<'_>) -> Nanos {
         self.counted += 1;
         let latency = air.weather.latency;
         latency.draw(air.draw, Domain::Accept, self.link.0, self.counted)
     }
 
-    /// One to five times this long.
-    fn patience(&self, least: Nanos, place: u64, air: &Air<'_>) -> Nanos {
+    /// A timeout of one to five times `least`.
+    fn timeout(&self, least: Nanos, place: u64, air: &Air<'_>) -> Nanos {
         least
             + air
                 .draw
@@ -244,8 +244,8 @@ impl State {
             && matches!(self.node_end, NodeEnd::Absent | NodeEnd::Closed)
     }
 
-    /// Whether an end does not know yet that the link is no more.
-    fn is_there(&self, side: Side) -> bool {
+    /// Whether an end still considers the link alive.
+    fn is_alive(&self, side: Side) -> bool {
         match side {
             Side::Client => self.client_end != ClientEnd::Closed,
             Side::Node => matches!(self.node_end, NodeEnd::Open | NodeEnd::Broken(_)),
@@ -256,15 +256,15 @@ impl State {
         Happening::Net(NetEvent::End(self.link, side, why))
     }
 
-    /// A reset goes to this end.
+    /// Sends a reset to this end.
     fn end_later(&mut self, side: Side, why: CloseReason, air: &mut Air<'_>) {
-        if self.is_there(side) {
+        if self.is_alive(side) {
             let at = air.now + self.trip(air);
             air.agenda.at(at, self.event(side, why));
         }
     }
 
-    /// N5: a reset was lost in a cut: this end learns of it by sending again after the cut, or by asking much later.
+    /// A partition dropped a reset. This end finds out when it retransmits, or by a keepalive.
     pub(super) fn learns_later(
         &mut self,
         side: Side,
@@ -273,18 +273,18 @@ impl State {
         air: &mut Air<'_>,
     ) {
         let trip = self.trip(air);
-        let asks = air
+        let keepalive = air
             .draw
             .below(Domain::Accept, self.link.0, self.counted + (1 << 32), 4)
             == 0;
-        let late = match asks {
-            true => self.patience(KEEPALIVE / 6, place::KEEPALIVE, air),
+        let late = match keepalive {
+            true => self.timeout(KEEPALIVE / 6, place::KEEPALIVE, air),
             false => trip,
         };
         air.agenda.at(cut + late, self.event(side, why));
     }
 
-    /// N5: what would arrive there is held up by a cut.
+    /// Holds data back during a partition, until the sender times out.
     pub(super) fn held_up(
         &mut self,
         to: Side,
@@ -293,25 +293,25 @@ impl State {
         out: &mut Vec<NetTell>,
     ) {
         let (least, place) = match self.client_end {
-            ClientEnd::Connecting => (KNOCK, place::KNOCK),
+            ClientEnd::Connecting => (CONNECT, place::CONNECT),
             _ => (RETRANSMIT, place::RETRANSMIT),
         };
-        let patience = self.patience(least, place + u64::from(to == Side::Node), air);
+        let timeout = self.timeout(least, place + u64::from(to == Side::Node), air);
         let trip = self.trip(air);
         let link = self.link;
         let pipe = self.pipe(to);
         let Some(sent) = pipe.oldest() else {
             return;
         };
-        let gives_up = sent + patience;
+        let gives_up = sent + timeout;
         if gives_up > air.now {
             pipe.plan_at(gives_up.min(cut + trip), link, to, air);
             return;
         }
         pipe.shut();
-        let asks = self.patience(KEEPALIVE.min(4 * least), place::KEEPALIVE, air);
-        if self.is_there(to) {
-            let at = air.now + asks;
+        let keepalive = self.timeout(KEEPALIVE.min(4 * least), place::KEEPALIVE, air);
+        if self.is_alive(to) {
+            let at = air.now + keepalive;
             air.agenda.at(at, self.event(to, CloseReason::TimedOut));
         }
         self.end(to.other(), CloseReason::TimedOut, air, out);
@@ -323,7 +323,7 @@ impl State {
         self.pipe(to).plan_at(until, link, to, air);
     }
 
-    /// What has come to this end by now.
+    /// Delivers everything that has arrived at this end.
     pub(super) fn arrive(
         &mut self,
         to: Side,
@@ -334,8 +334,8 @@ impl State {
         let reads = reads || self.client_end == ClientEnd::Closed || to == Side::Node;
         while let Some(Item { what, .. }) = self.pipe(to).next(air.now, reads) {
             match to {
-                Side::Client => self.comes_to_client(what, air, out),
-                Side::Node => self.comes_to_node(what, listening, air, out),
+                Side::Client => self.deliver_to_client(what, air, out),
+                Side::Node => self.deliver_to_node(what, listening, air, out),
             }
         }
         let link = self.link;
@@ -344,23 +344,23 @@ impl State {
         }
     }
 
-    fn comes_to_node(
+    fn deliver_to_node(
         &mut self,
-        what: What,
+        what: Packet,
         listening: bool,
         air: &mut Air<'_>,
         out: &mut Vec<NetTell>,
     ) {
         let link = self.link;
         match (what, self.node_end) {
-            (What::Hello, _) => {
+            (Packet::Syn, _) => {
                 let refused = air.dice.fires(Chance::AcceptRefused, self.link.0, 1);
                 if refused || !listening {
                     self.node_end = NodeEnd::Closed;
                     return self.end_later(Side::Client, CloseReason::Refused, air);
                 }
                 self.node_end = NodeEnd::Open;
-                self.down.push(What::Hello, air);
+                self.down.push(Packet::Syn, air);
                 self.down.plan(link, Side::Client, air);
                 out.push(NetTell::Node(
                     self.node,
@@ -371,43 +371,43 @@ impl State {
                     },
                 ));
             }
-            (What::Bytes(bytes), NodeEnd::Open) => {
+            (Packet::Bytes(bytes), NodeEnd::Open) => {
                 if self.unread.is_empty() {
                     out.push(NetTell::Node(self.node, NodeTell::Readable(link)));
                 }
                 self.unread.push_back(bytes);
             }
-            (What::Bytes(_), _) => {
+            (Packet::Bytes(_), _) => {
                 self.up.shut();
                 self.end_later(Side::Client, CloseReason::Reset, air);
             }
-            (What::Finish, _) => {
+            (Packet::Finish, _) => {
                 self.finished = true;
                 if self.unread.is_empty() && self.node_end == NodeEnd::Open {
                     out.push(NetTell::Node(self.node, NodeTell::Readable(link)));
                 }
             }
-            (What::Break, _) => {
+            (Packet::Break, _) => {
                 self.end_later(Side::Client, CloseReason::Reset, air);
                 self.end(Side::Node, CloseReason::Reset, air, out);
             }
         }
     }
 
-    fn comes_to_client(&mut self, what: What, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
+    fn deliver_to_client(&mut self, what: Packet, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
         let link = self.link;
         match (what, self.client_end) {
-            (What::Hello, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, air),
-            (What::Hello, _) => {
+            (Packet::Syn, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, air),
+            (Packet::Syn, _) => {
                 self.client_end = ClientEnd::Open;
                 out.push(NetTell::Client(self.client, ClientTell::Connected(link)));
                 self.refill(air);
             }
-            (What::Bytes(_), ClientEnd::Closed) if !self.mute => {
+            (Packet::Bytes(_), ClientEnd::Closed) if !self.black_hole => {
                 self.down.shut();
                 self.end_later(Side::Node, CloseReason::Reset, air);
             }
-            (What::Bytes(bytes), end) => {
+            (Packet::Bytes(bytes), end) => {
                 self.down.inside -= bytes.len();
                 if end == ClientEnd::Open {
                     let tell = ClientTell::Received(link, bytes);
@@ -418,15 +418,15 @@ impl State {
                     out.push(NetTell::Node(self.node, NodeTell::Writable(link)));
                 }
             }
-            (What::Finish, _) => self.end(Side::Client, CloseReason::Eof, air, out),
-            (What::Break, _) => {
+            (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, air, out),
+            (Packet::Break, _) => {
                 self.end_later(Side::Node, CloseReason::Reset, air);
                 self.end(Side::Client, CloseReason::Reset, air, out);
             }
         }
     }
 
-    /// N2: an end learns that the link is no more.
+    /// Notifies an end, once, that the link is lost.
     pub(super) fn end(
         &mut self,
         side: Side,
@@ -434,7 +434,7 @@ impl State {
         air: &mut Air<'_>,
         out: &mut Vec<NetTell>,
     ) {
-        if !self.is_there(side) {
+        if !self.is_alive(side) {
             return;
         }
         if side == Side::Client {
@@ -444,7 +444,7 @@ impl State {
                 out.push(NetTell::Client(self.client, ClientTell::HungUp(self.link)));
             }
             out.push(NetTell::Client(self.client, ClientTell::Gone(self.link)));
-            if self.mute {
+            if self.black_hole {
                 self.finish_up(air);
             } else {
                 self.up.waiting.clear();
@@ -454,7 +454,7 @@ impl State {
         let open = self.node_end == NodeEnd::Open;
         let keeps = !open || self.draw(place::UNREAD, air).is_multiple_of(2);
         if !self.unread.is_empty() && keeps {
-            // As Linux does it: what came before the reset can still be read.
+            // As on Linux, bytes that arrived before the reset stay readable.
             self.node_end = NodeEnd::Broken(why);
             if std::mem::take(&mut self.wants_room) {
                 out.push(NetTell::Node(self.node, NodeTell::Writable(self.link)));
@@ -470,26 +470,26 @@ impl State {
         out.push(NetTell::Node(self.node, NodeTell::Gone(self.link, why)));
     }
 
-    /// The node's kernel ends it: in order, or by a reset.
+    /// Closes the node's end with a FIN or a reset.
     fn close_node(&mut self, in_order: bool, air: &mut Air<'_>) {
         let broken = self.node_end != NodeEnd::Open;
         self.node_end = NodeEnd::Closed;
         if !in_order || broken || !self.unread.is_empty() {
             self.end_later(Side::Client, CloseReason::Reset, air);
         } else {
-            self.down.push(What::Finish, air);
+            self.down.push(Packet::Finish, air);
             self.down.plan(self.link, Side::Client, air);
         }
         self.unread.clear();
     }
 
-    /// The client's end finishes in order.
+    /// Sends the client's FIN behind its queued bytes.
     pub(super) fn finish_up(&mut self, air: &mut Air<'_>) {
         self.up.finishes = true;
         self.refill(air);
     }
 
-    /// N4: what waits at the client goes out as far as there is room.
+    /// Sends as much of the client's queue as the buffer takes.
     fn refill(&mut self, air: &mut Air<'_>) {
         if self.client_end == ClientEnd::Connecting {
             return;
@@ -504,13 +504,13 @@ impl State {
         }
         match how {
             BreakHow::Reset => {
-                if self.is_there(Side::Node) {
+                if self.is_alive(Side::Node) {
                     self.node_gone(CloseReason::Reset, out);
                 }
                 self.end(Side::Client, CloseReason::Reset, air, out);
             }
             BreakHow::Finish => {
-                self.mute = false;
+                self.black_hole = false;
                 self.end(Side::Client, CloseReason::Eof, air, out);
                 self.finish_up(air);
             }
@@ -526,10 +526,10 @@ impl State {
                 let lingers = self.draw(place::LINGERS, air) % after.max(1);
                 self.up.lingers = lingers;
                 if self.up.is_quiet() {
-                    self.doomed = Some(after);
+                    self.late_request = Some(after);
                     return;
                 }
-                self.mute = true;
+                self.black_hole = true;
                 self.up.delay(air.now + after);
                 self.end(Side::Client, CloseReason::Reset, air, out);
             }
@@ -537,7 +537,7 @@ impl State {
     }
 
     pub(super) fn heal(&mut self, air: &mut Air<'_>) {
-        self.doomed = None;
+        self.late_request = None;
         self.stalled_until = 0;
         self.up.lingers = 0;
         let alone = match (self.client_end, self.node_end) {
@@ -561,7 +561,7 @@ impl State {
         }
     }
 
-    /// How much of what the client sent has not gone out.
+    /// The number of bytes in the client's queue.
     #[cfg(test)]
     pub(super) fn held_back(&self) -> usize {
         self.up.waiting.iter().map(Bytes::len).sum()

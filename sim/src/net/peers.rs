@@ -158,7 +158,7 @@ impl Net {
         std::mem::take(&mut self.between_nodes.observed)
     }
 
-    /// The sender's kernel buffers everything, so it may deliver long after the sender has given up.
+    /// The sender's kernel buffers everything, so it may deliver long after the sender gave up.
     pub(super) fn send_dialed(&mut self, link: Link, parts: &[Bytes], air: &mut Air<'_>) -> Took {
         let nodes = &mut self.between_nodes;
         let Some(end) = nodes.dialed.get_mut(&link) else {

@@ -1,4 +1,4 @@
-//! One direction of a link: what its sender's kernel holds back, and what is on the way with the time at which it arrives.
+//! One direction of a link: the sender's queue, and the packets in flight with their arrival times.
 
 use std::collections::VecDeque;
 
@@ -9,25 +9,25 @@ use crate::agenda::Happening;
 use crate::draw::Domain;
 use crate::script::{Chance, Nanos};
 
-/// What travels.
+/// The content of a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum What {
-    /// The greeting, or its answer.
-    Hello,
-    /// A piece, not empty.
+pub(super) enum Packet {
+    /// SYN or SYN-ACK.
+    Syn,
+    /// A segment, never empty.
     Bytes(Bytes),
-    /// The sender finishes.
+    /// FIN.
     Finish,
-    /// Here the link breaks, for both.
+    /// The link breaks here, for both ends.
     Break,
 }
 
-/// Something that travels.
+/// A packet in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Item {
     at: Nanos,
     sent: Nanos,
-    pub(super) what: What,
+    pub(super) what: Packet,
 }
 
 /// One direction.
@@ -35,20 +35,20 @@ pub(super) struct Item {
 pub(super) struct Pipe {
     entity: u64,
     drawn: u64,
-    /// When the last thing arrives.
+    /// When the last packet arrives.
     last: Nanos,
     wire: VecDeque<Item>,
-    /// The sender's own queue: there is no room for it yet.
+    /// Bytes that wait for buffer space.
     pub(super) waiting: VecDeque<Bytes>,
-    /// The sender finishes behind what waits.
+    /// A FIN follows the waiting bytes.
     pub(super) finishes: bool,
-    /// The finish comes so much later than what it follows.
+    /// The extra delay of the FIN.
     pub(super) lingers: Nanos,
-    /// Bytes on the way or unread.
+    /// Bytes in flight or unread.
     pub(super) inside: usize,
-    /// Nothing more gets in.
+    /// The pipe accepts no more packets.
     is_shut: bool,
-    /// When the agenda will have something arrive.
+    /// The time of the scheduled arrival.
     due: Option<Nanos>,
 }
 
@@ -68,37 +68,38 @@ impl Pipe {
         }
     }
 
-    /// How many bytes may still get in.
+    /// The free buffer space.
     pub(super) fn room(&self, air: &Air<'_>) -> usize {
         (air.weather.socket.max(1) as usize).saturating_sub(self.inside)
     }
 
-    /// When the next thing arrives, of which so many bytes go over the wire.
+    /// The arrival time of the next packet, which has this size.
     fn arrival(&mut self, bytes: usize, air: &Air<'_>) -> Nanos {
         self.drawn += 1;
         let latency = air.weather.latency;
         let at = air.now + latency.draw(air.draw, Domain::Latency, self.entity, self.drawn);
-        // Half of the pieces come apart from the one before, at 8 Gbit/s; the rest may come with it.
+        // Half of the segments are paced at 8 Gbit/s. The others may arrive with the previous one.
         let apart = air.draw.at(Domain::Segment, !self.entity, self.drawn) % 2;
         self.last = at.max(self.last + apart * bytes as u64);
         self.last
     }
 
-    fn on_its_way(&mut self, at: Nanos, what: What, air: &Air<'_>) {
+    fn transmit(&mut self, at: Nanos, what: Packet, air: &Air<'_>) {
         let sent = air.now;
         self.wire.push_back(Item { at, sent, what });
     }
 
-    /// Something without bytes travels behind the rest.
-    pub(super) fn push(&mut self, what: What, air: &Air<'_>) {
+    /// Sends a packet without data.
+    pub(super) fn push(&mut self, what: Packet, air: &Air<'_>) {
         if !self.is_shut {
             let at = self.arrival(1, air) + self.lingers;
             self.last = at;
-            self.on_its_way(at, what, air);
+            self.transmit(at, what, air);
         }
     }
 
-    /// Bytes travel, in pieces; pieces that arrive together are one. Some pieces break the link after any of their bytes.
+    /// Sends bytes in segments, merging those that arrive together. A fault may break the link
+    /// after any byte.
     pub(super) fn put(&mut self, mut bytes: Bytes, air: &mut Air<'_>) {
         self.inside += bytes.len();
         let segment = air.weather.segment.max(1);
@@ -112,7 +113,7 @@ impl Pipe {
                 && before != at
             {
                 let piece = bytes.split_to(std::mem::take(&mut end));
-                self.on_its_way(before, What::Bytes(piece), air);
+                self.transmit(before, Packet::Bytes(piece), air);
             }
             end += len;
             if air.dice.fires(Chance::SegmentBreaks, self.entity, n) {
@@ -126,15 +127,15 @@ impl Pipe {
         }
         if let Some(at) = together {
             if end > 0 {
-                self.on_its_way(at, What::Bytes(bytes.split_to(end)), air);
+                self.transmit(at, Packet::Bytes(bytes.split_to(end)), air);
             }
             if self.is_shut {
-                self.on_its_way(at, What::Break, air);
+                self.transmit(at, Packet::Break, air);
             }
         }
     }
 
-    /// What waits gets in as far as there is room; behind it the finish.
+    /// Sends as many waiting bytes as fit, and then the FIN, if any.
     pub(super) fn refill(&mut self, air: &mut Air<'_>) {
         let mut room = self.room(air);
         while room > 0
@@ -143,25 +144,25 @@ impl Pipe {
             let bytes = if front.len() > room {
                 front.split_to(room)
             } else {
-                self.waiting.pop_front().expect("there is a front")
+                self.waiting.pop_front().expect("the queue is not empty")
             };
             room -= bytes.len();
             self.put(bytes, air);
         }
         if self.finishes && self.waiting.is_empty() {
             self.finishes = false;
-            self.push(What::Finish, air);
+            self.push(Packet::Finish, air);
         }
     }
 
-    /// Puts the next arrival on the agenda, if it is not there already.
+    /// Schedules the next arrival.
     pub(super) fn plan(&mut self, link: Link, to: Side, air: &mut Air<'_>) {
         if let Some(front) = self.wire.front() {
             self.plan_at(front.at, link, to, air);
         }
     }
 
-    /// Has something arrive then, unless that is already to happen earlier.
+    /// Schedules an arrival, unless an earlier one is scheduled.
     pub(super) fn plan_at(&mut self, at: Nanos, link: Link, to: Side, air: &mut Air<'_>) {
         let at = at.max(air.now);
         if self.due.is_none_or(|due| at < due) {
@@ -171,7 +172,7 @@ impl Pipe {
         }
     }
 
-    /// Whether an arrival is meant that was put on the agenda: it is no longer.
+    /// Consumes the scheduled arrival if it is due. Returns false for a superseded event.
     pub(super) fn is_due(&mut self, now: Nanos) -> bool {
         let due = self.due.is_some_and(|due| due <= now);
         if due {
@@ -180,74 +181,74 @@ impl Pipe {
         due
     }
 
-    /// Takes out what has arrived next; when the receiver does not read, only a greeting.
+    /// Takes the next packet that has arrived. A receiver that does not read takes only a SYN.
     pub(super) fn next(&mut self, now: Nanos, reads: bool) -> Option<Item> {
         let front = self.wire.front()?;
-        if front.at > now || !(reads || front.what == What::Hello) {
+        if front.at > now || !(reads || front.what == Packet::Syn) {
             return None;
         }
         self.wire.pop_front()
     }
 
-    /// Whether something has arrived that was not taken.
+    /// Whether a packet has arrived and was not taken.
     pub(super) fn has_come(&self, now: Nanos) -> bool {
         self.wire.front().is_some_and(|front| front.at <= now)
     }
 
-    /// When the oldest thing on the way was sent.
+    /// When the oldest packet in flight was sent.
     pub(super) fn oldest(&self) -> Option<Nanos> {
         self.wire.front().map(|front| front.sent)
     }
 
-    /// Whether nothing is on the way or waits.
+    /// Whether nothing is in flight or waiting.
     pub(super) fn is_quiet(&self) -> bool {
         self.wire.is_empty() && self.waiting.is_empty()
     }
 
     /// Whether the receiver will see this direction end.
     pub(super) fn will_finish(&self) -> bool {
-        let ends = |item: &Item| matches!(item.what, What::Finish | What::Break);
+        let ends = |item: &Item| matches!(item.what, Packet::Finish | Packet::Break);
         self.finishes || self.wire.back().is_some_and(ends)
     }
 
-    /// What is on the way is lost, and nothing more gets in.
+    /// Drops all packets, now and in future.
     pub(super) fn shut(&mut self) {
         self.is_shut = true;
         self.wire.clear();
         self.waiting.clear();
     }
 
-    /// Of the bytes on the way only some still arrive, and nothing more gets in.
+    /// Keeps a random prefix of the bytes in flight, and accepts no more.
     pub(super) fn cut_short(&mut self, drawn: u64) {
         self.waiting.clear();
         self.finishes = false;
         self.is_shut = true;
         let len = |item: &Item| match &item.what {
-            What::Bytes(bytes) => bytes.len(),
+            Packet::Bytes(bytes) => bytes.len(),
             _ => 0,
         };
         let total: usize = self.wire.iter().map(len).sum();
         let mut left = (drawn % (total as u64 + 1)) as usize;
         for item in &mut self.wire {
-            if let What::Bytes(bytes) = &mut item.what {
+            if let Packet::Bytes(bytes) = &mut item.what {
                 bytes.truncate(left);
                 left -= bytes.len();
             }
         }
-        let is_there = |item: &Item| item.what == What::Hello || len(item) > 0;
+        let is_there = |item: &Item| item.what == Packet::Syn || len(item) > 0;
         self.wire.retain(is_there);
     }
 
-    /// What is on the way arrives then at the earliest.
+    /// Delays the packets in flight until then.
     pub(super) fn delay(&mut self, until: Nanos) {
         for item in &mut self.wire {
             item.at = item.at.max(until);
         }
         self.last = self.last.max(until);
-        // When it arrives is planned again; the earlier arrival finds nothing.
+        // The event that is already scheduled finds nothing, and schedules the next.
     }
 
-    /// What is on the way arrives then at the latest.
+    /// Makes the packets in flight arrive by then.
     pub(super) fn hurry(&mut self, by: Nanos) {
         for item in &mut self.wire {
             item.at = item.at.min(by);

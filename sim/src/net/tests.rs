@@ -1,3 +1,7 @@
+//! Tests of the connections between clients and nodes.
+
+mod peers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -30,7 +34,7 @@ fn weather(segment: u64, socket: u64) -> Weather {
     }
 }
 
-/// A network, its agenda, and what everybody was told when.
+/// A network, its event queue, and all notifications with their times.
 #[derive(Clone)]
 struct Wire {
     now: Nanos,
@@ -39,7 +43,7 @@ struct Wire {
     dice: Dice,
     agenda: Agenda,
     net: Net,
-    told: Vec<(Nanos, NetTell)>,
+    events: Vec<(Nanos, NetTell)>,
 }
 
 impl Wire {
@@ -56,7 +60,7 @@ impl Wire {
             dice: Dice::new(draw, 0, chances),
             agenda: Agenda::new(draw),
             net: Net::new(&Topology::default()),
-            told: Vec::new(),
+            events: Vec::new(),
         };
         wire.net.listening(NODE, true);
         wire
@@ -73,11 +77,11 @@ impl Wire {
         let mut out = Vec::new();
         let brought = act(&mut self.net, &mut air, &mut out);
         let now = self.now;
-        self.told.extend(out.into_iter().map(|tell| (now, tell)));
+        self.events.extend(out.into_iter().map(|tell| (now, tell)));
         brought
     }
 
-    /// The next thing happens, unless it is later than `until`.
+    /// Handles the next event, unless it is later than `until`.
     fn step(&mut self, until: Nanos) -> bool {
         if self.agenda.next_at().is_none_or(|at| at > until) {
             return false;
@@ -102,7 +106,7 @@ impl Wire {
     fn connected(&mut self, client: u32) -> Link {
         let link = self.connect(client);
         self.run(SECOND);
-        assert!(self.client_was_told(client, &ClientTell::Connected(link)));
+        assert!(self.client_saw(client, &ClientTell::Connected(link)));
         link
     }
 
@@ -120,7 +124,7 @@ impl Wire {
         self.with(|net, air, _| net.recv(link, most, air))
     }
 
-    /// All that can be read now, and what is said after it.
+    /// All readable bytes, and the result that follows them.
     fn drain(&mut self, link: Link) -> (Vec<u8>, Got) {
         let mut all = Vec::new();
         loop {
@@ -135,13 +139,13 @@ impl Wire {
         self.with(|net, air, out| net.break_links(Whose::Client(client), how, air, out));
     }
 
-    fn client_was_told(&self, client: u32, what: &ClientTell) -> bool {
+    fn client_saw(&self, client: u32, what: &ClientTell) -> bool {
         let what = NetTell::Client(client, what.clone());
-        self.told.iter().any(|(_, tell)| *tell == what)
+        self.events.iter().any(|(_, tell)| *tell == what)
     }
 
     fn gone(&self, link: Link) -> Option<CloseReason> {
-        self.told.iter().find_map(|(_, tell)| match tell {
+        self.events.iter().find_map(|(_, tell)| match tell {
             NetTell::Node(NODE, NodeTell::Gone(gone, why)) if *gone == link => Some(*why),
             _ => None,
         })
@@ -149,7 +153,7 @@ impl Wire {
 
     fn client_got(&self, link: Link) -> Vec<u8> {
         let mut all = Vec::new();
-        for (_, tell) in &self.told {
+        for (_, tell) in &self.events {
             if let NetTell::Client(_, ClientTell::Received(from, bytes)) = tell
                 && *from == link
             {
@@ -164,14 +168,14 @@ fn stream(seed: u64) -> Stream {
     Draw::new(seed).stream(Domain::Script, 7)
 }
 
-/// Bytes that tell where in their direction they stand.
+/// Bytes that depend on their position in the stream.
 fn text(link: Link, from: usize, len: usize) -> Vec<u8> {
     let at = |n: usize| (n as u64 + link.0 * 31).wrapping_mul(0x9e37_79b9) as u8;
     (from..from + len).map(at).collect()
 }
 
 #[test]
-fn bytes_come_in_order_and_whole() {
+fn all_bytes_arrive_in_order() {
     for seed in 0..60 {
         let mut drawn = stream(seed);
         let weather = weather(drawn.size(1, 70_000), drawn.size(1, 100_000));
@@ -194,7 +198,7 @@ fn bytes_come_in_order_and_whole() {
             }
             wire.run(drawn.size(1, MS));
             got.extend(wire.client_got(link));
-            wire.told.clear();
+            wire.events.clear();
         }
         assert_eq!(read, text(link, 0, total), "seed {seed}");
         assert_eq!(got, text(link, 0, total), "seed {seed}");
@@ -202,7 +206,7 @@ fn bytes_come_in_order_and_whole() {
 }
 
 #[test]
-fn large_things_come_in_several_pieces_and_small_ones_whole() {
+fn large_sends_are_segmented() {
     let mut wire = Wire::new(5, weather(1_000, 100_000), &[]);
     let link = wire.connected(1);
     assert_eq!(
@@ -210,7 +214,7 @@ fn large_things_come_in_several_pieces_and_small_ones_whole() {
         Took::Some(50_000)
     );
     wire.run(SECOND);
-    let tells = wire.told.iter();
+    let tells = wire.events.iter();
     let pieces =
         tells.filter(|(_, tell)| matches!(tell, NetTell::Client(_, ClientTell::Received(..))));
     let pieces = pieces.count();
@@ -221,26 +225,26 @@ fn large_things_come_in_several_pieces_and_small_ones_whole() {
 }
 
 #[test]
-fn nobody_listens() {
+fn connection_without_listener_is_refused() {
     let mut wire = Wire::new(1, weather(1000, 1000), &[]);
     wire.net.listening(NODE, false);
     let link = wire.connect(1);
     wire.run(SECOND);
     let gone = NetTell::Client(1, ClientTell::Gone(link));
-    let told: Vec<_> = wire.told.iter().map(|(_, tell)| tell).collect();
-    assert_eq!(told, [&gone]);
+    let events: Vec<_> = wire.events.iter().map(|(_, tell)| tell).collect();
+    assert_eq!(events, [&gone]);
     assert!(wire.net.links.is_empty());
 }
 
 #[test]
-fn a_node_that_dies_or_is_cut_off_takes_no_other_with_it() {
+fn crash_or_partition_affects_only_its_node() {
     let mut wire = Wire::new(1, weather(1000, 1000), &[]);
     let other = NodeId(2);
     wire.net.listening(other, true);
     let here = wire.connected(1);
     let there = wire.with(|net, air, _| net.connect(1, other, 0, air));
     wire.run(SECOND);
-    assert!(wire.client_was_told(1, &ClientTell::Connected(there)));
+    assert!(wire.client_saw(1, &ClientTell::Connected(there)));
     let until = wire.now + 3 * SECOND;
     wire.net.cut(Whose::Node(other), until);
     for link in [here, there] {
@@ -248,18 +252,18 @@ fn a_node_that_dies_or_is_cut_off_takes_no_other_with_it() {
     }
     wire.run(SECOND);
     let readable = |node, link| NetTell::Node(node, NodeTell::Readable(link));
-    let told = |wire: &Wire, what: NetTell| wire.told.iter().any(|(_, tell)| *tell == what);
-    assert!(told(&wire, readable(NODE, here)));
-    assert!(!told(&wire, readable(other, there)));
+    let saw = |wire: &Wire, what: NetTell| wire.events.iter().any(|(_, tell)| *tell == what);
+    assert!(saw(&wire, readable(NODE, here)));
+    assert!(!saw(&wire, readable(other, there)));
     wire.run(9 * SECOND);
-    assert!(told(&wire, readable(other, there)));
+    assert!(saw(&wire, readable(other, there)));
     wire.with(|net, air, _| net.process_died(other, air));
     wire.run(SECOND);
-    assert!(wire.client_was_told(1, &ClientTell::Gone(there)));
-    assert!(!wire.client_was_told(1, &ClientTell::Gone(here)));
+    assert!(wire.client_saw(1, &ClientTell::Gone(there)));
+    assert!(!wire.client_saw(1, &ClientTell::Gone(here)));
     let refused = wire.with(|net, air, _| net.connect(2, other, 0, air));
     wire.run(SECOND);
-    assert!(wire.client_was_told(2, &ClientTell::Gone(refused)));
+    assert!(wire.client_saw(2, &ClientTell::Gone(refused)));
     wire.connected(2);
 }
 
@@ -268,7 +272,7 @@ fn some_connections_are_refused() {
     let mut wire = Wire::new(1, weather(1000, 1000), &[(Chance::AcceptRefused, 3)]);
     let links: Vec<Link> = (0..60).map(|_| wire.connect(1)).collect();
     wire.run(SECOND);
-    let refused = |link: &&Link| wire.client_was_told(1, &ClientTell::Gone(**link));
+    let refused = |link: &&Link| wire.client_saw(1, &ClientTell::Gone(**link));
     let refused = links.iter().filter(refused).count();
     assert!((5..40).contains(&refused), "{refused} of 60");
     assert_eq!(wire.net.links.len(), 60 - refused);
@@ -287,16 +291,16 @@ fn a_reader_that_does_not_read_stops_the_sender() {
     assert_eq!(wire.node_sends(link, b"more"), Took::Full);
     assert_eq!(wire.client_got(link), b"");
     let writable = (wire.now, NetTell::Node(NODE, NodeTell::Writable(link)));
-    assert!(!wire.told.contains(&writable));
+    assert!(!wire.events.contains(&writable));
     wire.with(|net, air, _| net.reading(1, true, air));
     wire.run(0);
-    assert!(wire.told.contains(&writable));
+    assert!(wire.events.contains(&writable));
     assert_eq!(wire.client_got(link), text(link, 0, 4_000));
     assert_eq!(wire.node_sends(link, b"more"), Took::Some(4));
 }
 
 #[test]
-fn a_node_that_does_not_read_holds_the_client_up() {
+fn node_that_does_not_read_blocks_the_client() {
     let mut wire = Wire::new(3, weather(1000, 4_000), &[]);
     let link = wire.connected(1);
     wire.client_sends(link, &text(link, 0, 10_000));
@@ -323,7 +327,7 @@ fn a_node_that_does_not_read_holds_the_client_up() {
 }
 
 #[test]
-fn nothing_passes_a_cut() {
+fn partition_delays_data() {
     let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
     let link = wire.connected(1);
     let other = wire.connected(2);
@@ -332,32 +336,32 @@ fn nothing_passes_a_cut() {
     wire.client_sends(link, b"request");
     wire.client_sends(other, b"request");
     wire.node_sends(link, b"answer");
-    let told = wire.told.len();
+    let events = wire.events.len();
     wire.run(9 * SECOND);
     assert_eq!(wire.recv(link, 100), Got::Nothing);
     assert_eq!(wire.drain(other).0, b"request");
-    assert_eq!(wire.told.len(), told + 1, "only the other is readable");
+    assert_eq!(wire.events.len(), events + 1, "only the other is readable");
     wire.run(60 * SECOND);
     assert_eq!(wire.drain(link).0, b"request");
     assert_eq!(wire.client_got(link), b"answer");
 }
 
 #[test]
-fn a_long_cut_ends_the_patience_of_who_sent() {
+fn long_partition_times_out_the_sender() {
     let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
     let (sends, quiet) = (wire.connected(1), wire.connected(1));
     let until = wire.now + 3_000 * SECOND;
     wire.net.cut(Whose::All, until);
     wire.node_sends(sends, b"answer");
-    let knocks = wire.connect(2);
+    let connecting = wire.connect(2);
     wire.run(400 * SECOND);
     assert_eq!(wire.gone(sends), Some(CloseReason::TimedOut));
-    assert!(wire.client_was_told(2, &ClientTell::Gone(knocks)));
+    assert!(wire.client_saw(2, &ClientTell::Gone(connecting)));
     assert_eq!(wire.gone(quiet), None);
-    assert!(!wire.client_was_told(1, &ClientTell::Gone(quiet)));
-    // The other end finds out by asking.
+    assert!(!wire.client_saw(1, &ClientTell::Gone(quiet)));
+    // The other end finds out by a keepalive.
     wire.run(400 * SECOND);
-    assert!(wire.client_was_told(1, &ClientTell::Gone(sends)));
+    assert!(wire.client_saw(1, &ClientTell::Gone(sends)));
     assert_eq!(wire.client_got(sends), b"");
     wire.run(3_000 * SECOND);
     wire.client_sends(quiet, b"still there");
@@ -366,28 +370,28 @@ fn a_long_cut_ends_the_patience_of_who_sent() {
 }
 
 #[test]
-fn the_end_of_a_process_is_heard_after_a_cut() {
+fn client_detects_a_crash_after_the_partition_heals() {
     let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
     let link = wire.connected(1);
     let until = wire.now + 5 * SECOND;
     wire.net.cut(Whose::All, until);
     wire.with(|net, air, _| net.process_died(NODE, air));
     wire.run(4 * SECOND);
-    assert!(!wire.client_was_told(1, &ClientTell::Gone(link)));
+    assert!(!wire.client_saw(1, &ClientTell::Gone(link)));
     wire.with(|net, air, _| net.heal(air));
     wire.run(SECOND);
-    assert!(wire.client_was_told(1, &ClientTell::Gone(link)));
+    assert!(wire.client_saw(1, &ClientTell::Gone(link)));
     assert!(wire.net.links.is_empty());
 }
 
 #[test]
-fn a_half_open_end_is_told_nothing_until_it_sends() {
+fn half_open_end_is_not_notified_until_it_sends() {
     let lasts = 100 * SECOND;
     for sends in [false, true] {
         let mut wire = Wire::new(4, weather(1000, 4_000), &[]);
         let link = wire.connected(1);
         wire.breaks(1, BreakHow::HalfOpen { lasts });
-        assert!(wire.client_was_told(1, &ClientTell::Gone(link)));
+        assert!(wire.client_saw(1, &ClientTell::Gone(link)));
         wire.run(lasts / 2);
         assert_eq!((wire.gone(link), wire.recv(link, 9)), (None, Got::Nothing));
         if sends {
@@ -415,20 +419,20 @@ fn a_late_request_comes_when_its_client_is_gone() {
             wire.client_sends(link, b"request");
         }
         wire.run(after / 2);
-        assert!(wire.client_was_told(1, &ClientTell::Gone(link)));
+        assert!(wire.client_saw(1, &ClientTell::Gone(link)));
         assert_eq!(wire.recv(link, 9), Got::Nothing);
-        // Answers go nowhere, and nobody says so.
+        // Responses vanish without a reset.
         assert_eq!(wire.node_sends(link, b"earlier answer"), Took::Some(14));
-        let mut said = Got::Nothing;
+        let mut result = Got::Nothing;
         let mut all = Vec::new();
-        while said == Got::Nothing {
+        while result == Got::Nothing {
             wire.run(SECOND);
             let (bytes, then) = wire.drain(link);
             all.extend(bytes);
-            said = then;
+            result = then;
         }
         assert!(wire.now >= after);
-        assert_eq!((&all[..], said), (&b"request"[..], Got::Finished));
+        assert_eq!((&all[..], result), (&b"request"[..], Got::Finished));
         assert_eq!(wire.gone(link), None);
     }
 }
@@ -442,15 +446,15 @@ fn links_break_at_any_byte() {
         let link = wire.connected(1);
         wire.client_sends(link, b"request");
         wire.run(SECOND);
-        let (bytes, said) = wire.drain(link);
+        let (bytes, result) = wire.drain(link);
         assert_eq!(bytes, b"request"[..bytes.len()]);
         wire.run(SECOND);
-        if said == Got::Nothing {
+        if result == Got::Nothing {
             whole += 1;
             continue;
         }
         lengths.insert(bytes.len());
-        assert!(wire.client_was_told(1, &ClientTell::Gone(link)));
+        assert!(wire.client_saw(1, &ClientTell::Gone(link)));
         assert_eq!(wire.gone(link), Some(CloseReason::Reset));
     }
     assert_eq!(lengths, (0..=7).collect(), "every length is met");
@@ -458,7 +462,7 @@ fn links_break_at_any_byte() {
 }
 
 #[test]
-fn answers_that_were_taken_can_be_lost() {
+fn accepted_bytes_can_be_lost() {
     let (mut lost, mut came) = (0, 0);
     for seed in 0..100 {
         let mut wire = Wire::new(seed, weather(100, 4_000), &[(Chance::SegmentBreaks, 2)]);
@@ -466,7 +470,7 @@ fn answers_that_were_taken_can_be_lost() {
         assert_eq!(wire.node_sends(link, b"answer"), Took::Some(6));
         wire.run(SECOND);
         match wire.client_got(link).len() {
-            6 if !wire.client_was_told(1, &ClientTell::Gone(link)) => came += 1,
+            6 if !wire.client_saw(1, &ClientTell::Gone(link)) => came += 1,
             _ => lost += 1,
         }
     }
@@ -474,21 +478,21 @@ fn answers_that_were_taken_can_be_lost() {
 }
 
 #[test]
-fn who_closes_in_order_is_heard_to_the_end() {
+fn orderly_close_delivers_everything() {
     let mut wire = Wire::new(2, weather(10, 4_000), &[]);
     let link = wire.connected(1);
     wire.node_sends(link, &text(link, 0, 3_000));
     wire.with(|net, air, _| net.node_close(link, air));
     wire.run(SECOND);
     assert_eq!(wire.client_got(link), text(link, 0, 3_000));
-    let last = wire.told.last().map(|(_, tell)| tell.clone());
+    let last = wire.events.last().map(|(_, tell)| tell.clone());
     assert_eq!(last, Some(NetTell::Client(1, ClientTell::Gone(link))));
-    assert_eq!(wire.gone(link), None, "who closes is told nothing");
+    assert_eq!(wire.gone(link), None, "the closing end is not notified");
     assert!(wire.net.links.is_empty());
 }
 
 #[test]
-fn who_closes_with_bytes_unread_resets() {
+fn close_with_unread_bytes_resets() {
     let mut wire = Wire::new(2, weather(10, 4_000), &[]);
     let link = wire.connected(1);
     wire.client_sends(link, b"request");
@@ -497,18 +501,18 @@ fn who_closes_with_bytes_unread_resets() {
     wire.with(|net, air, _| net.node_close(link, air));
     wire.run(SECOND);
     assert!(wire.client_got(link).len() < 4_000, "the reset overtakes");
-    assert!(wire.client_was_told(1, &ClientTell::Gone(link)));
+    assert!(wire.client_saw(1, &ClientTell::Gone(link)));
 }
 
 #[test]
-fn what_came_before_a_reset_is_sometimes_read() {
+fn bytes_before_a_reset_are_sometimes_readable() {
     let (mut read, mut lost) = (0, 0);
     for seed in 0..40 {
         let mut wire = Wire::new(seed, weather(1000, 4_000), &[]);
         let link = wire.connected(1);
         wire.client_sends(link, b"request");
         wire.node_sends(link, b"answer");
-        // The client closes over an unread answer.
+        // The client closes with an unread response.
         wire.with(|net, air, _| net.reading(1, false, air));
         wire.run(SECOND);
         wire.with(|net, air, _| net.client_close(link, air));
@@ -525,45 +529,45 @@ fn what_came_before_a_reset_is_sometimes_read() {
     assert!(read > 5 && lost > 5, "{read} read, {lost} lost");
 }
 
-/// Clients and a node that do anything at any time, while anything goes wrong.
+/// Clients and a node that act at random, under random faults.
 #[derive(Clone)]
-struct Crowd {
+struct Fuzzer {
     wire: Wire,
     drawn: Stream,
-    /// What each end has sent that was taken: by link, the client's and the node's.
+    /// The bytes that the client and the node have sent on each link.
     sent: BTreeMap<Link, [usize; 2]>,
     read: BTreeMap<Link, usize>,
     /// Ends that were closed by their owners.
     client_closed: BTreeSet<Link>,
     node_closed: BTreeSet<Link>,
-    heard: usize,
+    checked: usize,
     node_open: BTreeSet<Link>,
     client_open: BTreeMap<Link, u32>,
 }
 
-impl Crowd {
-    fn new(seed: u64) -> Crowd {
+impl Fuzzer {
+    fn new(seed: u64) -> Fuzzer {
         let mut drawn = stream(seed);
         let weather = weather(drawn.size(20, 2_000), drawn.size(300, 5_000));
         let rates = [(Chance::SegmentBreaks, 200), (Chance::AcceptRefused, 20)];
-        Crowd {
+        Fuzzer {
             wire: Wire::new(seed, weather, &rates),
             drawn,
             sent: BTreeMap::new(),
             read: BTreeMap::new(),
             client_closed: BTreeSet::new(),
             node_closed: BTreeSet::new(),
-            heard: 0,
+            checked: 0,
             node_open: BTreeSet::new(),
             client_open: BTreeMap::new(),
         }
     }
 
-    /// N2: what was told fits what was told before.
-    fn hear(&mut self) {
-        let told: Vec<_> = self.wire.told[self.heard..].to_vec();
-        self.heard = self.wire.told.len();
-        for (_, tell) in told {
+    /// Checks each new notification against the earlier ones.
+    fn check_events(&mut self) {
+        let events: Vec<_> = self.wire.events[self.checked..].to_vec();
+        self.checked = self.wire.events.len();
+        for (_, tell) in events {
             match tell {
                 NetTell::Node(
                     _,
@@ -634,7 +638,7 @@ impl Crowd {
                 }
             }
             53 => self.node_closes(link),
-            54 => self.go_wrong(client),
+            54 => self.inject_fault(client),
             _ => {
                 let until = self.wire.now + self.drawn.size(1, MS);
                 self.wire.step(until);
@@ -644,7 +648,7 @@ impl Crowd {
             let until = self.wire.now + self.drawn.size(1, 10 * MS);
             self.wire.step(until);
         }
-        self.hear();
+        self.check_events();
     }
 
     fn node_reads(&mut self, link: Link, most: usize) {
@@ -656,7 +660,7 @@ impl Crowd {
                 let read = self.read.entry(link).or_default();
                 assert_eq!(bytes, text(link, *read, bytes.len()), "in order");
                 *read += bytes.len();
-                assert!(*read <= self.sent[&link][0], "none made up");
+                assert!(*read <= self.sent[&link][0], "read more than was sent");
             }
             Got::Finished => self.node_closes(link),
             Got::Nothing | Got::Broken => {}
@@ -670,7 +674,7 @@ impl Crowd {
         }
     }
 
-    fn go_wrong(&mut self, client: u32) {
+    fn inject_fault(&mut self, client: u32) {
         let client = (client < 3).then_some(client);
         let lasts = self.drawn.size(MS, 200 * SECOND);
         let how = match self.drawn.below(4) {
@@ -694,7 +698,7 @@ impl Crowd {
                     .with(|net, air, _| net.reading(client, reads, air));
             }
             _ => {
-                self.hear();
+                self.check_events();
                 self.wire.with(|net, air, _| net.process_died(NODE, air));
                 self.node_open.clear();
                 self.wire.net.listening(NODE, self.drawn.coin());
@@ -702,13 +706,13 @@ impl Crowd {
         }
     }
 
-    /// Everything heals; the node reads all there is.
+    /// Heals the network, and lets the node read everything.
     fn rest(&mut self) {
         self.wire.dice.stop();
         self.wire.with(|net, air, _| net.heal(air));
         loop {
             self.wire.run(SECOND);
-            self.hear();
+            self.check_events();
             let before: usize = self.read.values().sum();
             for link in self.node_open.clone() {
                 (0..100).for_each(|_| self.node_reads(link, 10_000));
@@ -722,54 +726,54 @@ impl Crowd {
 }
 
 #[test]
-fn every_end_is_gone_once_whatever_goes_wrong() {
+fn every_end_closes_once_under_random_faults() {
     for seed in 0..100 {
-        let mut crowd = Crowd::new(seed);
+        let mut fuzzer = Fuzzer::new(seed);
         for _ in 0..600 {
-            crowd.act();
+            fuzzer.act();
         }
-        crowd.rest();
-        // Who is still open is so on both sides, and heard all that the other said.
-        let clients: BTreeSet<Link> = crowd.client_open.keys().copied().collect();
-        assert_eq!(crowd.node_open, clients, "seed {seed}");
+        fuzzer.rest();
+        // The remaining links are open at both ends, and have delivered everything.
+        let clients: BTreeSet<Link> = fuzzer.client_open.keys().copied().collect();
+        assert_eq!(fuzzer.node_open, clients, "seed {seed}");
         for link in clients {
-            let read = crowd.read.get(&link).copied().unwrap_or(0);
-            assert_eq!(read, crowd.sent[&link][0], "seed {seed}, {link:?}");
+            let read = fuzzer.read.get(&link).copied().unwrap_or(0);
+            assert_eq!(read, fuzzer.sent[&link][0], "seed {seed}, {link:?}");
         }
-        for (link, [_, sent]) in &crowd.sent {
-            let got = crowd.wire.client_got(*link);
+        for (link, [_, sent]) in &fuzzer.sent {
+            let got = fuzzer.wire.client_got(*link);
             assert_eq!(got, text(*link, 0, got.len()), "seed {seed}, {link:?}");
             assert!(got.len() <= *sent);
-            if crowd.node_open.contains(link) {
+            if fuzzer.node_open.contains(link) {
                 assert_eq!(got.len(), *sent, "seed {seed}, {link:?}");
             }
         }
-        assert_eq!(crowd.wire.net.links.len(), crowd.node_open.len());
+        assert_eq!(fuzzer.wire.net.links.len(), fuzzer.node_open.len());
     }
 }
 
 #[test]
-fn the_same_seed_goes_the_same_way_and_so_does_a_copy() {
+fn same_seed_and_clone_behave_identically() {
     for seed in 0..10 {
-        let (mut one, mut two) = (Crowd::new(seed), Crowd::new(seed));
+        let (mut one, mut two) = (Fuzzer::new(seed), Fuzzer::new(seed));
         (0..300).for_each(|_| one.act());
         (0..300).for_each(|_| two.act());
         let mut copy = one.clone();
-        assert_eq!(one.wire.told, two.wire.told);
+        assert_eq!(one.wire.events, two.wire.events);
         (0..300).for_each(|_| one.act());
         (0..300).for_each(|_| copy.act());
         one.rest();
         copy.rest();
-        assert_eq!(one.wire.told, copy.wire.told);
+        assert_eq!(one.wire.events, copy.wire.events);
     }
-    let (mut one, mut other) = (Crowd::new(1), Crowd::new(2));
+    let (mut one, mut other) = (Fuzzer::new(1), Fuzzer::new(2));
     (0..300).for_each(|_| one.act());
     (0..300).for_each(|_| other.act());
-    assert_ne!(one.wire.told, other.wire.told);
+    assert_ne!(one.wire.events, other.wire.events);
 }
 
-/// N3: what client 2 is told, and when, with or without trouble at client 1.
-fn told_to_the_second(trouble: bool) -> Vec<(Nanos, ClientTell)> {
+/// The notifications of client 2, with or without faults at client 1.
+fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientTell)> {
     let rates = [(Chance::SegmentBreaks, 50)];
     let mut wire = Wire::new(9, weather(300, 4_000), &rates);
     let mut all = Vec::new();
@@ -787,8 +791,8 @@ fn told_to_the_second(trouble: bool) -> Vec<(Nanos, ClientTell)> {
         wire.run(SECOND);
         wire.node_sends(link, &[7; 3_000]);
         wire.run(SECOND);
-        // Without the links' numbers: these are counted over the run.
-        all.extend(wire.told.drain(..).filter_map(|(at, tell)| match tell {
+        // Link ids are left out, because they are counted over the run.
+        all.extend(wire.events.drain(..).filter_map(|(at, tell)| match tell {
             NetTell::Client(2, ClientTell::Connected(_)) => {
                 Some((at, ClientTell::Connected(Link(0))))
             }
@@ -803,12 +807,13 @@ fn told_to_the_second(trouble: bool) -> Vec<(Nanos, ClientTell)> {
 }
 
 #[test]
-fn a_fault_of_one_client_moves_nothing_of_another() {
-    let told = told_to_the_second(false);
-    assert_eq!(told, told_to_the_second(true));
+fn fault_of_one_client_does_not_affect_another() {
+    let events = events_of_second_client(false);
+    assert_eq!(events, events_of_second_client(true));
     assert!(
-        told.iter()
+        events
+            .iter()
             .any(|(_, tell)| matches!(tell, ClientTell::Gone(_)))
     );
-    assert!(told.len() > 100);
+    assert!(events.len() > 100);
 }

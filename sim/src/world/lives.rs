@@ -279,7 +279,7 @@ impl World {
         let mut n = 0;
         self.around.node(id).media.power_cut(|unsynced| {
             n += 1;
-            crate::cut::fate(draw, cut, n, keep, unsynced)
+            crate::power_loss::fate(draw, cut, n, keep, unsynced)
         });
     }
 

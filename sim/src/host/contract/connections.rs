@@ -1,17 +1,17 @@
-//! Connections over the network's sockets. Every effect and every word of the network leads to one look at the connection, now or a
-//! little later, in which it sends what the socket takes and reads what was asked for.
+//! The contract host's connections. Each effect or notification polls its connection, now or a
+//! little later. A poll sends what the socket accepts and reads what the machine requested.
 //!
-//! C1: exactly one `Closed` per connection, after which nothing comes from it; numbers are even and never used again.
-//! C2: without a `Receive` nothing is read; each is answered once, its carry first, with `least` to `most` bytes.
-//! C3: `Sent` counts what the socket took; at most one is told per connection and turn.
-//! C4: after `Close(Now)` nothing that was queued is sent.
-//! C5: a queued range stays as it is until the machine was told that it was sent, and a sent one as long as its file is open.
+//! - A connection ends with exactly one `Closed`. Accepted ones have even ids, never reused.
+//! - Only a `Receive` reads. It completes once, with `least` to `most` bytes, its carry first.
+//! - `Sent` counts what the socket accepted, at most once per connection and turn.
+//! - `Close(Now)` discards the queued output.
+//! - A range must not change while it is queued or, once it is sent, while its file is open.
 //!
-//! | a connection is | by | then |
+//! | State | Entered by | Behavior |
 //! |---|---|---|
-//! | open | the network | |
-//! | draining | `Close(Drained)` | receives nothing; closing when all is sent |
-//! | closing | `Close(Now)`, the peer, a fault | gone when `Closed` is told |
+//! | open | an accept, `Connect` | |
+//! | draining | `Close(Drained)` | receives nothing; closes when everything is sent |
+//! | closing | `Close(Now)`, the peer, a fault | is removed when `Closed` is delivered |
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,10 +27,10 @@ use crate::net::{Got, Link, NodeTell, Took};
 use crate::script::Span;
 use ottla_machine::Endpoint;
 
-/// So many pieces are offered to the socket at once.
+/// The most buffers in one send.
 const PIECES: usize = 16;
 
-/// So much of a range is read at once.
+/// The most bytes of a range in one read.
 const PORTION: u64 = 64 << 10;
 
 #[derive(Clone, Debug)]
@@ -43,16 +43,16 @@ enum Out {
 #[derive(Clone, Copy, Debug)]
 struct Range {
     file: File,
-    /// Its place, and the number it draws with.
+    /// The file's slot, and the counter for the range's random choices.
     place: (u32, u64),
     at: u64,
     end: u64,
 }
 
-/// A range that must stay as it is: C5.
+/// A queued range, which the machine must not change.
 #[derive(Clone, Copy, Debug)]
-struct Kept {
-    /// It was sent when so many bytes of the connection were.
+struct PinnedRange {
+    /// The connection's count of sent bytes at the end of the range.
     until: u64,
     slot: u32,
     at: u64,
@@ -66,14 +66,14 @@ enum Phase {
     Closing,
 }
 
-/// What was asked for, and what is there of it.
+/// A pending `Receive`.
 #[derive(Clone, Debug)]
 struct Reading {
     least: usize,
     most: usize,
     /// Deliver as soon as `least` bytes are there.
-    hasty: bool,
-    /// What is there: one piece, or several joined.
+    eager: bool,
+    /// The bytes so far: a single buffer, or several joined.
     piece: Bytes,
     joined: BytesMut,
 }
@@ -81,24 +81,24 @@ struct Reading {
 #[derive(Clone, Debug)]
 struct State {
     link: Link,
-    /// Who draws: the peer's address, which says which client's which connection it is.
+    /// The key of its random choices: the hash of the peer's address, or an outbound link's id.
     entity: u64,
     phase: Phase,
     reading: Option<Reading>,
     queue: VecDeque<Out>,
-    /// The socket takes no more for now.
+    /// The socket buffer is full.
     full: bool,
     /// It is outbound, and not established yet.
     connecting: bool,
-    /// It will be looked at later, and not before.
+    /// Polling is deferred to a scheduled event.
     later: bool,
-    /// Bytes that were queued, that the socket took, and that the machine was told of.
+    /// The numbers of bytes queued, accepted by the socket, and reported to the machine.
     queued: u64,
     sent: u64,
-    told: u64,
-    /// `Sent` waits for a turn, or is ready to be told.
+    reported: u64,
+    /// A `Sent` waits for a turn or is ready.
     counted: bool,
-    kept: VecDeque<Kept>,
+    pinned: VecDeque<PinnedRange>,
     line: Line,
     draws: u64,
 }
@@ -109,7 +109,7 @@ pub(super) struct Connections {
     states: BTreeMap<Conn, State>,
     links: BTreeMap<Link, Conn>,
     accepted: u64,
-    /// Connections with something to tell of what was sent.
+    /// The connections that have a `Sent` to report.
     counted: Vec<Conn>,
     pieces: Vec<Bytes>,
 }
@@ -118,7 +118,7 @@ impl Reading {
     fn new(want: Want, bits: u64) -> Reading {
         assert!(
             want.carry.len() <= want.most && want.least <= want.most && want.most > 0,
-            "C2: {want:?} cannot be met"
+            "{want:?} cannot be satisfied"
         );
         let least = want.least.max(1);
         let floor = least.max(want.carry.len());
@@ -130,7 +130,7 @@ impl Reading {
         Reading {
             least,
             most,
-            hasty: bits >> 2 & 1 == 0,
+            eager: bits >> 2 & 1 == 0,
             piece: want.carry,
             joined: BytesMut::new(),
         }
@@ -175,9 +175,9 @@ impl State {
             later: false,
             queued: 0,
             sent: 0,
-            told: 0,
+            reported: 0,
             counted: false,
-            kept: VecDeque::new(),
+            pinned: VecDeque::new(),
             line: Line::default(),
             draws: 0,
         }
@@ -188,15 +188,15 @@ impl State {
         outside.draw.at(Domain::Connection, self.entity, self.draws)
     }
 
-    /// It is looked at later, by so much.
-    fn look_later(&mut self, conn: Conn, by: Span, outside: &mut Outside<'_>) {
+    /// Schedules a poll.
+    fn poll_later(&mut self, conn: Conn, by: Span, outside: &mut Outside<'_>) {
         self.draws += 1;
         let after = by.draw(outside.draw, Domain::Connection, self.entity, self.draws);
-        let look = Happening::Host(outside.life, HostEvent::Look(conn.0));
-        outside.agenda.at(outside.now + after, look);
+        let poll = Happening::Host(outside.life, HostEvent::Look(conn.0));
+        outside.agenda.at(outside.now + after, poll);
     }
 
-    /// A range is queued; it is read at once, or when the socket takes it.
+    /// Queues a range, which is read now or when the socket has space.
     fn queue_range(
         &mut self,
         (file, at, end): (File, u64, u64),
@@ -209,7 +209,7 @@ impl State {
         let place = (slot, files.at(slot).count());
         files.queue(slot, at, end);
         let until = self.queued;
-        self.kept.push_back(Kept {
+        self.pinned.push_back(PinnedRange {
             until,
             slot,
             at,
@@ -228,7 +228,7 @@ impl State {
         Ok(())
     }
 
-    /// Sends what the socket takes.
+    /// Sends as much as the socket accepts.
     fn send_on(
         &mut self,
         pieces: &mut Vec<Bytes>,
@@ -252,7 +252,7 @@ impl State {
         Ok(())
     }
 
-    /// The pieces in front; of a range that is there, a portion is read.
+    /// Collects the leading buffers. If a range is first, reads a portion of it.
     fn gather(
         &mut self,
         pieces: &mut Vec<Bytes>,
@@ -286,7 +286,7 @@ impl State {
         Ok(())
     }
 
-    /// C3: the socket took so many bytes.
+    /// Removes the bytes that the socket accepted from the queue.
     fn took(&mut self, mut count: usize) {
         self.sent += count as u64;
         while count > 0 {
@@ -296,13 +296,13 @@ impl State {
                     return;
                 }
                 Some(Out::Bytes(bytes)) => count -= bytes.len(),
-                _ => unreachable!("C3: only bytes were offered"),
+                _ => unreachable!("only bytes were offered"),
             }
             self.queue.pop_front();
         }
     }
 
-    /// C2: reads what was asked for, as far as it is there.
+    /// Reads the available bytes for the pending `Receive`.
     fn read_on(
         &mut self,
         conn: Conn,
@@ -315,7 +315,7 @@ impl State {
         loop {
             let len = reading.len();
             let enough = len >= reading.least;
-            if len >= reading.most || (enough && reading.hasty) {
+            if len >= reading.most || (enough && reading.eager) {
                 break;
             }
             let (net, mut air) = outside.air();
@@ -336,15 +336,15 @@ impl State {
         Ok(())
     }
 
-    /// Gives back the ranges that need not stay any longer.
-    fn let_go(&mut self, sent: u64, disk: &mut Disk, outside: &mut Outside<'_>) {
-        while let Some(kept) = self.kept.pop_front_if(|kept| kept.until <= sent) {
-            let Kept {
+    /// Releases the ranges within the first `sent` bytes.
+    fn unpin(&mut self, sent: u64, disk: &mut Disk, outside: &mut Outside<'_>) {
+        while let Some(pinned) = self.pinned.pop_front_if(|pinned| pinned.until <= sent) {
+            let PinnedRange {
                 until,
                 slot,
                 at,
                 end,
-            } = kept;
+            } = pinned;
             let was_sent = until <= self.sent;
             disk.files()
                 .unqueue(slot, (at, end), was_sent, outside.media);
@@ -353,17 +353,17 @@ impl State {
 }
 
 impl Connections {
-    /// How many there are.
+    /// The number of connections.
     pub(super) fn len(&self) -> usize {
         self.states.len()
     }
 
-    /// Whether the next turn has something to tell.
+    /// Whether the next turn has a `Sent` to report.
     pub(super) fn waits_for_turn(&self) -> bool {
         !self.counted.is_empty()
     }
 
-    /// The network says something.
+    /// Handles a notification from the network.
     pub(super) fn on_tell(
         &mut self,
         tell: NodeTell,
@@ -410,15 +410,15 @@ impl Connections {
                     );
                     ready.push_in(&mut state.line, bits, opened);
                 }
-                self.look(conn, disk, outside, ready);
+                self.poll(conn, disk, outside, ready);
             }
             NodeTell::Writable(_) => {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.full = false;
                 }
-                self.look(conn, disk, outside, ready);
+                self.poll(conn, disk, outside, ready);
             }
-            _ => self.look(conn, disk, outside, ready),
+            _ => self.poll(conn, disk, outside, ready),
         }
     }
 
@@ -429,7 +429,7 @@ impl Connections {
         self.states.insert(conn, State::new(link, link.0));
     }
 
-    /// Input is asked for.
+    /// Performs a `Receive`.
     pub(super) fn receive(
         &mut self,
         conn: Conn,
@@ -441,16 +441,16 @@ impl Connections {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
-        assert!(state.reading.is_none(), "C2: a second Receive of {conn:?}");
+        assert!(state.reading.is_none(), "a second Receive on {conn:?}");
         if state.phase != Phase::Open {
             return;
         }
         let bits = state.bits(outside);
         state.reading = Some(Reading::new(want, bits));
-        self.stir(conn, bits >> 56, disk, outside, ready);
+        self.poll_soon(conn, bits >> 56, disk, outside, ready);
     }
 
-    /// Output is queued.
+    /// Performs a `Send`.
     pub(super) fn send(
         &mut self,
         conn: Conn,
@@ -486,10 +486,10 @@ impl Connections {
                 }
             }
         }
-        self.stir(conn, bits >> 56, disk, outside, ready);
+        self.poll_soon(conn, bits >> 56, disk, outside, ready);
     }
 
-    /// It is to be closed.
+    /// Performs a `Close`.
     pub(super) fn close(
         &mut self,
         conn: Conn,
@@ -511,15 +511,15 @@ impl Connections {
                 self.end(conn, CloseReason::Requested, outside, ready)
             }
             (CloseMode::Now, _) => {
-                // C4: the machine may overwrite what was queued from here on.
-                state.let_go(u64::MAX, disk, outside);
+                // From here on, the machine may overwrite the queued ranges.
+                state.unpin(u64::MAX, disk, outside);
                 state.queue.clear();
                 self.end(conn, CloseReason::Requested, outside, ready);
             }
         }
     }
 
-    /// A look that was put off.
+    /// Performs a deferred poll.
     pub(super) fn on_look(
         &mut self,
         conn: u64,
@@ -531,11 +531,11 @@ impl Connections {
         if let Some(state) = self.states.get_mut(&conn) {
             state.later = false;
             self.count(conn);
-            self.look(conn, disk, outside, ready);
+            self.poll(conn, disk, outside, ready);
         }
     }
 
-    /// A turn begins: what was sent is told, or another time.
+    /// Starts a turn: reports or defers each pending `Sent`.
     pub(super) fn on_turn(&mut self, outside: &mut Outside<'_>, ready: &mut Ready) {
         for conn in self.counted.drain(..) {
             let Some(state) = self.states.get_mut(&conn) else {
@@ -543,22 +543,22 @@ impl Connections {
             };
             let bits = state.bits(outside);
             if state.phase == Phase::Closing {
-                // Too late: `Closed` is on its way.
+                // `Closed` is already queued.
             } else if bits.is_multiple_of(8) {
                 state.counted = false;
-                // Perhaps so late that the peer has it, or has answered it.
+                // Sometimes so late that the peer has received the bytes, or has responded.
                 let by = match bits >> 3 & 3 {
                     0 => outside.weather.latency,
                     _ => outside.weather.wake,
                 };
-                state.look_later(conn, by, outside);
+                state.poll_later(conn, by, outside);
             } else {
                 ready.push_in(&mut state.line, bits >> 8, Coming::Sent(conn));
             }
         }
     }
 
-    /// How much was sent is told now.
+    /// Delivers a `Sent`, and returns its count.
     pub(super) fn tells_sent(
         &mut self,
         conn: Conn,
@@ -566,24 +566,23 @@ impl Connections {
         outside: &mut Outside<'_>,
     ) -> u64 {
         let state = self.states.get_mut(&conn);
-        let state = state.expect("C1: nothing is told after Closed");
+        let state = state.expect("no event follows Closed");
         let sent = state.sent;
         state.counted = false;
-        state.told = sent;
-        state.let_go(sent, disk, outside);
+        state.reported = sent;
+        state.unpin(sent, disk, outside);
         sent
     }
 
-    /// That it is closed is told now.
+    /// Delivers a `Closed`.
     pub(super) fn tells_closed(&mut self, conn: Conn, disk: &mut Disk, outside: &mut Outside<'_>) {
-        // One that was refused was never here.
         if let Some(mut state) = self.states.remove(&conn) {
-            state.let_go(u64::MAX, disk, outside);
+            state.unpin(u64::MAX, disk, outside);
         }
     }
 
-    /// Something is to be done: now, or once in eight later.
-    fn stir(
+    /// Polls now or, one time in eight, later.
+    fn poll_soon(
         &mut self,
         conn: Conn,
         bits: u64,
@@ -599,14 +598,14 @@ impl Connections {
         }
         if bits.is_multiple_of(8) {
             state.later = true;
-            state.look_later(conn, outside.weather.wake, outside);
+            state.poll_later(conn, outside.weather.wake, outside);
         } else {
-            self.look(conn, disk, outside, ready);
+            self.poll(conn, disk, outside, ready);
         }
     }
 
-    /// Sends what the socket takes and reads what was asked for.
-    fn look(&mut self, conn: Conn, disk: &mut Disk, outside: &mut Outside<'_>, ready: &mut Ready) {
+    /// Sends and receives as much as possible.
+    fn poll(&mut self, conn: Conn, disk: &mut Disk, outside: &mut Outside<'_>, ready: &mut Ready) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
@@ -625,11 +624,11 @@ impl Connections {
         }
     }
 
-    /// The next turn tells what was sent.
+    /// Makes the next turn report the sent bytes.
     fn count(&mut self, conn: Conn) {
         let state = self.states.get_mut(&conn);
         if let Some(state) = state
-            && state.sent > state.told
+            && state.sent > state.reported
             && !state.counted
         {
             state.counted = true;
@@ -637,7 +636,7 @@ impl Connections {
         }
     }
 
-    /// C1: drops what is queued and closes; the first reason stands.
+    /// Drops the queued output and closes. The first reason takes precedence.
     fn end(&mut self, conn: Conn, why: CloseReason, outside: &mut Outside<'_>, ready: &mut Ready) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;

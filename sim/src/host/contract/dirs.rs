@@ -1,9 +1,7 @@
-//! Directories by identity. Any number of identities may name one directory; they all follow its renames.
+//! Maps directory handles to paths. Several handles may name one directory, and follow its renames.
 //!
-//! | a directory is | by |
-//! |---|---|
-//! | known | `MakeDir`, or the root |
-//! | gone | removed, or replaced by a rename; with it, all below it |
+//! Handles name the root or come from `MakeDir`. A directory and everything below it are gone once
+//! it is removed, or replaced by a rename.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +10,11 @@ use ottla_machine::{Dir, Name};
 #[derive(Clone, Debug)]
 struct Place {
     /// `None` for the root.
-    above: Option<(usize, Name)>,
+    parent: Option<(usize, Name)>,
     gone: bool,
 }
 
-/// What the identities of directories stand for.
+/// The directories behind the handles.
 #[derive(Clone, Debug)]
 pub(super) struct Dirs {
     places: Vec<Place>,
@@ -29,7 +27,7 @@ impl Dirs {
     pub(super) fn new(root: Dir) -> Dirs {
         Dirs {
             places: vec![Place {
-                above: None,
+                parent: None,
                 gone: false,
             }],
             by_identity: BTreeMap::from([(root, 0)]),
@@ -37,7 +35,7 @@ impl Dirs {
         }
     }
 
-    /// The path of a directory below the log directory's root; `None` when it is gone or was never there.
+    /// The path relative to the log directory, or `None` if the directory is gone or unknown.
     pub(super) fn path(&self, dir: Dir) -> Option<String> {
         let mut names: Vec<&str> = Vec::new();
         let mut at = *self.by_identity.get(&dir)?;
@@ -46,10 +44,10 @@ impl Dirs {
             if place.gone {
                 return None;
             }
-            match &place.above {
-                Some((above, name)) => {
+            match &place.parent {
+                Some((parent, name)) => {
                     names.push(name.as_str());
-                    at = *above;
+                    at = *parent;
                 }
                 None => break,
             }
@@ -68,21 +66,21 @@ impl Dirs {
         Some(path)
     }
 
-    /// `made` is the directory `name` of `dir` from now on.
+    /// Binds the handle `made` to the directory `name` in `dir`.
     pub(super) fn add(&mut self, dir: Dir, name: &Name, made: Dir) {
         let key = (self.by_identity[&dir], name.clone());
         let place = *self.by_name.entry(key).or_insert_with_key(|key| {
             self.places.push(Place {
-                above: Some(key.clone()),
+                parent: Some(key.clone()),
                 gone: false,
             });
             self.places.len() - 1
         });
         let before = self.by_identity.insert(made, place);
-        assert!(before.is_none(), "I1: {made:?} names a second directory");
+        assert!(before.is_none(), "handle {made:?} is already in use");
     }
 
-    /// A name was renamed; if it was a directory's, its identities follow.
+    /// Records a rename. The handles of a renamed directory follow it.
     pub(super) fn rename(&mut self, from: (Dir, &Name), to: (Dir, &Name)) {
         let key = |(dir, name): (Dir, &Name)| (self.by_identity[&dir], name.clone());
         let (from, to) = (key(from), key(to));
@@ -91,12 +89,12 @@ impl Dirs {
         }
         self.forget(&to);
         if let Some(place) = self.by_name.remove(&from) {
-            self.places[place].above = Some(to.clone());
+            self.places[place].parent = Some(to.clone());
             self.by_name.insert(to, place);
         }
     }
 
-    /// A name was removed; if it was a directory's, that is gone.
+    /// Records the removal of a name, which may be a directory's.
     pub(super) fn remove(&mut self, dir: Dir, name: &Name) {
         let key = (self.by_identity[&dir], name.clone());
         self.forget(&key);

@@ -1,67 +1,34 @@
-//! Operations on the disk. Each takes its time, draws when within it the disk changes, and is answered at the end. The world may lose the
-//! process or the power at any moment between.
+//! Disk operations. Each takes time, changes the disk at a random moment within it, and completes
+//! once at the end. The process may crash or lose power at any stage.
 //!
-//! | stage | by | in it |
+//! | Stage | Entered by | State |
 //! |---|---|---|
 //! | issued | the effect | nothing has changed |
-//! | half done | `Stage`; some writes and removals | any sectors of the write, any files of the directory |
-//! | done | `Stage` | the cache has all of it; a sync knows what it covers |
-//! | ended | `Stage`, when no stall holds it | what a sync covers is durable; `Done` is ready to be told |
+//! | half done | `Stage`, for some writes and removals | any sectors are written, any files removed |
+//! | done | `Stage` | the page cache has the change; a sync knows what it covers |
+//! | ended | `Stage`, unless the disk is stalled | synced data is durable; `Done` is ready |
 //!
-//! D1: every operation is told once.
-//! D2: what is drawn for an operation depends on its file's path, on the life, and on how many operations were issued there before.
+//! Random choices depend only on the path, the incarnation and the path's count of operations.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Op};
-use ottla_media::{Covered, CoveredNames, Failed, MediaError};
+use ottla_media::{Covered, Failed};
 
 use super::dirs::Dirs;
-use super::files::{Answer, Files};
+use super::files::{DiskResult, Files};
 use super::names::{self, Names};
 use super::ready::{Coming, Ready};
 use super::slots::Slots;
+use super::task::{Ending, Stage, Task, done, ends_with, fault};
 use crate::agenda::Happening;
-use crate::draw::{Domain, entity};
+use crate::draw::entity;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
-use crate::script::{Chance, MS, Nanos, SECOND};
+use crate::script::{Chance, MS, Nanos};
 
-/// An operation under way.
-#[derive(Clone, Debug)]
-pub(super) struct Task {
-    op: Op,
-    pub what: DiskOp,
-    /// The place of its file.
-    slot: Option<u32>,
-    /// Its number among its file's changes.
-    change: Option<u64>,
-    pub place: Place,
-    /// For an operation that is half done first: when it is done.
-    pub half_until: Option<Nanos>,
-    ends: Nanos,
-    stage: Stage,
-}
-
-/// What comes next of an operation.
-#[derive(Clone, Debug)]
-pub(super) enum Stage {
-    Begins,
-    /// It is half done; now the rest.
-    Rest,
-    Ends(Ending),
-}
-
-/// What is left to do at the end.
-#[derive(Clone, Debug)]
-pub(super) enum Ending {
-    Told(Answer),
-    Sync(Covered),
-    SyncDir(CoveredNames),
-}
-
-/// The disk as one life knows it.
+/// The disk state of one incarnation.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     tasks: Slots<Task>,
@@ -69,23 +36,6 @@ pub(super) struct Disk {
     dirs: Dirs,
     /// How many operations were issued for each path.
     issued: BTreeMap<u64, u64>,
-}
-
-pub(super) fn done() -> Stage {
-    Stage::Ends(Ending::Told(Ok(DiskOutput::Done)))
-}
-
-pub(super) fn told(answer: Answer) -> Stage {
-    Stage::Ends(Ending::Told(answer))
-}
-
-pub(super) fn fault(error: MediaError) -> Fault {
-    match error {
-        MediaError::NotFound => Fault::Gone,
-        // A name that something else has.
-        MediaError::NoSpace | MediaError::Exists => Fault::Full,
-        MediaError::NotEmpty | MediaError::WrongKind => Fault::Broken,
-    }
 }
 
 /// The file that an operation concerns.
@@ -112,17 +62,17 @@ impl Disk {
         }
     }
 
-    /// How many operations are under way.
+    /// The number of operations in flight.
     pub(super) fn under_way(&self) -> usize {
         self.tasks.len()
     }
 
-    /// The files that are open.
+    /// The open files.
     pub(super) fn files(&mut self) -> &mut Files {
         &mut self.files
     }
 
-    /// Takes an operation.
+    /// Accepts an operation.
     pub(super) fn take(
         &mut self,
         op: Op,
@@ -150,7 +100,7 @@ impl Disk {
         self.issue(task, outside, ready);
     }
 
-    /// D2: where the next operation on this path draws.
+    /// The random choices of the next operation on this path.
     fn place(&mut self, path: &str, outside: &Outside<'_>) -> Place {
         let entity = entity(path);
         let issued = self.issued.entry(entity).or_default();
@@ -159,7 +109,7 @@ impl Disk {
         Place::new(entity, n, outside.draw)
     }
 
-    /// Says when it begins, and begins it if that is now.
+    /// Schedules the start of an operation, or starts it now.
     fn issue(&mut self, mut task: Task, outside: &mut Outside<'_>, ready: &mut Ready) {
         let mut begins = task.begins(outside.now);
         if let Some(slot) = task.slot {
@@ -194,7 +144,7 @@ impl Disk {
         }
     }
 
-    /// An operation comes to its next stage.
+    /// Advances an operation to its next stage.
     pub(super) fn on_stage(&mut self, number: u64, outside: &mut Outside<'_>, ready: &mut Ready) {
         let number = number as u32;
         let task = self.tasks.at(number);
@@ -230,7 +180,7 @@ impl Disk {
         }
     }
 
-    /// The cache has all of it, or never will.
+    /// Records that an operation has reached the page cache or has failed.
     fn took_effect(&mut self, number: u32) {
         let task = self.tasks.at(number);
         let Some(slot) = task.slot else {
@@ -245,7 +195,7 @@ impl Disk {
         }
     }
 
-    /// D1: an operation has ended, unless a stall holds it.
+    /// Completes an operation, unless the disk is stalled.
     fn end(&mut self, number: u32, outside: &mut Outside<'_>, ready: &mut Ready) {
         if outside.now < outside.stalled {
             let late = self.tasks.at(number).place.bits(32, 20);
@@ -253,12 +203,12 @@ impl Disk {
         }
         let task = self.tasks.remove(number);
         let Stage::Ends(ending) = task.stage else {
-            unreachable!("D1: only what ends has ended");
+            unreachable!("the operation is in its last stage");
         };
-        let answer = match ending {
-            Ending::Told(answer) => answer,
+        let result = match ending {
+            Ending::Result(result) => result,
             Ending::Sync(covered) => {
-                let slot = task.slot.expect("a sync is of a file");
+                let slot = task.slot.expect("a sync has a file");
                 self.files.synced(slot, task.place, covered, outside)
             }
             Ending::SyncDir(covered) => {
@@ -268,10 +218,10 @@ impl Disk {
         let bits = task.place.bits >> 40;
         match (task.slot, task.change) {
             (Some(slot), Some(change)) => {
-                let told = (task.op, bits, answer);
-                self.files.at(slot).change_ended(change, told, ready);
+                let completion = (task.op, bits, result);
+                self.files.at(slot).change_ended(change, completion, ready);
             }
-            _ => ready.push(bits, Coming::Done(task.op, answer)),
+            _ => ready.push(bits, Coming::Done(task.op, result)),
         }
         if let Some(slot) = task.slot {
             self.files.release(slot, outside.media);
@@ -288,59 +238,7 @@ pub(super) fn length(bytes: &[Bytes]) -> u64 {
     bytes.iter().map(|bytes| bytes.len() as u64).sum()
 }
 
-impl Task {
-    fn new(
-        op: Op,
-        what: DiskOp,
-        slot: Option<u32>,
-        place: Place,
-        outside: &mut Outside<'_>,
-    ) -> Task {
-        let Place { entity, n, .. } = place;
-        let span = match what {
-            DiskOp::Sync(_) | DiskOp::SyncAside(_) | DiskOp::SyncDir(_) => outside.weather.sync,
-            _ => outside.weather.disk,
-        };
-        // One in eight takes no time at all.
-        let mut lasts = match place.bits(0, 3) {
-            0 => 0,
-            _ => span.draw(outside.draw, Domain::DiskLatency, entity, n),
-        };
-        if outside.dice.fires(Chance::Stall, entity, n) {
-            lasts += (1 + place.bits(48, 16) % 20) * SECOND;
-        }
-        Task {
-            op,
-            what,
-            slot,
-            change: None,
-            place,
-            half_until: None,
-            ends: outside.now + lasts,
-            stage: Stage::Begins,
-        }
-    }
-
-    /// When it would begin: at once, at its end, or between.
-    fn begins(&self, now: Nanos) -> Nanos {
-        match self.place.bits(3, 3) {
-            0..=2 => now,
-            3 => self.ends,
-            _ => now + (self.ends - now) * self.place.bits(8, 8) / 256,
-        }
-    }
-
-    /// One write or removal in eight is half done first.
-    fn halve(&mut self, begins: Nanos) {
-        let may = matches!(self.what, DiskOp::Write { .. } | DiskOp::Remove { .. });
-        if may && self.place.bits(16, 3) == 0 {
-            let lasts = self.ends.saturating_sub(begins);
-            self.half_until = Some(begins + 1 + lasts * self.place.bits(24, 8) / 256);
-        }
-    }
-}
-
-/// What happens to one open file.
+/// The operations on open files.
 impl Files {
     fn begin(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) -> Stage {
         let open = self.at(slot);
@@ -350,7 +248,7 @@ impl Files {
             DiskOp::Write { .. } | DiskOp::Allocate { .. } | DiskOp::Truncate { .. }
         );
         if changes && !open.writable {
-            return told(Err(Fault::Broken));
+            return ends_with(Err(Fault::Broken));
         }
         let may_be_busy = !matches!(
             task.what,
@@ -358,64 +256,64 @@ impl Files {
         );
         let busy = may_be_busy && place.fails(Chance::Busy, &open.path, outside);
         match &task.what {
-            DiskOp::Write { .. } if busy => self.refuses(Fault::Busy, task, slot, outside),
-            _ if busy => told(Err(Fault::Busy)),
+            DiskOp::Write { .. } if busy => self.reject_write(Fault::Busy, task, slot, outside),
+            _ if busy => ends_with(Err(Fault::Busy)),
             DiskOp::Write { .. } => self.write(task, slot, outside),
             DiskOp::Allocate { to, .. } => {
                 let more = *to > open.granted;
                 let full = outside.full || place.fails(Chance::Full, &open.path, outside);
                 if more && full {
-                    return told(Err(Fault::Full));
+                    return ends_with(Err(Fault::Full));
                 }
                 match outside.media.allocate(node, *to) {
                     Ok(()) => {
                         open.granted = open.granted.max(*to);
                         done()
                     }
-                    Err(error) => told(Err(fault(error))),
+                    Err(error) => ends_with(Err(fault(error))),
                 }
             }
             DiskOp::Truncate { len, .. } => {
                 let fails = place.fails(Chance::WriteFails, &open.path, outside);
                 if !fails || place.bits(20, 1) == 0 {
                     if let Err(error) = outside.media.truncate(node, *len) {
-                        return told(Err(fault(error)));
+                        return ends_with(Err(fault(error)));
                     }
                     open.granted = open.granted.min(*len);
                 }
                 if fails {
-                    told(Err(Fault::Broken))
+                    ends_with(Err(Fault::Broken))
                 } else {
                     done()
                 }
             }
             DiskOp::Read { at, len, .. } => {
                 if place.fails(Chance::ReadFails, &open.path, outside) {
-                    return told(Err(Fault::Broken));
+                    return ends_with(Err(Fault::Broken));
                 }
                 let read = outside.media.read(node, *at, *len as usize);
-                told(read.map(DiskOutput::Read).map_err(fault))
+                ends_with(read.map(DiskOutput::Read).map_err(fault))
             }
             DiskOp::Sync(_) | DiskOp::SyncAside(_) => match outside.media.sync_begins(node) {
                 Ok(covered) => Stage::Ends(Ending::Sync(covered)),
-                Err(error) => told(Err(fault(error))),
+                Err(error) => ends_with(Err(fault(error))),
             },
             DiskOp::Close(_) => done(),
-            _ => unreachable!("the others concern names"),
+            _ => unreachable!("not a file operation"),
         }
     }
 
     fn write(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) -> Stage {
         let open = self.at(slot);
         let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("it is a write");
+            unreachable!("not a write");
         };
         let (place, node) = (task.place, open.node);
         let end = at + length(bytes);
         let full =
             end > open.granted && (outside.full || place.fails(Chance::Full, &open.path, outside));
         if full || outside.media.allocate(node, end).is_err() {
-            return self.refuses(Fault::Full, task, slot, outside);
+            return self.reject_write(Fault::Full, task, slot, outside);
         }
         let fails = place.fails(Chance::WriteFails, &open.path, outside);
         if !fails && task.half_until.is_none() {
@@ -423,14 +321,14 @@ impl Files {
         }
         self.write_some(task, slot, outside);
         if fails {
-            told(Err(Fault::Broken))
+            ends_with(Err(Fault::Broken))
         } else {
             Stage::Rest
         }
     }
 
-    /// A write that may be tried again. Any part of it may be there, as far as there is room.
-    fn refuses(
+    /// Fails a write with a retriable fault. Any part that fits may be stored.
+    fn reject_write(
         &mut self,
         fault: Fault,
         task: &Task,
@@ -439,18 +337,18 @@ impl Files {
     ) -> Stage {
         let node = self.at(slot).node;
         let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("it is a write");
+            unreachable!("not a write");
         };
         if outside.media.allocate(node, at + length(bytes)).is_ok() {
             self.write_some(task, slot, outside);
         }
-        told(Err(fault))
+        ends_with(Err(fault))
     }
 
-    /// Some of its sectors.
+    /// Stores some sectors of a write.
     fn write_some(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) {
         let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("it is a write");
+            unreachable!("not a write");
         };
         let node = self.at(slot).node;
         let span = (*at, at + length(bytes));
@@ -458,20 +356,20 @@ impl Files {
         for bytes in bytes {
             let fate = task.place.some_sectors(outside.draw, span);
             let written = outside.media.write_some(node, from, bytes, fate);
-            written.expect("its room was set aside");
+            written.expect("the space is allocated");
             from += bytes.len() as u64;
         }
     }
 
     fn write_rest(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) -> Stage {
         let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("it is a write");
+            unreachable!("not a write");
         };
         let node = self.at(slot).node;
         let mut from = *at;
         for bytes in bytes {
             let written = outside.media.write(node, from, bytes);
-            written.expect("its room was set aside");
+            written.expect("the space is allocated");
             from += bytes.len() as u64;
         }
         done()
@@ -483,7 +381,7 @@ impl Files {
         place: Place,
         covered: Covered,
         outside: &mut Outside<'_>,
-    ) -> Answer {
+    ) -> DiskResult {
         let open = self.at(slot);
         let how = if place.fails(Chance::SyncFailsKeeps, &open.path, outside) {
             Failed::Keeps
@@ -498,7 +396,7 @@ impl Files {
         Err(Fault::Broken)
     }
 
-    /// Bytes of a queued range; the `n`th that its file draws for.
+    /// Reads from a queued range. `n` is the counter for its random choices.
     pub(super) fn read_range(
         &mut self,
         (slot, n): (u32, u64),
@@ -516,7 +414,7 @@ impl Files {
             return Err(Fault::Broken);
         }
         let bytes = outside.media.read(open.node, at, len).map_err(fault)?;
-        // The range ends where there is nothing: what was promised is gone.
+        // The file ends within the range, so data is lost.
         if bytes.len() == len {
             Ok(bytes)
         } else {

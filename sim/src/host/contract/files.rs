@@ -1,9 +1,9 @@
-//! Open files by identity: what is under way on each, in which order it may take effect, and who is told.
+//! The open files, and the order of the operations in flight on each.
 //!
-//! F1: writes and truncations of one file take effect, and are told, in the order issued.
-//! F2: a sync begins when every write, truncation and allocation issued before has taken effect.
-//! F3: the machine never truncates or overwrites a range that is queued for sending, or was sent.
-//! F4: a node is closed when its identity was given up, nothing is under way, and no range is queued.
+//! - The changes (writes and truncations) of a file take effect and complete in the order issued.
+//! - A sync starts after every earlier change and allocation has taken effect.
+//! - The machine must not truncate or overwrite a range that is queued for sending or was sent.
+//! - An inode stays open while it has a handle, an operation in flight or a queued range.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,35 +14,35 @@ use super::ready::{Coming, Line, Ready};
 use super::slots::Slots;
 use crate::script::Nanos;
 
-/// What an operation brought.
-pub(super) type Answer = Result<DiskOutput, Fault>;
+/// The result of an operation.
+pub(super) type DiskResult = Result<DiskOutput, Fault>;
 
-/// One identity of a file.
+/// The state of one file handle.
 #[derive(Clone, Debug)]
 pub(super) struct OpenFile {
     pub node: Node,
     pub path: Box<str>,
-    /// Who draws: the path under which it was opened.
+    /// The key of its random choices: the hash of the path that opened it.
     pub entity: u64,
-    /// How often it drew.
+    /// The counter of its random choices.
     n: u64,
-    /// Room was set aside up to here.
+    /// Space is allocated up to here.
     pub granted: u64,
     pub writable: bool,
-    /// Operations under way, ranges queued, and one for the identity itself.
+    /// The reference count: operations in flight, queued ranges, and the handle itself.
     uses: u32,
-    /// When the last of the changes takes effect, and how many have not yet.
+    /// When the last change takes effect, and how many are pending.
     changes: (Nanos, u32),
-    /// The same with the allocations.
+    /// The same, including allocations.
     covered: (Nanos, u32),
-    /// The changes that were not told, with their answers, oldest first.
-    untold: VecDeque<Option<(Op, u64, Answer)>>,
+    /// The changes that are not reported yet, oldest first, with their results.
+    unreported: VecDeque<Option<(Op, u64, DiskResult)>>,
     /// The number of the first of them.
     first: u64,
     line: Line,
     /// Queued ranges: end, start, and how often.
     queued: BTreeMap<(u64, u64), u32>,
-    /// What was sent, from where to where: apart from each other.
+    /// The sent ranges, disjoint, as start and end.
     sent: BTreeMap<u64, u64>,
 }
 
@@ -58,7 +58,7 @@ impl OpenFile {
             uses: 1,
             changes: (0, 0),
             covered: (0, 0),
-            untold: VecDeque::new(),
+            unreported: VecDeque::new(),
             first: 0,
             line: Line::default(),
             queued: BTreeMap::new(),
@@ -66,31 +66,31 @@ impl OpenFile {
         }
     }
 
-    /// The next draw's number.
+    /// Advances the counter of random choices.
     pub(super) fn count(&mut self) -> u64 {
         self.n += 1;
         self.n
     }
 
-    /// F1: a change was issued that would begin then. Answers when it may, and its number among the changes.
+    /// Registers a change. Returns its start time, `wanted` or later, and its number.
     pub(super) fn change_begins(&mut self, wanted: Nanos) -> (Nanos, u64) {
-        self.untold.push_back(None);
-        let number = self.first + self.untold.len() as u64 - 1;
+        self.unreported.push_back(None);
+        let number = self.first + self.unreported.len() as u64 - 1;
         (after(self.changes, wanted), number)
     }
 
-    /// It will take effect then.
+    /// Records when a change will take effect.
     pub(super) fn change_at(&mut self, at: Nanos) {
         self.changes = (at, self.changes.1 + 1);
         self.allocation_at(at);
     }
 
-    /// An allocation will take effect then.
+    /// Records when an allocation will take effect.
     pub(super) fn allocation_at(&mut self, at: Nanos) {
         self.covered = (self.covered.0.max(at), self.covered.1 + 1);
     }
 
-    /// F2: a sync would begin then. Answers when it may.
+    /// The start time of a sync, `wanted` or later.
     pub(super) fn sync_begins(&self, wanted: Nanos) -> Nanos {
         after(self.covered, wanted)
     }
@@ -104,35 +104,40 @@ impl OpenFile {
         self.covered.1 -= 1;
     }
 
-    /// F1: a change has ended; all that may be told is.
-    pub(super) fn change_ended(&mut self, number: u64, told: (Op, u64, Answer), ready: &mut Ready) {
-        self.untold[(number - self.first) as usize] = Some(told);
-        while let Some(Some(_)) = self.untold.front() {
-            let front = self.untold.pop_front().flatten();
-            let (op, drawn, answer) = front.expect("it was just seen");
+    /// Completes a change, and reports the completed ones in order.
+    pub(super) fn change_ended(
+        &mut self,
+        number: u64,
+        completion: (Op, u64, DiskResult),
+        ready: &mut Ready,
+    ) {
+        self.unreported[(number - self.first) as usize] = Some(completion);
+        while let Some(Some(_)) = self.unreported.front() {
+            let front = self.unreported.pop_front().flatten();
+            let (op, drawn, result) = front.expect("the first change has completed");
             self.first += 1;
-            ready.push_in(&mut self.line, drawn, Coming::Done(op, answer));
+            ready.push_in(&mut self.line, drawn, Coming::Done(op, result));
         }
     }
 
-    /// F3 for a write or truncation of these bytes.
+    /// Panics if these bytes are queued for sending or were sent.
     pub(super) fn may_change(&self, from: u64, to: u64) {
         let beyond = self.queued.range((from + 1, 0)..);
         let touched = beyond.map(|((_, start), _)| *start).any(|start| start < to);
         assert!(
             !touched,
-            "F3: bytes {from} to {to} of {} are queued for sending",
+            "bytes {from} to {to} of {} are queued for sending",
             self.path
         );
         let last = self.sent.range(..to).next_back();
         assert!(
             last.is_none_or(|(_, end)| *end <= from),
-            "F3: of bytes {from} to {to} of {} some were sent",
+            "bytes {from} to {to} of {} overlap a sent range",
             self.path
         );
     }
 
-    /// F3: these bytes were sent.
+    /// Records that these bytes were sent.
     fn was_sent(&mut self, mut from: u64, mut to: u64) {
         while let Some((&start, &end)) = self.sent.range(..=to).next_back()
             && end >= from
@@ -144,9 +149,9 @@ impl OpenFile {
     }
 }
 
-/// Not before those under way.
-fn after((last, under_way): (Nanos, u32), wanted: Nanos) -> Nanos {
-    if under_way > 0 {
+/// `wanted`, or a time after the pending operations if that is later.
+fn after((last, pending): (Nanos, u32), wanted: Nanos) -> Nanos {
+    if pending > 0 {
         wanted.max(last + 1)
     } else {
         wanted
@@ -161,35 +166,35 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// `file` names it from now on.
+    /// Binds a handle to an open file.
     pub(super) fn open(&mut self, file: File, open: OpenFile) {
         let slot = self.slots.insert(open);
         let before = self.by_identity.insert(file, slot);
-        assert!(before.is_none(), "I1: {file:?} names a second file");
+        assert!(before.is_none(), "handle {file:?} is already in use");
     }
 
-    /// The place of a file that is open.
+    /// The slot of an open file.
     pub(super) fn find(&self, file: File) -> Option<u32> {
         self.by_identity.get(&file).copied()
     }
 
-    /// What is in a place.
+    /// The file in a slot.
     pub(super) fn at(&mut self, slot: u32) -> &mut OpenFile {
         self.slots.at(slot)
     }
 
-    /// Its identity is given up.
+    /// Drops a handle.
     pub(super) fn forget(&mut self, file: File, media: &mut Media) {
         let slot = self.by_identity.remove(&file);
-        self.release(slot.expect("a known file is forgotten"), media);
+        self.release(slot.expect("the handle is open"), media);
     }
 
-    /// Something more keeps it open.
+    /// Adds a reference.
     pub(super) fn keep(&mut self, slot: u32) {
         self.at(slot).uses += 1;
     }
 
-    /// F4: and does no longer.
+    /// Drops a reference, and closes the inode with the last one.
     pub(super) fn release(&mut self, slot: u32, media: &mut Media) {
         let open = self.at(slot);
         open.uses -= 1;
@@ -199,13 +204,13 @@ impl Files {
         }
     }
 
-    /// A range is queued for sending.
+    /// Pins a range that is queued for sending.
     pub(super) fn queue(&mut self, slot: u32, from: u64, to: u64) {
         self.keep(slot);
         *self.at(slot).queued.entry((to, from)).or_default() += 1;
     }
 
-    /// It was sent, or never will be.
+    /// Unpins a range that was sent or discarded.
     pub(super) fn unqueue(
         &mut self,
         slot: u32,
@@ -217,7 +222,7 @@ impl Files {
             self.at(slot).was_sent(from, to);
         }
         let queued = &mut self.at(slot).queued;
-        let times = queued.get_mut(&(to, from)).expect("it was queued");
+        let times = queued.get_mut(&(to, from)).expect("the range is queued");
         *times -= 1;
         if *times == 0 {
             queued.remove(&(to, from));

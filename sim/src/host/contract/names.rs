@@ -1,22 +1,22 @@
-//! Operations on names. They are unordered among each other and against files.
+//! Directory operations. They are not ordered with respect to each other or to file operations.
 
 use ottla_machine::{DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
 use ottla_media::{CoveredNames, Media, MediaError, Opening, Status};
 
 use super::dirs::Dirs;
-use super::disk::{Ending, Stage, Task, done, fault, told};
-use super::files::{Answer, Files, OpenFile};
+use super::files::{DiskResult, Files, OpenFile};
+use super::task::{Ending, Stage, Task, done, ends_with, fault};
 use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Chance;
 
-/// The tables that names lead to.
+/// The tables of open files and directories.
 pub(super) struct Names<'a> {
     pub files: &'a mut Files,
     pub dirs: &'a mut Dirs,
 }
 
-/// The path that an operation is about; what is gone has none.
+/// The path of an operation, or an empty string if its directory is gone.
 pub(super) fn path_of(dirs: &Dirs, what: &DiskOp) -> String {
     let path = match what {
         DiskOp::Open { dir, name, .. }
@@ -26,21 +26,21 @@ pub(super) fn path_of(dirs: &Dirs, what: &DiskOp) -> String {
             to: (dir, name), ..
         } => dirs.join(*dir, name),
         DiskOp::SyncDir(dir) | DiskOp::List { dir, .. } | DiskOp::Space(dir) => dirs.path(*dir),
-        _ => unreachable!("the others concern a file"),
+        _ => unreachable!("not a directory operation"),
     };
     path.unwrap_or_default()
 }
 
-/// A sync of a directory ends.
+/// Completes the sync of a directory.
 pub(super) fn synced(
     dirs: &Dirs,
     what: &DiskOp,
     place: Place,
     covered: CoveredNames,
     outside: &mut Outside<'_>,
-) -> Answer {
+) -> DiskResult {
     let DiskOp::SyncDir(dir) = what else {
-        unreachable!("it is a sync of a directory");
+        unreachable!("not a SyncDir");
     };
     let path = dirs.path(*dir).ok_or(Fault::Gone)?;
     if place.fails(Chance::SyncDirFails, &path, outside) {
@@ -66,12 +66,12 @@ impl Names<'_> {
             DiskOp::Rename { .. } => self.rename(task, outside),
             DiskOp::List { .. } => self.list(task, outside),
             DiskOp::Space(_) => self.space(task, outside),
-            _ => unreachable!("the others concern a file"),
+            _ => unreachable!("not a directory operation"),
         };
-        told(begun)
+        ends_with(begun)
     }
 
-    fn open(&mut self, task: &Task, outside: &mut Outside<'_>) -> Answer {
+    fn open(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
         let DiskOp::Open {
             dir,
             name,
@@ -79,7 +79,7 @@ impl Names<'_> {
             mode,
         } = &task.what
         else {
-            unreachable!("it is an open");
+            unreachable!("not an Open");
         };
         let path = self.dirs.join(*dir, name).ok_or(Fault::Gone)?;
         let place = task.place;
@@ -92,7 +92,7 @@ impl Names<'_> {
             truncate: *mode == Mode::Fresh,
         };
         if place.fails(Chance::NamesFail, &path, outside) {
-            // The file may be there nevertheless.
+            // The file may be created despite the failure.
             if create
                 && place.bits(20, 1) == 0
                 && let Ok(status) = outside.media.open(&path, how)
@@ -101,7 +101,7 @@ impl Names<'_> {
             }
             return Err(Fault::Broken);
         }
-        if create && makes(place, &path, outside) {
+        if create && lacks_space(place, &path, outside) {
             return Err(Fault::Full);
         }
         let status = outside.media.open(&path, how).map_err(fault)?;
@@ -111,9 +111,9 @@ impl Names<'_> {
         Ok(DiskOutput::Opened { len: status.len })
     }
 
-    fn make_dir(&mut self, task: &Task, outside: &mut Outside<'_>) -> Answer {
+    fn make_dir(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
         let DiskOp::MakeDir { dir, name, made } = &task.what else {
-            unreachable!("it makes a directory");
+            unreachable!("not a MakeDir");
         };
         let path = self.dirs.join(*dir, name).ok_or(Fault::Gone)?;
         let place = task.place;
@@ -124,7 +124,7 @@ impl Names<'_> {
         if fails && place.bits(20, 1) == 0 {
             return Err(Fault::Broken);
         }
-        if makes(place, &path, outside) {
+        if lacks_space(place, &path, outside) {
             return Err(Fault::Full);
         }
         outside.media.make_dir(&path).map_err(fault)?;
@@ -135,9 +135,9 @@ impl Names<'_> {
         Ok(DiskOutput::Done)
     }
 
-    fn rename(&mut self, task: &Task, outside: &mut Outside<'_>) -> Answer {
+    fn rename(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
         let DiskOp::Rename { from, to } = &task.what else {
-            unreachable!("it is a rename");
+            unreachable!("not a Rename");
         };
         let old = self.dirs.join(from.0, &from.1).ok_or(Fault::Gone)?;
         let new = self.dirs.join(to.0, &to.1).ok_or(Fault::Gone)?;
@@ -163,14 +163,14 @@ impl Names<'_> {
 
     fn remove(&mut self, task: &Task, outside: &mut Outside<'_>) -> Stage {
         let DiskOp::Remove { dir, name } = &task.what else {
-            unreachable!("it is a removal");
+            unreachable!("not a Remove");
         };
         let Some(path) = self.dirs.join(*dir, name) else {
-            return told(Err(Fault::Gone));
+            return ends_with(Err(Fault::Gone));
         };
         let place = task.place;
         if place.fails(Chance::Busy, &path, outside) {
-            return told(Err(Fault::Busy));
+            return ends_with(Err(Fault::Busy));
         }
         let fails = place.fails(Chance::NamesFail, &path, outside);
         if !fails && task.half_until.is_none() {
@@ -184,12 +184,12 @@ impl Names<'_> {
             for (nth, (name, status)) in listed.into_iter().enumerate() {
                 if !status.is_dir && place.bits >> (nth % 64) & 1 == 0 {
                     let gone = outside.media.unlink(&format!("{path}/{name}"));
-                    gone.expect("it was listed");
+                    gone.expect("the file was listed");
                 }
             }
         }
         if fails {
-            told(Err(Fault::Broken))
+            ends_with(Err(Fault::Broken))
         } else {
             Stage::Rest
         }
@@ -197,30 +197,30 @@ impl Names<'_> {
 
     pub(super) fn remove_rest(&mut self, task: &Task, outside: &mut Outside<'_>) -> Stage {
         let DiskOp::Remove { dir, name } = &task.what else {
-            unreachable!("it is a removal");
+            unreachable!("not a Remove");
         };
         let Some(path) = self.dirs.join(*dir, name) else {
-            return told(Err(Fault::Gone));
+            return ends_with(Err(Fault::Gone));
         };
         match remove_all(outside.media, &path) {
             Ok(()) => {
                 self.dirs.remove(*dir, name);
                 done()
             }
-            Err(error) => told(Err(fault(error))),
+            Err(error) => ends_with(Err(fault(error))),
         }
     }
 
-    fn list(&mut self, task: &Task, outside: &mut Outside<'_>) -> Answer {
+    fn list(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
         let DiskOp::List { dir, after, most } = &task.what else {
-            unreachable!("it is a listing");
+            unreachable!("not a List");
         };
         let path = self.dirs.path(*dir).ok_or(Fault::Gone)?;
-        asked(task.place, &path, outside)?;
+        query_faults(task.place, &path, outside)?;
         let after = after.as_ref().map(Name::as_str);
         let listed = outside.media.list(&path, after, *most as usize);
         let entry = |(name, status): (String, Status)| DirEntry {
-            name: Name::new(&name).expect("a name on the disk is a name"),
+            name: Name::new(&name).expect("names on the disk are valid"),
             kind: if status.is_dir { Kind::Dir } else { Kind::File },
             len: status.len,
         };
@@ -228,20 +228,20 @@ impl Names<'_> {
         Ok(DiskOutput::Listed(entries.collect()))
     }
 
-    fn space(&mut self, task: &Task, outside: &mut Outside<'_>) -> Answer {
+    fn space(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
         let DiskOp::Space(dir) = &task.what else {
-            unreachable!("it asks for space");
+            unreachable!("not a Space");
         };
         let path = self.dirs.path(*dir).ok_or(Fault::Gone)?;
-        asked(task.place, &path, outside)?;
+        query_faults(task.place, &path, outside)?;
         let (free, total) = outside.media.space();
         let free = if outside.full { 0 } else { free };
         Ok(DiskOutput::Space { free, total })
     }
 }
 
-/// A question that changes nothing may fail.
-fn asked(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Fault> {
+/// Injects the faults of a read-only query.
+fn query_faults(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Fault> {
     if place.fails(Chance::Busy, path, outside) {
         return Err(Fault::Busy);
     }
@@ -251,8 +251,8 @@ fn asked(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Faul
     Ok(())
 }
 
-/// Whether something would have to be made for which there is no room.
-fn makes(place: Place, path: &str, outside: &mut Outside<'_>) -> bool {
+/// Whether the path must be created and the disk is full.
+fn lacks_space(place: Place, path: &str, outside: &mut Outside<'_>) -> bool {
     let there = outside.media.status(path).is_ok();
     !there && (outside.full || place.fails(Chance::Full, path, outside))
 }
@@ -261,7 +261,7 @@ fn is_dir(media: &Media, path: &str) -> bool {
     media.status(path).is_ok_and(|status| status.is_dir)
 }
 
-/// A file, or a directory with all that is in it; what is absent is removed.
+/// Removes a file or a directory tree. A missing path is not an error.
 fn remove_all(media: &mut Media, path: &str) -> Result<(), MediaError> {
     match media.status(path) {
         Err(_) => Ok(()),

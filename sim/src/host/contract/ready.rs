@@ -1,5 +1,5 @@
-//! What is ready to be told to the machine. An event may overtake others, but at most so many, and never one of its own line (a
-//! connection, the changes of a file): by a key that is drawn when it becomes ready, so that the choice costs no search.
+//! The events that are ready for the machine. An event may overtake a few others, but none of its
+//! own [`Line`]. A random key, chosen on insertion, decides the order without a search.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -10,12 +10,12 @@ use ottla_machine::{CloseReason, Conn, DiskOutput, Fault, Op, Peer};
 /// An event may overtake this many others.
 const OVERTAKES: u64 = 64;
 
-/// What will be told.
+/// A ready event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Coming {
     Opened(Conn, Peer),
     Received(Conn, Bytes),
-    /// How much was sent is looked up when it is told.
+    /// The count is looked up on delivery.
     Sent(Conn),
     Closed(Conn, CloseReason),
     Done(Op, Result<DiskOutput, Fault>),
@@ -48,11 +48,11 @@ impl Ord for Entry {
     }
 }
 
-/// The key of the last event of a line.
+/// A sequence that stays in order (a connection, or a file's changes), as its last key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Line(u64);
 
-/// What is ready.
+/// The queue of ready events.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ready {
     heap: BinaryHeap<Reverse<Entry>>,
@@ -60,12 +60,12 @@ pub(super) struct Ready {
 }
 
 impl Ready {
-    /// In any order; `drawn` decides.
+    /// Adds an unordered event. `drawn` is random.
     pub(super) fn push(&mut self, drawn: u64, what: Coming) {
         self.push_in(&mut Line::default(), drawn, what);
     }
 
-    /// After everything that was pushed in this line before.
+    /// Adds an event behind the others of its line.
     pub(super) fn push_in(&mut self, line: &mut Line, drawn: u64, what: Coming) {
         self.number += 1;
         line.0 = line.0.max(self.number + drawn % OVERTAKES);
@@ -76,7 +76,7 @@ impl Ready {
         }));
     }
 
-    /// What is told next.
+    /// Takes the next event.
     pub(super) fn pop(&mut self) -> Option<Coming> {
         self.heap.pop().map(|Reverse(entry)| entry.what)
     }

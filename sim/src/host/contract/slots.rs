@@ -1,6 +1,6 @@
-//! Things under a small number each, which is used again when the thing is gone.
+//! A slab: values under small indexes, which are reused.
 
-/// The things.
+/// The slab.
 #[derive(Clone, Debug)]
 pub(super) struct Slots<T> {
     places: Vec<Option<T>>,
@@ -17,30 +17,30 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// Puts a thing in; answers its number.
-    pub(super) fn insert(&mut self, thing: T) -> u32 {
+    /// Inserts a value and returns its index.
+    pub(super) fn insert(&mut self, value: T) -> u32 {
         if let Some(number) = self.free.pop() {
-            self.places[number as usize] = Some(thing);
+            self.places[number as usize] = Some(value);
             return number;
         }
-        self.places.push(Some(thing));
+        self.places.push(Some(value));
         (self.places.len() - 1) as u32
     }
 
-    /// Takes a thing out for good.
+    /// Removes a value.
     pub(super) fn remove(&mut self, number: u32) -> T {
-        let thing = self.places[number as usize].take();
+        let value = self.places[number as usize].take();
         self.free.push(number);
-        thing.expect("a thing is taken out once")
+        value.expect("the slot is occupied")
     }
 
-    /// The thing of this number.
+    /// The value at this index.
     pub(super) fn at(&mut self, number: u32) -> &mut T {
-        let thing = self.places[number as usize].as_mut();
-        thing.expect("a number is known while its thing is there")
+        let value = self.places[number as usize].as_mut();
+        value.expect("the slot is occupied")
     }
 
-    /// How many there are.
+    /// The number of values.
     pub(super) fn len(&self) -> usize {
         self.places.len() - self.free.len()
     }

@@ -1,4 +1,4 @@
-//! That the contract arm uses every freedom that CONTRACT.md leaves. What it says itself is tried by `host::conformance`.
+//! Checks that the contract host does all that CONTRACT.md allows. See also `host::conformance`.
 
 mod connections;
 mod disk;

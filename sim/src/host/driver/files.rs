@@ -1,8 +1,8 @@
-//! System calls about files, made on the simulated disk as a kernel would: short, interrupted, refused, or failing half done.
+//! File system calls on the simulated disk. They can be short, interrupted, rejected or half done.
 //!
-//! F1: what is drawn for a call depends on its path, on the life, and on how many calls were made there before.
-//! F2: a write is refused for want of room only beyond the file's length and what was set aside for it.
-//! F3: what failed on purpose is in `outside.failed`; short and interrupted calls excuse nothing and are not.
+//! - Random choices depend only on the path, the incarnation and the path's count of calls.
+//! - A write runs out of space only beyond the file's length and its allocation.
+//! - `outside.failed` lists injected failures. Short and interrupted calls do not count.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Chance;
 
-/// What a kernel says of a disk that fails.
+/// An I/O error.
 const EIO: Errno = Errno::Other(5);
-/// A directory where a file is wanted, or the other way round.
+/// A directory in place of a file, or the reverse.
 const ENOTDIR: Errno = Errno::Other(20);
 
-/// A change of a file that was opened to be read.
+/// A change to a read-only file.
 const EBADF: Errno = Errno::Other(9);
 
 /// An open file.
@@ -30,19 +30,19 @@ struct Open {
     node: Node,
     path: Box<str>,
     entity: u64,
-    /// How many calls drew here, counted from the open's own number.
+    /// The counter of its random choices, which starts at that of the open call.
     calls: u64,
-    /// It is known to have room up to here.
+    /// Space is allocated up to here.
     room: u64,
     writable: bool,
 }
 
-/// The descriptors of one life.
+/// The file descriptors of one incarnation.
 #[derive(Clone, Debug)]
 pub(super) struct Files {
     root: Dir,
     places: Vec<Option<Open>>,
-    /// How many calls were made by each path.
+    /// The number of calls on each path.
     made: BTreeMap<u64, u64>,
 }
 
@@ -61,14 +61,12 @@ impl Files {
         open.expect("the driver core's file is open")
     }
 
-    /// F1: where this call draws.
+    /// The random choices of this call.
     pub(super) fn place(&mut self, call: &FileCall, outside: &Outside<'_>) -> Place {
         if let Some(file) = call.file() {
             return self.next_of(file, outside);
         }
-        let path = call
-            .path()
-            .expect("a call is about a file or names a place");
+        let path = call.path().expect("a call has a descriptor or a path");
         let entity = entity(&path.rest);
         let made = self.made.entry(entity).or_default();
         *made += 1;
@@ -142,12 +140,12 @@ impl Files {
             }
             FileCall::Lookup { path } => {
                 let path = self.path(&path);
-                let looked = named(place, path, Errno::NoMemory, outside);
+                let looked = path_faults(place, path, Errno::NoMemory, outside);
                 let status = looked.and_then(|()| outside.media.status(path).map_err(errno));
-                CallDone::Stat(status.map(looked_at))
+                CallDone::Stat(status.map(stat))
             }
             FileCall::StatFs { path } => {
-                let space = named(place, self.path(&path), Errno::NoMemory, outside);
+                let space = path_faults(place, self.path(&path), Errno::NoMemory, outside);
                 let (free, total) = outside.media.space();
                 let free = if outside.full { 0 } else { free };
                 CallDone::Space(space.map(|()| (free, total)))
@@ -169,18 +167,18 @@ impl Files {
             create: matches!(mode, Mode::Create | Mode::Fresh),
             truncate: mode == Mode::Fresh,
         };
-        let failed = named(place, path, Errno::NoDescriptors, outside);
+        let failed = path_faults(place, path, Errno::NoDescriptors, outside);
         if failed == Err(EIO)
             && how.create
             && place.bits(20, 1) == 0
             && let Ok(status) = outside.media.open(path, how)
         {
-            // The file may be there nevertheless.
+            // The file may be created despite the failure.
             outside.media.close(status.node);
         }
         failed?;
         if how.create && outside.media.status(path).is_err() {
-            room_for_names(place, path, outside)?;
+            space_for_entry(place, path, outside)?;
         }
         let status = outside.media.open(path, how).map_err(errno)?;
         let index = file.0 as usize;
@@ -229,7 +227,7 @@ impl Files {
         }
         let beyond = at + most as u64 > open.room;
         if beyond && (outside.full || place.fails(Chance::Full, &open.path, outside)) {
-            // F2: what fits is written, the next call says why no more.
+            // Write what fits. The next call reports the error.
             most = open.room.saturating_sub(at) as usize;
             if most == 0 {
                 return Err(Errno::NoSpace);
@@ -287,7 +285,7 @@ impl Files {
         outside.media.read(open.node, at, len).map_err(errno)
     }
 
-    /// What a send of a file's range finds there: bytes, or nothing in memory.
+    /// Reads a range for `sendfile`. Returns `None` if it is not in the page cache.
     pub(super) fn range(
         &mut self,
         (file, at, len): (Fd, u64, usize),
@@ -356,7 +354,7 @@ impl Files {
         if fails { Err(EIO) } else { Ok(()) }
     }
 
-    /// A sync begins.
+    /// Starts a sync.
     pub(super) fn sync_begins(
         &mut self,
         file: Fd,
@@ -366,7 +364,7 @@ impl Files {
         outside.media.sync_begins(node).map_err(errno)
     }
 
-    /// It ends.
+    /// Completes a sync.
     pub(super) fn sync_ends(
         &mut self,
         file: Fd,
@@ -390,7 +388,7 @@ impl Files {
         CallDone::Plain(failed.and(Err(EIO)))
     }
 
-    /// A sync of a directory ends.
+    /// Completes the sync of a directory.
     pub(super) fn dir_sync_ends(
         &mut self,
         path: &Path,
@@ -421,11 +419,11 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Result<Vec<DirEntry>, Errno> {
         let path = self.path(path);
-        named(place, path, Errno::NoDescriptors, outside)?;
+        path_faults(place, path, Errno::NoDescriptors, outside)?;
         let after = after.map(Name::as_str);
         let listed = outside.media.list(path, after, most as usize);
         let entry = |(name, status): (String, Status)| DirEntry {
-            name: Name::new(&name).expect("names come from names"),
+            name: Name::new(&name).expect("names on the disk are valid"),
             kind: kind(status),
             len: status.len,
         };
@@ -444,12 +442,12 @@ impl Files {
             other => unreachable!("{other:?} changes no names"),
         };
         let path = self.path(path);
-        let failed = named(place, path, Errno::NoMemory, outside);
+        let failed = path_faults(place, path, Errno::NoMemory, outside);
         if failed.is_err() && (failed != Err(EIO) || place.bits(20, 1) == 0) {
             return failed;
         }
         if needs_room {
-            room_for_names(place, path, outside)?;
+            space_for_entry(place, path, outside)?;
         }
         let media = &mut *outside.media;
         let changed = match call {
@@ -458,26 +456,31 @@ impl Files {
             FileCall::Unlinkat { .. } => media.unlink(path),
             _ => media.remove_dir(path),
         };
-        // A disk that fails may have done it nevertheless.
+        // The change may take effect despite the failure.
         failed.and(changed.map_err(errno))
     }
 }
 
-/// Whether this call is interrupted: nothing was done.
+/// Whether this call is interrupted before it has any effect.
 pub(super) fn interrupted(place: Place, outside: &mut Outside<'_>) -> bool {
     let (entity, n) = (place.entity, place.n);
     outside.dice.fires(Chance::Interrupted, entity, n)
 }
 
-/// Less than `most`, which is more than 1; not nothing.
+/// A length of at least 1 and less than `most`, which must exceed 1.
 pub(super) fn short(most: usize, place: Place, outside: &Outside<'_>) -> usize {
     let less = most as u64 - 1;
     let draw = outside.draw;
     1 + draw.below(Domain::DiskShort, place.entity, place.n, less) as usize
 }
 
-/// What may go wrong with any call by a name; `busy` is what it lacks then.
-fn named(place: Place, path: &str, busy: Errno, outside: &mut Outside<'_>) -> Result<(), Errno> {
+/// Injects the faults of any call with a path. `busy` is its error for a lack of resources.
+fn path_faults(
+    place: Place,
+    path: &str,
+    busy: Errno,
+    outside: &mut Outside<'_>,
+) -> Result<(), Errno> {
     if interrupted(place, outside) {
         Err(Errno::Interrupted)
     } else if place.fails(Chance::Busy, path, outside) {
@@ -489,8 +492,8 @@ fn named(place: Place, path: &str, busy: Errno, outside: &mut Outside<'_>) -> Re
     }
 }
 
-/// A new name takes room in its directory.
-fn room_for_names(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Errno> {
+/// Fails if the disk has no space for a new directory entry.
+fn space_for_entry(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Errno> {
     if outside.full || place.fails(Chance::Full, path, outside) {
         Err(Errno::NoSpace)
     } else {
@@ -502,7 +505,7 @@ fn kind(status: Status) -> Kind {
     if status.is_dir { Kind::Dir } else { Kind::File }
 }
 
-fn looked_at(status: Status) -> Stat {
+fn stat(status: Status) -> Stat {
     Stat {
         kind: kind(status),
         len: status.len,

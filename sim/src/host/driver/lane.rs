@@ -1,5 +1,5 @@
-//! A lane: calls about files that are made one after the other, and take their time. When within it the disk changes is drawn: at the
-//! beginning or at the end; a sync covers what was there when it began.
+//! A queue of file calls that run one at a time, like a worker thread. A call changes the disk at
+//! its start or at its end. A sync covers what was written when it started.
 
 use std::collections::VecDeque;
 
@@ -14,13 +14,13 @@ use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
 use crate::script::{Chance, SECOND};
 
-/// What is left to do of the call that is under way.
+/// The remaining work of the running call.
 #[derive(Clone, Debug)]
-enum Rest {
+enum Remaining {
     Call(FileCall),
     Sync(Fd, Covered),
     SyncDir(Path, CoveredNames),
-    Answer(CallDone),
+    Result(CallDone),
 }
 
 /// A lane.
@@ -28,11 +28,11 @@ enum Rest {
 pub(super) struct Lane {
     stage: u64,
     queue: VecDeque<(CallId, FileCall)>,
-    running: Option<(CallId, Place, Rest)>,
+    running: Option<(CallId, Place, Remaining)>,
 }
 
 impl Lane {
-    /// One that puts this stage on the agenda.
+    /// A lane that schedules its events with this stage number.
     pub(super) fn new(stage: u64) -> Lane {
         Lane {
             stage,
@@ -41,7 +41,7 @@ impl Lane {
         }
     }
 
-    /// A call is to be made after all others.
+    /// Queues a call.
     pub(super) fn push(
         &mut self,
         id: CallId,
@@ -50,10 +50,10 @@ impl Lane {
         outside: &mut Outside<'_>,
     ) {
         self.queue.push_back((id, call));
-        self.go_on(files, outside);
+        self.start_next(files, outside);
     }
 
-    fn go_on(&mut self, files: &mut Files, outside: &mut Outside<'_>) {
+    fn start_next(&mut self, files: &mut Files, outside: &mut Outside<'_>) {
         if self.running.is_some() {
             return;
         }
@@ -74,15 +74,15 @@ impl Lane {
         }
         let rest = match call {
             FileCall::Fdatasync { file } => match files.sync_begins(file, outside) {
-                Ok(covered) => Rest::Sync(file, covered),
-                Err(errno) => Rest::Answer(CallDone::Plain(Err(errno))),
+                Ok(covered) => Remaining::Sync(file, covered),
+                Err(errno) => Remaining::Result(CallDone::Plain(Err(errno))),
             },
             FileCall::FsyncDir { path } => {
                 let covered = outside.media.dir_sync_begins();
-                Rest::SyncDir(path, covered)
+                Remaining::SyncDir(path, covered)
             }
-            call if place.bits(3, 1) == 0 => Rest::Answer(files.perform(call, place, outside)),
-            call => Rest::Call(call),
+            call if place.bits(3, 1) == 0 => Remaining::Result(files.perform(call, place, outside)),
+            call => Remaining::Call(call),
         };
         self.running = Some((id, place, rest));
         self.schedule(outside.now + lasts, outside);
@@ -93,26 +93,28 @@ impl Lane {
         outside.agenda.at(at, Happening::Host(outside.life, stage));
     }
 
-    /// The call ends, unless a stall holds it; the next begins.
+    /// Completes the running call and starts the next, unless the disk is stalled.
     pub(super) fn on_stage(
         &mut self,
         files: &mut Files,
         outside: &mut Outside<'_>,
     ) -> Option<Finished> {
         if outside.now < outside.stalled {
-            // A stall may be over earlier than it was to be.
+            // Check again soon, because a stall can end early.
             let at = outside.stalled.min(outside.now + SECOND);
             self.schedule(at, outside);
             return None;
         }
         let (id, place, rest) = self.running.take()?;
         let done = match rest {
-            Rest::Call(call) => files.perform(call, place, outside),
-            Rest::Sync(file, covered) => files.sync_ends(file, covered, place, outside),
-            Rest::SyncDir(path, covered) => files.dir_sync_ends(&path, covered, place, outside),
-            Rest::Answer(done) => done,
+            Remaining::Call(call) => files.perform(call, place, outside),
+            Remaining::Sync(file, covered) => files.sync_ends(file, covered, place, outside),
+            Remaining::SyncDir(path, covered) => {
+                files.dir_sync_ends(&path, covered, place, outside)
+            }
+            Remaining::Result(done) => done,
         };
-        self.go_on(files, outside);
+        self.start_next(files, outside);
         Some((id, done))
     }
 }

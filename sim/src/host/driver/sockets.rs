@@ -1,7 +1,6 @@
-//! System calls about connections. A call that must wait is tried again in the turn after the network has said something, as on readiness.
+//! Socket system calls. A call that would block is retried in the turn after a notification.
 //!
-//! S1: a call is answered once; none of a connection is answered that was asked for before its `CloseConn` and not made yet.
-//! S2: nothing is read without a `Recv`.
+//! A call completes once, unless `CloseConn` cancels it first. Only a `Recv` reads.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +17,7 @@ use crate::host::{HostEvent, Outside};
 use crate::net::{Got, Link, NodeTell, Took};
 use crate::script::{Chance, MS, Nanos};
 
-/// How long nobody accepts when there are no descriptors.
+/// How long accepting pauses when descriptors run out.
 const ACCEPT_PAUSE: Nanos = 100 * MS;
 
 #[derive(Clone, Debug)]
@@ -44,7 +43,7 @@ enum Sending {
 #[derive(Clone, Debug)]
 struct Socket {
     link: Link,
-    /// Who draws: the peer's address, which says which client's which connection it is.
+    /// The key of its random choices: the hash of the peer's address, or an outbound link's id.
     entity: u64,
     calls: u64,
     /// The pending `Connect` call of an outbound socket.
@@ -53,9 +52,9 @@ struct Socket {
     connected: Option<Box<str>>,
     receiving: Option<Receiving>,
     sending: Option<Sending>,
-    /// Why it is no more.
+    /// Why the connection was lost.
     gone: Option<CloseReason>,
-    /// It is on the list of those to be looked at.
+    /// It is in the ready list.
     is_ready: bool,
 }
 
@@ -66,18 +65,18 @@ pub(super) struct Accepted {
     pub listener: u16,
     pub address: Box<str>,
     pub entity: u64,
-    /// How often it was tried to accept it.
+    /// The number of attempts to accept it.
     tries: u64,
 }
 
-/// The sockets of one life.
+/// The sockets of one incarnation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sockets {
     sockets: BTreeMap<Conn, Socket>,
     conns: BTreeMap<Link, Conn>,
     ready: Vec<Conn>,
     incoming: VecDeque<Accepted>,
-    /// Out of descriptors: nobody accepts for the moment.
+    /// Accepting is paused for lack of descriptors.
     paused: bool,
     scratch: Vec<Bytes>,
 }
@@ -110,7 +109,7 @@ impl Socket {
         Some((id, CallDone::Connected(result), u64::MAX))
     }
 
-    /// Receives, unless there is nothing.
+    /// Completes the pending receive, unless it would block.
     fn receive(&mut self, outside: &mut Outside<'_>) -> Option<(CallId, CallDone, u64)> {
         let Receiving { id, mut buf, room } = self.receiving.take()?;
         let place = self.place(outside);
@@ -146,7 +145,7 @@ impl Socket {
         Some((id, CallDone::Received { buf, result }, place.bits))
     }
 
-    /// Sends, unless nothing can be taken.
+    /// Completes the pending send, unless it would block.
     fn send(
         &mut self,
         files: &mut Files,
@@ -228,7 +227,7 @@ impl Socket {
             return Some(Err(SendfileErrno::Conn(Errno::Interrupted)));
         }
         let (net, air) = outside.air();
-        // Not more than the socket takes, and something, so that it says when it takes more.
+        // Read only what the socket accepts, but at least one byte, so that `Writable` follows.
         let mut most = len.min(net.room(self.link, &air).max(1));
         if most > 1
             && outside
@@ -250,7 +249,7 @@ impl Socket {
 }
 
 impl Sockets {
-    /// How many connections there are.
+    /// The number of connections.
     pub(super) fn len(&self) -> usize {
         self.sockets.len()
     }
@@ -260,7 +259,7 @@ impl Sockets {
         !self.ready.is_empty() || (!self.paused && !self.incoming.is_empty())
     }
 
-    /// The network says something.
+    /// Handles a notification from the network.
     pub(super) fn on_tell(&mut self, tell: NodeTell, outside: &Outside<'_>) {
         let mut connected = None;
         let (link, why) = match tell {
@@ -305,7 +304,7 @@ impl Sockets {
         }
     }
 
-    /// A connection that broke before it was accepted: some kernels say so, some do not show it.
+    /// A connection broke before it was accepted. Some kernels still return it, and others drop it.
     fn gone_early(&mut self, link: Link, outside: &Outside<'_>) {
         self.incoming.retain(|incoming| {
             let bits = outside.draw.at(Domain::Connection, incoming.entity, 0);
@@ -313,7 +312,7 @@ impl Sockets {
         });
     }
 
-    /// There are descriptors again.
+    /// Resumes accepting.
     pub(super) fn accepts_again(&mut self) {
         self.paused = false;
     }
@@ -336,7 +335,7 @@ impl Sockets {
         Some(accepted)
     }
 
-    /// The driver core calls it this.
+    /// Registers a socket under the driver's connection id.
     pub(super) fn adopt(&mut self, link: Link, entity: u64, conn: Conn) {
         let socket = Socket {
             link,
@@ -353,7 +352,7 @@ impl Sockets {
         self.conns.insert(link, conn);
     }
 
-    /// Makes a call, unless it must wait. With the answer come bits that were drawn for it.
+    /// Makes a call, unless it would block. Returns its result and its random bits.
     pub(super) fn submit(
         &mut self,
         id: CallId,
@@ -404,7 +403,7 @@ impl Sockets {
         made.map(|(_, done, bits)| (done, bits))
     }
 
-    /// Tries again what waited and may go on.
+    /// Retries the blocked calls of the ready sockets.
     pub(super) fn reap(
         &mut self,
         files: &mut Files,

@@ -1,5 +1,5 @@
-//! What only this arm does: calls that are refused or late, on two lanes. What CONTRACT.md says is tried by `host::conformance`, with calls
-//! that are short and interrupted.
+//! Tests of the driver host's failed and delayed calls, and of its lanes. `host::conformance`
+//! covers CONTRACT.md, with short and interrupted calls.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::script::{Arm, BreakHow, Chance, MS, SECOND};
 
 const FILE: File = File(1);
 
-/// The driver core arm; one in so many calls goes wrong in each of these ways.
+/// A driver host in which each of these faults hits one call in `many`.
 fn failing(seed: u64, many: u64, chances: &[Chance]) -> Rig {
     Rig {
         arm: Arm::DriverCore,
@@ -26,7 +26,7 @@ fn failing(seed: u64, many: u64, chances: &[Chance]) -> Rig {
     }
 }
 
-/// An open file of 2048 bytes, durable, with room for 4096; then everything fails in this way.
+/// A synced file of 2048 bytes, with 4096 allocated. This fault hits every later call.
 fn with_file(seed: u64, chance: Chance) -> Rig {
     let mut rig = failing(seed, 0, &[]);
     rig.each(vec![
@@ -44,7 +44,7 @@ fn with_file(seed: u64, chance: Chance) -> Rig {
     rig
 }
 
-/// One of each kind, as answered while everything fails in this way.
+/// Runs one operation of each kind, and returns the results.
 fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
     let file = FILE;
     let ops = [
@@ -69,7 +69,7 @@ fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
 }
 
 #[test]
-fn each_fault_meets_the_calls_that_it_can_meet() {
+fn each_fault_hits_only_its_calls() {
     let names = [
         "open", "create", "make", "rename", "remove", "list", "space",
     ];
@@ -108,31 +108,31 @@ fn each_fault_meets_the_calls_that_it_can_meet() {
     for (chance, fault, meets) in all {
         for seed in 0..20 {
             let mut rig = with_file(seed, chance);
-            let answers = one_of_each(&mut rig);
-            let failed = answers.iter().filter(|(_, answer)| *answer == Err(fault));
+            let results = one_of_each(&mut rig);
+            let failed = results.iter().filter(|(_, result)| *result == Err(fault));
             let failed: Vec<_> = failed.map(|(what, _)| *what).collect();
             assert_eq!(failed, meets, "{chance:?}");
-            assert!(rig.around.nodes[0].failed.len() >= meets.len(), "F3");
+            assert!(rig.around.nodes[0].failed.len() >= meets.len());
             let names_it = |what: &String| what.starts_with(chance.name());
             assert!(
                 rig.around.nodes[0].failed.iter().all(names_it),
                 "{:?}",
                 rig.around.nodes[0].failed
             );
-            let other = answers.iter().filter(|(_, answer)| answer.is_err());
-            // A directory that cannot be opened to be synced is believed no longer.
+            let other = results.iter().filter(|(_, result)| result.is_err());
+            // A directory that cannot be opened for a sync is reported as `Broken`.
             let sync_dir = usize::from(chance == Chance::Busy);
-            assert_eq!(other.count(), meets.len() + sync_dir, "{answers:?}");
+            assert_eq!(other.count(), meets.len() + sync_dir, "{results:?}");
         }
     }
 }
 
 #[test]
-fn a_full_disk_takes_what_fits() {
+fn full_disk_accepts_writes_to_allocated_space() {
     let mut rig = with_file(1, Chance::SegmentBreaks);
     rig.around.nodes[0].full = true;
-    assert_eq!(rig.run(write(1, 2048, &[2; 2048])), DONE, "F2");
-    assert_eq!(rig.run(write(1, 0, &[3; 100])), DONE, "F2");
+    assert_eq!(rig.run(write(1, 2048, &[2; 2048])), DONE);
+    assert_eq!(rig.run(write(1, 0, &[3; 100])), DONE);
     rig.each(vec![DiskOp::Truncate {
         file: FILE,
         len: 2048,
@@ -144,7 +144,7 @@ fn a_full_disk_takes_what_fits() {
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), DONE);
     assert!(
         rig.around.nodes[0].failed.is_empty(),
-        "the atlas knows of it"
+        "a full disk is in the atlas already"
     );
 }
 
@@ -154,7 +154,7 @@ fn a_failed_write_leaves_any_of_its_sectors() {
     for seed in 0..200 {
         let mut rig = with_file(seed, Chance::WriteFails);
         assert_eq!(rig.run(write(1, 512, &[2; 2048])), Err(Fault::Broken));
-        let there = rig.bytes("a").expect("there");
+        let there = rig.bytes("a").expect("the file exists");
         assert!(there[..512].iter().all(|byte| *byte == 1));
         let sectors = there[512..].chunks(512);
         left.insert(sectors.map(|sector| sector[0] == 2).collect::<Vec<_>>());
@@ -163,7 +163,7 @@ fn a_failed_write_leaves_any_of_its_sectors() {
 }
 
 #[test]
-fn a_failed_sync_loses_what_it_should_have_covered() {
+fn failed_sync_loses_data() {
     for (chance, shown) in [(Chance::SyncFailsKeeps, 2), (Chance::SyncFailsReverts, 1)] {
         let mut rig = with_file(3, chance);
         assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
@@ -172,12 +172,12 @@ fn a_failed_sync_loses_what_it_should_have_covered() {
         assert_eq!(bytes(&rig.run(read(1, 0, 1))), [shown], "{chance:?}");
         assert_eq!(rig.run(sync(1)), DONE);
         rig.loses_power();
-        assert_eq!(rig.bytes("a").expect("there")[0], 1, "{chance:?}");
+        assert_eq!(rig.bytes("a").expect("the file exists")[0], 1, "{chance:?}");
     }
 }
 
 #[test]
-fn a_lane_does_one_thing_after_the_other_and_lanes_do_not_wait_for_each_other() {
+fn lanes_complete_in_any_order() {
     let mut orders = BTreeSet::new();
     for seed in 0..100 {
         let mut rig = with_file(seed, Chance::Stall);
@@ -186,12 +186,12 @@ fn a_lane_does_one_thing_after_the_other_and_lanes_do_not_wait_for_each_other() 
         rig.issue(write(2, 0, b"x"));
         let syncs = [rig.issue(sync(1)), rig.issue(sync(2))];
         let reading = rig.issue(read(1, 0, 1));
-        let told = rig.rest();
-        let place = |number| told.iter().position(|(told, _)| *told == number);
+        let events = rig.rest();
+        let place = |number| events.iter().position(|(seq, _)| *seq == number);
         let [first, second, reads] = [syncs[0], syncs[1], reading].map(place);
         orders.insert((first < second, first < reads));
     }
-    // Answers that came between two turns go back in any order.
+    // Results that arrive between two turns are returned in any order.
     assert_eq!(orders.len(), 4, "{orders:?}");
 }
 
@@ -202,15 +202,15 @@ fn a_stall_holds_the_lanes_until_it_is_over() {
         let begins = rig.now;
         rig.around.nodes[0].stalled = begins + 20 * SECOND;
         let syncs = rig.issue(sync(1));
-        let mut told = Vec::new();
-        while told.is_empty() {
+        let mut events = Vec::new();
+        while events.is_empty() {
             assert!(rig.is_ready() || rig.happen());
             if early && rig.now > begins + 5 * SECOND {
                 rig.around.nodes[0].stalled = 0;
             }
-            told = rig.dones();
+            events = rig.dones();
         }
-        assert_eq!(told, [(syncs, DONE)]);
+        assert_eq!(events, [(syncs, DONE)]);
         let lasted = rig.now - begins;
         let least = if early { 5 * SECOND } else { 20 * SECOND };
         assert!((least..least + 2 * SECOND).contains(&lasted), "{lasted}");
@@ -221,7 +221,7 @@ fn a_stall_holds_the_lanes_until_it_is_over() {
     assert!(rig.now - before > SECOND);
 }
 
-/// How many of the writes that were taken in one turn are there when the process dies after `effects` of them.
+/// Issues `effects` writes in one turn, kills the process, and counts those that were stored.
 fn written_after(seed: u64, effects: u64) -> usize {
     let mut rig = failing(seed, 0, &[]);
     rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
@@ -230,7 +230,7 @@ fn written_after(seed: u64, effects: u64) -> usize {
         rig.issue(write(1, at * 4, b"abcd"));
     }
     rig.dies();
-    rig.bytes("a").expect("there").len() / 4
+    rig.bytes("a").expect("the file exists").len() / 4
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn a_process_dies_between_calls_or_before_all() {
 }
 
 #[test]
-fn answers_come_late_in_some_lives_only() {
+fn only_some_incarnations_delay_results() {
     let times = |life| {
         let mut rig = failing(1, 0, &[]);
         rig.life = life;
@@ -253,41 +253,41 @@ fn answers_come_late_in_some_lives_only() {
         rig.now > before
     };
     let late = (1..30).filter(|life| times(*life)).count();
-    assert!((5..25).contains(&late), "{late} of 29 lives");
+    assert!((5..25).contains(&late), "{late} of 29 incarnations");
 }
 
 impl Rig {
-    fn told_now(&mut self) -> Vec<Event<Broker>> {
+    fn events_now(&mut self) -> Vec<Event<Broker>> {
         self.turn();
         std::iter::from_fn(|| self.event()).collect()
     }
 
-    /// What is told next; nothing when nothing ever will be.
-    fn told_next(&mut self) -> Vec<Event<Broker>> {
+    /// The next events. Empty if none will come.
+    fn next_events(&mut self) -> Vec<Event<Broker>> {
         loop {
-            let told = if self.is_ready() {
-                self.told_now()
+            let events = if self.is_ready() {
+                self.events_now()
             } else {
                 Vec::new()
             };
-            if !told.is_empty() || (!self.is_ready() && !self.happen()) {
-                return told;
+            if !events.is_empty() || (!self.is_ready() && !self.happen()) {
+                return events;
             }
         }
     }
 
     fn dials(&mut self) -> (Link, Conn) {
         let link = self.on_net(|net, air| net.connect(1, NODE, 0, air));
-        let told = self.told_next();
-        let [Event::Opened(conn, _)] = told[..] else {
-            panic!("{told:?} is no connection");
+        let events = self.next_events();
+        let [Event::Opened(conn, _)] = events[..] else {
+            panic!("expected Opened, got {events:?}");
         };
         (link, conn)
     }
 }
 
 #[test]
-fn a_waiting_call_hears_that_nobody_answers_any_more() {
+fn blocked_receive_fails_when_the_connection_times_out() {
     let mut rig = failing(4, 0, &[]);
     let (_, conn) = rig.dials();
     let want = Want {
@@ -297,16 +297,16 @@ fn a_waiting_call_hears_that_nobody_answers_any_more() {
     };
     rig.take(Effect::Receive(conn, want));
     while rig.is_ready() || rig.happen() {
-        rig.told_now();
+        rig.events_now();
     }
     let mut out = Vec::new();
     let how = BreakHow::HalfOpen { lasts: MS };
     rig.on_net(|net, air| net.break_links(Whose::All, how, air, &mut out));
-    rig.told(out);
-    let told = rig.told_next();
+    rig.deliver(out);
+    let events = rig.next_events();
     assert!(
-        matches!(told[..], [Event::Closed(_, CloseReason::TimedOut)]),
-        "{told:?}"
+        matches!(events[..], [Event::Closed(_, CloseReason::TimedOut)]),
+        "{events:?}"
     );
 }
 
@@ -323,7 +323,7 @@ fn without_descriptors_a_connection_waits_to_be_accepted() {
 }
 
 #[test]
-fn a_copy_goes_the_same_way() {
+fn clone_behaves_identically() {
     let chances = [Chance::ShortWrite, Chance::Interrupted, Chance::Busy];
     let mut rig = failing(3, 4, &chances);
     while rig.run(open(1, ROOT, "a", Mode::Create)).is_err() {}

@@ -1,4 +1,4 @@
-//! Every freedom that CONTRACT.md leaves connections is used, and nobody may take one that it does not leave.
+//! Connections do all that CONTRACT.md allows, and a machine that violates it panics.
 
 use std::collections::BTreeSet;
 
@@ -16,14 +16,14 @@ const SEEDS: std::ops::Range<u64> = 0..40;
 const CLIENT: u32 = 1;
 
 impl Rig {
-    /// The next turn in which something is told; empty when nothing will ever be.
+    /// The events of the next turn that has any. Empty if none will come.
     fn next_turn(&mut self) -> Vec<Event<Broker>> {
         loop {
             if self.is_ready() {
                 self.turn();
-                let told: Vec<_> = std::iter::from_fn(|| self.event()).collect();
-                if !told.is_empty() {
-                    return told;
+                let events: Vec<_> = std::iter::from_fn(|| self.event()).collect();
+                if !events.is_empty() {
+                    return events;
                 }
             }
             if !self.happen() && !self.is_ready() {
@@ -34,9 +34,9 @@ impl Rig {
 
     fn connect(&mut self) -> (Link, Conn) {
         let link = self.on_net(|net, air| net.connect(CLIENT, NODE, 0, air));
-        let told = self.next_turn();
-        let [Event::Opened(conn, _)] = told[..] else {
-            panic!("{told:?} is no connection");
+        let events = self.next_turn();
+        let [Event::Opened(conn, _)] = events[..] else {
+            panic!("expected Opened, got {events:?}");
         };
         (link, conn)
     }
@@ -45,19 +45,19 @@ impl Rig {
         self.take(Effect::Send(conn, Parts(parts)));
     }
 
-    /// How much the client was sent.
+    /// The number of bytes that the client received.
     fn arrived(&self) -> usize {
-        let pieces = self.heard.iter().map(|tell| match tell {
+        let pieces = self.client_events.iter().map(|tell| match tell {
             ClientTell::Received(_, bytes) => bytes.len(),
             _ => 0,
         });
         pieces.sum()
     }
 
-    /// Everything that is still told, turn by turn.
+    /// All remaining events, by turn.
     fn turns(&mut self) -> Vec<Vec<Event<Broker>>> {
         let turns = std::iter::from_fn(|| Some(self.next_turn()));
-        turns.take_while(|told| !told.is_empty()).collect()
+        turns.take_while(|events| !events.is_empty()).collect()
     }
 }
 
@@ -93,9 +93,9 @@ fn input_comes_in_portions_of_any_size() {
             most: 50,
         };
         rig.take(Effect::Receive(conn, want));
-        let told = rig.next_turn();
-        let [Event::Received(_, bytes)] = &told[..] else {
-            panic!("{told:?}");
+        let events = rig.next_turn();
+        let [Event::Received(_, bytes)] = &events[..] else {
+            panic!("{events:?}");
         };
         sizes.insert(bytes.len());
     }
@@ -104,15 +104,15 @@ fn input_comes_in_portions_of_any_size() {
 }
 
 #[test]
-fn what_was_sent_is_told_before_it_arrives_or_after() {
+fn sent_is_reported_before_or_after_arrival() {
     let (mut before, mut after) = (0, 0);
     for seed in SEEDS {
         let mut rig = Rig::new(seed);
         let (_, conn) = rig.connect();
         for count in 1..20 {
             rig.send(conn, vec![Part::Bytes(Bytes::from_static(b"x"))]);
-            let told = rig.next_turn();
-            assert!(matches!(told[..], [Event::Sent(_, sent)] if sent == count));
+            let events = rig.next_turn();
+            assert!(matches!(events[..], [Event::Sent(_, sent)] if sent == count));
             before += u32::from(rig.arrived() as u64 != count);
             after += u32::from(rig.arrived() as u64 == count);
             while rig.happen() {}
@@ -122,7 +122,7 @@ fn what_was_sent_is_told_before_it_arrives_or_after() {
 }
 
 #[test]
-fn nothing_keeps_a_file_when_all_of_it_is_sent() {
+fn sent_range_does_not_keep_its_file_open() {
     for (seed, mut rig) in Rig::both(SEEDS) {
         let (free, _) = rig.around.nodes[0].media.space();
         rig.each(vec![
@@ -139,12 +139,12 @@ fn nothing_keeps_a_file_when_all_of_it_is_sent() {
         }
         rig.turns();
         assert_eq!(rig.run(DiskOp::SyncDir(ROOT)), DONE);
-        assert_eq!(rig.around.nodes[0].media.space().0, free, "C5");
+        assert_eq!(rig.around.nodes[0].media.space().0, free, "the file leaked");
     }
 }
 
 #[test]
-fn something_may_be_on_its_way_when_a_connection_is_closed_now() {
+fn close_now_may_leave_a_range_partly_sent() {
     let mut partly = 0;
     for (_, mut rig) in Rig::both(SEEDS) {
         rig.each(vec![
@@ -155,20 +155,20 @@ fn something_may_be_on_its_way_when_a_connection_is_closed_now() {
         rig.send(conn, vec![range(1, 0, 50_000)]);
         rig.happen();
         rig.take(Effect::Close(conn, CloseMode::Now));
-        // C4, C5: from here on it may be overwritten.
+        // From here on, the range may be overwritten.
         rig.issue(write(1, 0, &[8; 50_000]));
         rig.turns();
-        let heard = rig.heard.iter().filter_map(|tell| match tell {
+        let received = rig.client_events.iter().filter_map(|tell| match tell {
             ClientTell::Received(_, bytes) => Some(bytes),
             _ => None,
         });
-        assert!(heard.flatten().all(|byte| *byte == 7));
+        assert!(received.flatten().all(|byte| *byte == 7));
         partly += usize::from((1..50_000).contains(&rig.arrived()));
     }
-    assert!(partly > 0, "something was on its way");
+    assert!(partly > 0, "no range was partly sent");
 }
 
-/// While the range is queued, or when it was sent.
+/// Issues an operation on a range that is queued or was `sent`.
 fn overwriting(what: DiskOp, sent: bool) {
     let mut rig = with_file(1);
     let (_, conn) = rig.connect();
@@ -176,7 +176,7 @@ fn overwriting(what: DiskOp, sent: bool) {
     rig.send(conn, vec![range(1, 1000, 40_000)]);
     rig.turns();
     assert_eq!(rig.arrived() == 40_000, sent);
-    // What is beside it may be written, and all may be read and synced.
+    // Writes next to the range, reads and syncs are allowed.
     assert_eq!(rig.run(write(1, 0, &[1; 1000])), DONE);
     assert_eq!(rig.run(write(1, 41_000, &[1; 1000])), DONE);
     assert_eq!(rig.run(sync(1)), DONE);
@@ -185,26 +185,26 @@ fn overwriting(what: DiskOp, sent: bool) {
 }
 
 #[test]
-#[should_panic(expected = "F3: bytes 40999 to 41001 of a are queued")]
+#[should_panic(expected = "bytes 40999 to 41001 of a are queued")]
 fn a_queued_range_is_not_overwritten() {
     overwriting(write(1, 40_999, b"xx"), false);
 }
 
 #[test]
-#[should_panic(expected = "F3: bytes 40999 to")]
-fn a_queued_range_is_not_cut_off() {
+#[should_panic(expected = "bytes 40999 to")]
+fn a_queued_range_is_not_truncated() {
     let (file, len) = (File(1), 40_999);
     overwriting(DiskOp::Truncate { file, len }, false);
 }
 
 #[test]
-#[should_panic(expected = "F3: of bytes 40999 to 41001 of a some were sent")]
+#[should_panic(expected = "bytes 40999 to 41001 of a overlap a sent range")]
 fn a_sent_range_is_not_overwritten() {
     overwriting(write(1, 40_999, b"xx"), true);
 }
 
 #[test]
-fn a_disk_that_fails_closes_the_connection_to_which_it_is_sent() {
+fn failed_read_of_a_range_closes_the_connection() {
     for seed in SEEDS {
         let mut rig = with_file(seed);
         let (_, conn) = rig.connect();
@@ -213,9 +213,9 @@ fn a_disk_that_fails_closes_the_connection_to_which_it_is_sent() {
             .clone();
         rig.send(conn, vec![range(1, 0, 10)]);
         let turns = rig.turns();
-        let told: Vec<_> = turns.iter().flatten().collect();
-        let [Event::Closed(_, why)] = told[..] else {
-            panic!("{told:?}");
+        let events: Vec<_> = turns.iter().flatten().collect();
+        let [Event::Closed(_, why)] = events[..] else {
+            panic!("{events:?}");
         };
         assert_eq!(*why, CloseReason::Disk(File(1), Fault::Broken));
         assert_eq!(rig.around.nodes[0].failed.len(), 1);

@@ -1,4 +1,4 @@
-//! Every freedom that CONTRACT.md leaves a disk is used, and none that it does not leave.
+//! The disk does all that CONTRACT.md allows, and nothing else.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,9 @@ use crate::script::{Nanos, SECOND};
 
 const SEEDS: std::ops::Range<u64> = 0..40;
 
-/// What a crash at a drawn moment leaves of one write over old bytes.
+/// Overwrites a file and crashes at a random stage.
 #[test]
-fn a_crash_leaves_nothing_of_a_write_or_some_sectors_or_all() {
+fn crash_leaves_any_part_of_a_write() {
     let mut left = BTreeSet::new();
     for seed in 0..400 {
         let mut rig = Rig::new(seed);
@@ -25,10 +25,10 @@ fn a_crash_leaves_nothing_of_a_write_or_some_sectors_or_all() {
         let ended = (0..stages).any(|_| !rig.dones().is_empty() | !rig.happen());
         let ended = ended || !rig.dones().is_empty();
         rig.dies();
-        let bytes = rig.bytes("a").expect("there");
+        let bytes = rig.bytes("a").expect("the file exists");
         assert!(bytes.len() == 4096 && bytes.iter().all(|byte| [1, 2].contains(byte)));
         let new = bytes.iter().filter(|byte| **byte == 2).count();
-        assert!(new == 4096 || !ended, "what was done stays");
+        assert!(new == 4096 || !ended, "a completed write was lost");
         let torn = bytes
             .chunks(512)
             .any(|sector| sector.iter().any(|byte| *byte != sector[0]));
@@ -40,7 +40,7 @@ fn a_crash_leaves_nothing_of_a_write_or_some_sectors_or_all() {
             _ if front => "its front",
             _ => "some",
         });
-        // What was under way is nobody's any more.
+        // The dead process's operations have no further effect.
         while rig.happen() {}
         assert_eq!(rig.bytes("a"), Some(bytes));
         assert!(rig.dones().is_empty());
@@ -49,9 +49,9 @@ fn a_crash_leaves_nothing_of_a_write_or_some_sectors_or_all() {
     assert_eq!(left, BTreeSet::from(all));
 }
 
-/// Writes, one sync among them, and a power cut that takes all it can when that sync is told.
+/// Issues a sync between writes, and cuts the power when the sync completes.
 #[test]
-fn a_sync_covers_what_was_issued_before_it_and_holds_back_nothing() {
+fn sync_covers_earlier_writes_and_does_not_delay_later_ones() {
     let mut seen = BTreeSet::new();
     for (seed, mut rig) in Rig::both(0..200) {
         rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
@@ -62,19 +62,19 @@ fn a_sync_covers_what_was_issued_before_it_and_holds_back_nothing() {
         rig.issue(DiskOp::Truncate { file, len: 6 });
         let covers = rig.issue(sync(1));
         let later = rig.issue(write(1, 6, b"3333"));
-        let mut told = Vec::new();
+        let mut completed = Vec::new();
         loop {
-            told.extend(rig.dones().into_iter().map(|(number, _)| number));
-            if told.contains(&covers) {
+            completed.extend(rig.dones().into_iter().map(|(number, _)| number));
+            if completed.contains(&covers) {
                 break;
             }
             assert!(rig.happen());
         }
-        if told.contains(&later) {
+        if completed.contains(&later) {
             seen.insert("later writes are not held back");
         }
-        if !told.contains(&1) {
-            seen.insert("syncs are told before what they cover");
+        if !completed.contains(&1) {
+            seen.insert("syncs complete before what they cover");
         }
         rig.loses_power();
         let left = rig.bytes("a").expect("its name was synced");
@@ -91,7 +91,7 @@ fn a_sync_covers_what_was_issued_before_it_and_holds_back_nothing() {
 }
 
 #[test]
-fn files_names_and_reads_are_in_any_order() {
+fn independent_operations_complete_in_any_order() {
     let mut orders = BTreeSet::new();
     let mut reads = BTreeSet::new();
     for seed in 0..300 {
@@ -107,21 +107,21 @@ fn files_names_and_reads_are_in_any_order() {
         rig.issue(sync(2));
         rig.issue(write(1, 0, b"new"));
         let reading = rig.issue(read(1, 0, 3));
-        let told = rig.rest();
-        let read = told.iter().find(|(number, _)| *number == reading);
-        let read = bytes(&read.expect("told").1).to_vec();
+        let completed = rig.rest();
+        let read = completed.iter().find(|(number, _)| *number == reading);
+        let read = bytes(&read.expect("the read completed").1).to_vec();
         reads.insert(String::from_utf8(read).expect("text"));
-        let order = told.iter().map(|(number, _)| number - first);
+        let order = completed.iter().map(|(number, _)| number - first);
         orders.insert(order.collect::<Vec<_>>());
     }
     let both = ["new", "old"].map(str::to_owned);
     assert!(both.iter().all(|read| reads.contains(read)), "{reads:?}");
-    // Five operations without any order among them: 120.
+    // Five unordered operations have 120 permutations.
     assert!(orders.len() > 70, "{} orders", orders.len());
 }
 
 #[test]
-fn nothing_ends_in_a_stall_and_all_ends_after_it() {
+fn operations_complete_only_after_a_stall() {
     for seed in SEEDS {
         let mut rig = Rig::new(seed);
         rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
@@ -129,20 +129,20 @@ fn nothing_ends_in_a_stall_and_all_ends_after_it() {
         rig.issue(write(1, 0, b"x"));
         rig.issue(sync(1));
         rig.issue(make_dir(ROOT, "d", 3));
-        let mut told = 0;
+        let mut completed = 0;
         loop {
             let dones = rig.dones();
             assert!(dones.is_empty() || rig.now >= rig.around.nodes[0].stalled);
-            told += dones.len();
+            completed += dones.len();
             if !rig.happen() {
                 break;
             }
         }
-        assert_eq!(told, 3);
+        assert_eq!(completed, 3);
     }
 }
 
-/// When what is told of one file.
+/// The completion times of operations on one file, with or without operations on `others`.
 fn times(mut rig: Rig, others: bool) -> Vec<(Nanos, u64)> {
     rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
     rig.now = SECOND;
@@ -154,22 +154,22 @@ fn times(mut rig: Rig, others: bool) -> Vec<(Nanos, u64)> {
     rig.issue(write(1, 0, b"x"));
     rig.issue(sync(1));
     rig.issue(read(1, 0, 1));
-    let mut told = Vec::new();
+    let mut completed = Vec::new();
     loop {
         let now = rig.now;
         let dones = rig.dones().into_iter().map(|(number, _)| number);
         let dones = dones.filter(|number| *number > first);
-        told.extend(dones.map(|number| (now, number - first)));
+        completed.extend(dones.map(|number| (now, number - first)));
         if !rig.happen() {
             break;
         }
     }
-    told.sort();
-    told
+    completed.sort();
+    completed
 }
 
 #[test]
-fn what_others_do_moves_no_draw_of_a_file() {
+fn timing_of_a_file_is_independent_of_other_files() {
     for seed in SEEDS {
         assert_eq!(times(Rig::new(seed), true), times(Rig::new(seed), false));
     }
@@ -177,14 +177,14 @@ fn what_others_do_moves_no_draw_of_a_file() {
 }
 
 #[test]
-fn a_life_draws_anew() {
+fn timing_differs_between_incarnations() {
     let mut other = Rig::new(1);
     other.life = 2;
     assert_ne!(times(Rig::new(1), false), times(other, false));
 }
 
 #[test]
-fn a_clone_goes_the_same_way() {
+fn clone_behaves_identically() {
     let mut rig = Rig::new(3);
     rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
     for at in 0..20 {
@@ -219,8 +219,8 @@ fn a_removal_may_be_half_done() {
 }
 
 #[test]
-#[should_panic(expected = "I1")]
-fn an_identity_names_one_file() {
+#[should_panic(expected = "is already in use")]
+fn reusing_a_file_handle_panics() {
     let mut rig = Rig::new(1);
     rig.each(vec![
         open(1, ROOT, "a", Mode::Create),

@@ -1,4 +1,4 @@
-//! Each fault: what it answers, and what it leaves.
+//! The result of each fault, and its effect on the disk.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::script::{Chance, SECOND};
 
 const FILE: File = File(1);
 
-/// An open file with `old` in it, durable; then everything fails in this way.
+/// A rig with an open, synced file, in which this fault hits every later call.
 fn with_file(seed: u64, chance: Chance) -> Rig {
     let mut rig = Rig::new(seed);
     rig.each(vec![
@@ -37,7 +37,7 @@ fn heal(rig: &mut Rig) {
 }
 
 #[test]
-fn a_write_that_fails_or_is_refused_leaves_any_of_its_sectors() {
+fn failed_write_stores_any_of_its_sectors() {
     for (chance, fault) in [
         (Chance::WriteFails, Fault::Broken),
         (Chance::Full, Fault::Full),
@@ -46,12 +46,12 @@ fn a_write_that_fails_or_is_refused_leaves_any_of_its_sectors() {
         let mut left = BTreeSet::new();
         for seed in 0..200 {
             let mut rig = with_file(seed, chance);
-            // It ends beyond what was set aside: only that can meet a full disk.
+            // Only a write beyond the allocation can find the disk full.
             assert_eq!(rig.run(write(1, 512, &[2; 4096])), Err(fault));
             assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
             heal(&mut rig);
-            let answer = rig.run(read(1, 0, 9000));
-            let there = bytes(&answer);
+            let result = rig.run(read(1, 0, 9000));
+            let there = bytes(&result);
             assert!(
                 there[..512].iter().all(|byte| *byte == 1),
                 "nothing else is touched"
@@ -74,13 +74,13 @@ fn a_failed_truncation_is_done_or_not() {
         let mut rig = with_file(seed, Chance::WriteFails);
         let cut = rig.run(DiskOp::Truncate { file: FILE, len: 7 });
         assert_eq!(cut, Err(Fault::Broken));
-        rig.bytes("a").expect("there").len()
+        rig.bytes("a").expect("the file exists").len()
     });
     assert_eq!(lengths.collect::<BTreeSet<_>>(), BTreeSet::from([7, 2048]));
 }
 
 #[test]
-fn a_failed_sync_loses_what_it_should_have_covered_at_once_or_with_the_power() {
+fn failed_sync_loses_data_immediately_or_at_power_loss() {
     for (chance, shown) in [(Chance::SyncFailsKeeps, 2), (Chance::SyncFailsReverts, 1)] {
         for seed in 0..20 {
             let mut rig = with_file(seed, chance);
@@ -88,12 +88,12 @@ fn a_failed_sync_loses_what_it_should_have_covered_at_once_or_with_the_power() {
             assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
             assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
             heal(&mut rig);
-            let answer = rig.run(read(1, 0, 1));
-            assert_eq!(bytes(&answer), [shown], "{chance:?}");
-            // The next one says that all is well.
+            let result = rig.run(read(1, 0, 1));
+            assert_eq!(bytes(&result), [shown], "{chance:?}");
+            // The next sync succeeds, although the data is lost.
             assert_eq!(rig.run(sync(1)), DONE);
             rig.loses_power();
-            assert_eq!(rig.bytes("a").expect("there")[0], 1, "{chance:?}");
+            assert_eq!(rig.bytes("a").expect("the file exists")[0], 1, "{chance:?}");
         }
     }
 }
@@ -118,7 +118,7 @@ fn reads_fail() {
     assert_eq!(bytes(&rig.run(read(1, 0, 2))), [1, 1]);
 }
 
-/// One of each kind, as answered while everything fails in this way.
+/// Runs one operation of each kind, and returns the results.
 fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
     let file = FILE;
     let ops = [
@@ -143,32 +143,32 @@ fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
         .collect()
 }
 
-fn failing(answers: &[(&'static str, DiskResult)], fault: Fault) -> Vec<&'static str> {
-    let failed = answers.iter().filter(|(_, answer)| *answer == Err(fault));
+fn failing(results: &[(&'static str, DiskResult)], fault: Fault) -> Vec<&'static str> {
+    let failed = results.iter().filter(|(_, result)| *result == Err(fault));
     failed.map(|(what, _)| *what).collect()
 }
 
 #[test]
-fn only_what_needs_room_meets_a_full_disk() {
+fn full_disk_fails_only_operations_that_need_space() {
     let full = ["write beyond", "allocate", "create", "make", "rename"];
     for seed in 0..20 {
         let mut rig = with_file(seed, Chance::Full);
-        let answers = one_of_each(&mut rig);
-        assert_eq!(failing(&answers, Fault::Full), full, "by chance");
+        let results = one_of_each(&mut rig);
+        assert_eq!(failing(&results, Fault::Full), full, "by chance");
         assert_eq!(rig.around.nodes[0].failed.len(), full.len());
 
         let mut rig = with_file(seed, Chance::SegmentBreaks);
         rig.around.nodes[0].full = true;
-        let answers = one_of_each(&mut rig);
-        assert_eq!(failing(&answers, Fault::Full), full, "for a while");
-        let space = &answers[13].1;
+        let results = one_of_each(&mut rig);
+        assert_eq!(failing(&results, Fault::Full), full, "for a while");
+        let space = &results[13].1;
         assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
         assert!(
             rig.around.nodes[0].failed.is_empty(),
-            "the atlas knows of it"
+            "a full disk is in the atlas already"
         );
         assert_eq!(
-            rig.bytes("a").expect("there").len(),
+            rig.bytes("a").expect("the file exists").len(),
             1000,
             "nothing else was done"
         );
@@ -176,19 +176,19 @@ fn only_what_needs_room_meets_a_full_disk() {
 }
 
 #[test]
-fn whoever_is_busy_did_nothing_but_parts_of_writes() {
+fn busy_has_no_effect_except_partial_writes() {
     for seed in 0..20 {
         let mut rig = with_file(seed, Chance::Busy);
-        let before = rig.bytes("a").expect("there");
-        let answers = one_of_each(&mut rig);
-        let others: Vec<_> = answers
+        let before = rig.bytes("a").expect("the file exists");
+        let results = one_of_each(&mut rig);
+        let others: Vec<_> = results
             .iter()
-            .filter(|(_, answer)| *answer != Err(Fault::Busy))
+            .filter(|(_, result)| *result != Err(Fault::Busy))
             .collect();
         let never = [("sync", DONE), ("sync dir", DONE), ("close", DONE)];
-        assert!(others.into_iter().eq(&never), "{answers:?}");
-        // One wrote the first byte, one beyond the end.
-        let after = rig.bytes("a").expect("there");
+        assert!(others.into_iter().eq(&never), "{results:?}");
+        // One write hit the first byte, and the other was beyond the end.
+        let after = rig.bytes("a").expect("the file exists");
         assert_eq!(after[1..2048], before[1..]);
         assert_eq!(rig.bytes("new"), None);
         assert!(rig.around.nodes[0].media.status("d").is_err());
@@ -196,12 +196,12 @@ fn whoever_is_busy_did_nothing_but_parts_of_writes() {
 }
 
 #[test]
-fn names_fail_and_may_have_changed_nevertheless() {
+fn failed_directory_operation_may_take_effect() {
     let mut left = BTreeSet::new();
     for seed in 0..60 {
         let mut rig = with_file(seed, Chance::NamesFail);
-        let answers = one_of_each(&mut rig);
-        let failed = failing(&answers, Fault::Broken);
+        let results = one_of_each(&mut rig);
+        let failed = failing(&results, Fault::Broken);
         let names = [
             "open", "create", "make", "rename", "remove", "list", "space",
         ];
@@ -210,7 +210,7 @@ fn names_fail_and_may_have_changed_nevertheless() {
             left.insert((name, rig.around.nodes[0].media.status(name).is_ok()));
         }
         heal(&mut rig);
-        // An identity that was not given can be given.
+        // A handle stays free if its operation fails.
         assert_eq!(rig.run(make_dir(ROOT, "d", 8)), DONE);
         assert_eq!(rig.run(open(3, Dir(8), "x", Mode::Create)), opened(0));
     }
@@ -226,18 +226,18 @@ fn a_stall_takes_seconds() {
 }
 
 #[test]
-fn a_call_fails_by_its_place_and_no_other() {
+fn removing_one_fault_leaves_the_others() {
     let fired = |rig: &mut Rig| {
         rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
-        let answers = rig.all((0..50).map(|at| write(1, at, b"x")).collect());
-        let failed = answers.iter().map(|answer| answer.is_err());
+        let results = rig.all((0..50).map(|at| write(1, at, b"x")).collect());
+        let failed = results.iter().map(|result| result.is_err());
         failed.collect::<Vec<_>>()
     };
     let mut rig = Rig::failing(5, 10, &[Chance::WriteFails]);
     let failed = fired(&mut rig);
     assert!(failed.contains(&true) && failed.contains(&false));
     let places = rig.around.nodes[0].dice.fired().clone();
-    // The same from a list, without one of them.
+    // Replay the listed faults, except for one.
     let mut listed = places.clone();
     let taken = listed.pop_first().expect("some");
     let chances = crate::script::Chances {

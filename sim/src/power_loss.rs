@@ -1,10 +1,10 @@
-//! What a power cut takes: drawn by place for every sector, length and name that no sync covered.
+//! Chooses what a power loss does to each sector, file length and name that was not synced.
 
 use ottla_media::{Fate, Unsynced};
 
 use crate::draw::{Domain, Draw, mix};
 
-/// The fate of the `n`th un-synced thing of cut `cut`. `keep`: how much survives, from 0 (all is lost) to 4 (all is kept).
+/// The fate of the `n`th unsynced item in power loss `cut`. `keep` is from 0 (none) to 4 (all).
 pub fn fate(draw: Draw, cut: u64, n: u64, keep: u64, unsynced: Unsynced) -> Fate {
     let domain = match unsynced {
         Unsynced::Sector(..) => Domain::CutSector,

@@ -1,0 +1,231 @@
+//! The command line of `ottla-sim`. The doc comments are its `--help` text.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Parser, Subcommand};
+use ottla_sim::hunt;
+use ottla_sim::planted::PLANTED;
+use ottla_sim::script::Script;
+use ottla_sim::swarm::Profile;
+
+/// Runs Ottla in a deterministic simulation. A seed generates one to five nodes, their clients and
+/// faults, and oracles check the run.
+#[derive(Parser)]
+#[command(name = "ottla-sim", version, max_term_width = 100)]
+pub struct Arguments {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Run one seed; exit with 1 if it fails
+    Run {
+        /// The seed
+        seed: u64,
+        #[command(flatten)]
+        generator: Generator,
+        /// Print the trace
+        #[arg(long)]
+        trace: bool,
+    },
+    /// Run many seeds; exit with 1 if any fails
+    Hunt(HuntArgs),
+    /// Run a saved script; exit with 1 if it fails
+    Replay {
+        /// The script file
+        file: PathBuf,
+        /// Print the trace
+        #[arg(long)]
+        trace: bool,
+    },
+    /// Shrink a failing script and print it; exit with 1 if it does not fail
+    Shrink {
+        /// A script file or a seed; --profile and --planted apply only to a seed
+        #[arg(value_name = "FILE|SEED")]
+        source: String,
+        #[command(flatten)]
+        generator: Generator,
+        /// Stop after this many seconds
+        #[arg(long, default_value_t = 60)]
+        seconds: u64,
+    },
+    /// Same as `replay --trace`
+    Trace {
+        /// The script file
+        file: PathBuf,
+    },
+    /// Print the script of a seed
+    Script {
+        /// The seed
+        seed: u64,
+        #[command(flatten)]
+        generator: Generator,
+    },
+    /// Search for the planted bugs; exit with 1 if any search misses its bug
+    Mutants(MutantsArgs),
+    /// Count how often seeds reach each `sometimes!` site; exit with 1 if too many are missed or a
+    /// seed fails. Ignores --planted
+    Coverage(CoverageArgs),
+    /// Same as `hunt --profile cluster`: seeds with two to five nodes
+    Cluster {
+        /// The first and last seed
+        #[arg(long, value_name = "A..B", value_parser = seeds)]
+        seeds: RangeInclusive<u64>,
+        /// Enable a planted bug
+        #[arg(long, value_name = "ID", value_parser = planted)]
+        planted: Option<String>,
+        /// The number of threads
+        #[arg(long, default_value_t = 2)]
+        jobs: usize,
+    },
+    /// Print the client history of a cluster seed for jepsen/check; exit with 1 if the seed fails
+    History {
+        /// The seed, as in `run --profile cluster`
+        seed: u64,
+        /// Enable a planted bug
+        #[arg(long, value_name = "ID", value_parser = planted)]
+        planted: Option<String>,
+    },
+    /// Run each seed in two processes; exit with 1 if the trace hashes differ. Ignores --planted
+    CheckDeterminism {
+        /// The first and last seed
+        #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..100")]
+        seeds: RangeInclusive<u64>,
+        #[command(flatten)]
+        generator: Generator,
+        /// Use another build of the same sources as the second process
+        #[arg(long, value_name = "PROGRAM")]
+        beside: Option<PathBuf>,
+    },
+    /// Print the trace hash of each seed, for `check-determinism`
+    #[command(hide = true)]
+    Hashes {
+        #[arg(long, value_parser = seeds)]
+        seeds: RangeInclusive<u64>,
+        #[command(flatten)]
+        generator: Generator,
+        /// Use the production limits
+        #[arg(long)]
+        shipped: bool,
+    },
+}
+
+#[derive(Args)]
+pub struct HuntArgs {
+    /// The first and last seed
+    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    pub seeds: RangeInclusive<u64>,
+    #[command(flatten)]
+    pub generator: Generator,
+    /// The number of threads
+    #[arg(long, default_value_t = 2)]
+    pub jobs: usize,
+    /// Stop at the first failure
+    #[arg(long)]
+    pub first: bool,
+    /// Stop after this many minutes
+    #[arg(long)]
+    pub minutes: Option<u64>,
+    /// Print the summary as a line of JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub outputs: Outputs,
+}
+
+#[derive(Args)]
+pub struct MutantsArgs {
+    /// The first starting seed; random by default
+    #[arg(long)]
+    pub from_seed: Option<u64>,
+    /// The number of searches per bug, each from its own starting seed
+    #[arg(long, default_value_t = 10)]
+    pub starts: usize,
+    /// Search only for this bug; may be repeated
+    #[arg(long, value_name = "ID", value_parser = planted)]
+    pub only: Vec<String>,
+    /// Give up a search after this many seeds
+    #[arg(long, default_value_t = 3_000)]
+    pub within: u64,
+    /// Give up a search after this many CPU-seconds
+    #[arg(long, default_value_t = 120)]
+    pub seconds: u64,
+    /// The kind of scripts to generate
+    #[arg(long, value_parser = profile(), default_value = "mixed")]
+    pub profile: Profile,
+    /// The number of threads
+    #[arg(long, default_value_t = 2)]
+    pub jobs: usize,
+    /// Print a line of JSON per search instead of a table
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args)]
+pub struct CoverageArgs {
+    /// The first and last seed
+    #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..2000")]
+    pub seeds: RangeInclusive<u64>,
+    #[command(flatten)]
+    pub generator: Generator,
+    /// The number of threads
+    #[arg(long, default_value_t = 2)]
+    pub jobs: usize,
+    /// The number of sites that may be missed
+    #[arg(long, default_value_t = 0)]
+    pub most: usize,
+    #[command(flatten)]
+    pub outputs: Outputs,
+}
+
+#[derive(Args)]
+pub struct Generator {
+    /// The kind of scripts to generate: `single` has one node, `cluster` two to five, and `quorum`
+    /// only changes metadata. The others have one to five nodes
+    #[arg(long, value_parser = profile(), default_value = "mixed")]
+    pub profile: Profile,
+    /// Enable a planted bug
+    #[arg(long, value_name = "ID", value_parser = planted)]
+    pub planted: Option<String>,
+}
+
+impl Generator {
+    pub fn script(&self, seed: u64) -> Arc<Script> {
+        hunt::script(seed, self.profile, self.planted.as_deref())
+    }
+}
+
+#[derive(Args, Default)]
+pub struct Outputs {
+    /// Shrink the first failure and save it in this directory
+    #[arg(long, value_name = "DIR")]
+    pub save: Option<PathBuf>,
+    /// Write the trace hash of each seed to this file, for comparison with another process
+    #[arg(long, value_name = "FILE")]
+    pub hashes: Option<PathBuf>,
+}
+
+fn profile() -> impl TypedValueParser<Value = Profile> {
+    PossibleValuesParser::new(Profile::ALL.map(|(name, _)| name)).map(|name| {
+        let found = Profile::ALL.into_iter().find(|(known, _)| *known == name);
+        found.expect("clap has checked the name").1
+    })
+}
+
+fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let invalid = || "expected the first and last seed, such as 1..100".to_owned();
+    let (first, last) = text.split_once("..").ok_or_else(invalid)?;
+    let number = |text: &str| text.parse().map_err(|_| invalid());
+    Ok(number(first)?..=number(last)?)
+}
+
+fn planted(id: &str) -> Result<String, String> {
+    match PLANTED.iter().any(|bug| bug.id == id) {
+        true => Ok(id.to_owned()),
+        false => Err("unknown planted bug; see the lists in sim/planted/".to_owned()),
+    }
+}
