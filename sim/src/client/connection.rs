@@ -156,8 +156,7 @@ impl Connection {
             return Ok(None);
         }
         self.partial.advance(4);
-        let frame = self.partial.split_to(length).freeze();
-        Ok(Some(frame))
+        Ok(Some(self.partial.split_to(length).freeze()))
     }
 
     fn save_partial(&mut self) {

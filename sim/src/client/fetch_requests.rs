@@ -49,17 +49,10 @@ impl Client {
         };
         let rest = self.split_by_leader(&mut places, |place| *place);
         if !rest.is_empty() {
-            self.enqueue(Task {
-                kind: TaskKind::Fetch {
-                    index,
-                    places: rest,
-                },
-                ..task
-            });
-            task.kind = TaskKind::Fetch {
-                index,
-                places: places.clone(),
-            };
+            let fetch = |places| TaskKind::Fetch { index, places };
+            let kind = fetch(rest);
+            self.enqueue(Task { kind, ..task });
+            task.kind = fetch(places.clone());
         }
         let mut task = match self.reach_leader(task, places.first().copied()) {
             Ok(task) => task,
@@ -76,18 +69,12 @@ impl Client {
         };
         // Sometimes keep the session's other partitions as well.
         if sessions && task.stream.coin() {
-            let cached: Vec<Place> = self
-                .reader
-                .cached()
-                .filter(|place| !places.contains(place))
-                .collect();
-            places.extend(cached);
+            let cached = self.reader.cached().filter(|it| !places.contains(it));
+            places.extend(cached.collect::<Vec<_>>());
             places.sort_unstable();
         }
-        let session = self
-            .reader
-            .session_version()
-            .filter(|_| sessions && !task.stream.one_in(16));
+        let session = self.reader.session_version();
+        let session = session.filter(|_| sessions && !task.stream.one_in(16));
         let version = self.fetch_version(&mut task.stream, session, places.iter().copied());
         let targets = self.targets(&mut task.stream, version, &places, *partition_max_bytes);
         let sessionless = !sessions || version < 7 || task.stream.one_in(24);

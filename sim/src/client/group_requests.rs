@@ -250,14 +250,10 @@ impl Client {
         let least = if who.instance.is_some() { 5 } else { 0 };
         let version = self.version(ApiKey::JoinGroup, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::JoinGroup, version);
+        let padding = self.me().padding as usize;
         let protocols = config.assignors.iter().map(|assignor| {
-            let name = Arc::from(assignor.name());
-            (
-                name,
-                self.member
-                    .subscription(*assignor)
-                    .padded(self.me().padding as usize),
-            )
+            let subscription = self.member.subscription(*assignor);
+            (Arc::from(assignor.name()), subscription.padded(padding))
         });
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, config.session_ms, config.rebalance_ms, &protocols);

@@ -210,7 +210,6 @@ impl Reader {
 
     /// Marks the broker's state of the session as unknown.
     pub fn invalidate_session(&mut self) {
-        self.sessions[self.at].fetching = false;
         self.sessions[self.at] = Session {
             id: self.sessions[self.at].id,
             ..Session::default()

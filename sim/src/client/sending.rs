@@ -53,7 +53,10 @@ impl Client {
             self.send_refresh(task, acts);
             return true;
         }
-        let waits = |task: &Task| matches!(&task.kind, TaskKind::Produce(produce) if produce.intent != Intent::Duplicate);
+        let waits = |task: &Task| match &task.kind {
+            TaskKind::Produce(produce) => produce.intent != Intent::Duplicate,
+            _ => false,
+        };
         let needs_id = self.me().idempotent && self.producer.id.is_none() && !self.producer.pending;
         if needs_id && self.tasks.iter().any(waits) {
             self.producer.pending = true;
@@ -85,33 +88,18 @@ impl Client {
         let script = Arc::clone(&self.script);
         let ops = &script.clients[self.place].ops;
         let operation = |index: usize| &ops[index].what;
-        let needs_any = matches!(
-            task.kind,
-            TaskKind::ProducerId { .. }
-                | TaskKind::Create(_)
-                | TaskKind::Delete(_)
-                | TaskKind::Metadata(_)
-                | TaskKind::Configs(_)
-                | TaskKind::Find(_)
-        );
-        if needs_any && !self.select_any() {
+        if task.kind.goes_to_any_broker() && !self.select_any() {
             return Sent::Blocked(task);
         }
         match &mut task.kind {
-            TaskKind::Admin(index) => {
-                let index = *index;
-                return self.send_admin(task, operation(index), acts);
-            }
+            &mut TaskKind::Admin(index) => return self.send_admin(task, operation(index), acts),
             TaskKind::ProducerId { renew } => {
                 if *renew && !self.producer.is_idle() {
                     return Sent::Blocked(task);
                 }
                 self.send_producer_id(task, acts);
             }
-            TaskKind::Create(index) => {
-                let index = *index;
-                self.send_create(task, operation(index), acts);
-            }
+            &mut TaskKind::Create(index) => self.send_create(task, operation(index), acts),
             TaskKind::Delete(index) => {
                 if let Operation::DeleteTopic { topic, by_id } = operation(*index) {
                     return self.send_delete(task, *topic, *by_id, acts);
@@ -145,10 +133,7 @@ impl Client {
             TaskKind::Fetch { .. } => return self.send_fetch(task, acts),
             TaskKind::Produce(_) => return self.send_produce(task, acts),
             TaskKind::Commit(_) => return self.send_commit(task, acts),
-            TaskKind::Group(index) => {
-                let index = *index;
-                return self.send_group(task, operation(index), acts);
-            }
+            &mut TaskKind::Group(index) => return self.send_group(task, operation(index), acts),
             TaskKind::Find(group) => {
                 let group = Arc::clone(group);
                 self.send_find(task, group, false, acts);

@@ -68,6 +68,16 @@ pub(crate) enum TaskKind {
     Find(Arc<str>),
 }
 
+impl TaskKind {
+    pub fn goes_to_any_broker(&self) -> bool {
+        use TaskKind::{Configs, Create, Delete, Find, Metadata, ProducerId};
+        matches!(
+            self,
+            ProducerId { .. } | Create(_) | Delete(_) | Metadata(_) | Configs(_) | Find(_)
+        )
+    }
+}
+
 /// A ListOffsets task.
 #[derive(Clone, Debug)]
 pub(crate) struct List {

@@ -252,24 +252,7 @@ fn duplicates_are_acked_and_invalid_batches_rejected() {
 
 #[test]
 fn oversized_batch_does_not_reset_the_producer() {
-    let sized = |bytes| match write(&[T1]) {
-        Operation::Produce {
-            places,
-            acks,
-            records,
-            codec,
-            skew,
-            ..
-        } => Operation::Produce {
-            places,
-            acks,
-            records,
-            bytes,
-            codec,
-            skew,
-        },
-        other => other,
-    };
+    let sized = |bytes| produce(&[T1], -1, bytes);
     let ops = vec![
         create(1),
         sized(5_000),
@@ -294,28 +277,7 @@ fn oversized_batch_does_not_reset_the_producer() {
 
 #[test]
 fn acks_zero_request_is_reported_as_lost() {
-    let Operation::Produce {
-        places,
-        records,
-        bytes,
-        codec,
-        skew,
-        ..
-    } = write(&[T1])
-    else {
-        panic!("a produce");
-    };
-    let ops = vec![
-        create(1),
-        Operation::Produce {
-            places,
-            acks: 0,
-            records,
-            bytes,
-            codec,
-            skew,
-        },
-    ];
+    let ops = vec![create(1), produce(&[T1], 0, 300)];
     let mut me = client(1, ops);
     me.idempotent = false;
     let mut harness = Harness::new(3, vec![me], Faults::default());

@@ -29,8 +29,8 @@ pub(crate) fn response(
     ask: &Ask,
     frame: &Bytes,
 ) -> Result<Reply, String> {
-    let mut reader = Reader::new(frame);
-    let header = ResponseHeader::decode(&mut reader, key.response_header_version(version));
+    let reader = &mut Reader::new(frame);
+    let header = ResponseHeader::decode(reader, key.response_header_version(version));
     let header = header.map_err(|error| format!("invalid {key} response header: {error}"))?;
     if header.correlation_id != correlation {
         return Err(format!(
@@ -39,42 +39,41 @@ pub(crate) fn response(
         ));
     }
     let reply = match ask {
-        Ask::ApiVersions => api_versions(&mut reader, version),
-        Ask::Metadata { .. } => metadata(&mut reader, version),
-        Ask::InitProducerId => init_producer_id(&mut reader, version),
+        Ask::ApiVersions => api_versions(reader, version),
+        Ask::Metadata { .. } => metadata(reader, version),
+        Ask::InitProducerId => init_producer_id(reader, version),
         Ask::Produce { parts, .. } => {
             let parts = parts.iter().map(|(named, _)| named);
-            return produce(reader, version, Parts::new(parts)).map_err(|error| error.of(key));
+            produce(reader, version, Parts::new(parts))
         }
         Ask::Fetch {
             wanted, session, ..
         } => {
             let parts = Parts::new(wanted.iter().map(|(named, ..)| named));
             let is_full = session.1 <= 0;
-            return fetch(reader, version, parts, is_full).map_err(|error| error.of(key));
+            fetch(reader, version, parts, is_full)
         }
         Ask::ListOffsets { parts, .. } => {
             let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            return list_offsets(reader, version, parts).map_err(|error| error.of(key));
+            list_offsets(reader, version, parts)
         }
         Ask::EpochEnd { parts, .. } => {
             let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            return epoch_end(reader, version, parts).map_err(|error| error.of(key));
+            epoch_end(reader, version, parts)
         }
         Ask::DeleteRecords { parts } => {
             let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            return delete_records(reader, version, parts).map_err(|error| error.of(key));
+            delete_records(reader, version, parts)
         }
-        Ask::CreateTopic { name, .. } => create_topic(&mut reader, version, name),
+        Ask::CreateTopic { name, .. } => create_topic(reader, version, name),
         Ask::DeleteTopic { name, id, by_id } => {
-            delete_topic(&mut reader, version, (!by_id).then_some(name), id)
+            delete_topic(reader, version, (!by_id).then_some(name), id)
         }
-        Ask::Admin(operation) => admin(&mut reader, version, operation),
-        Ask::DescribeConfigs { name } => describe_configs(&mut reader, version, name),
-        Ask::Group(ask) => groups::response(&mut reader, version, ask).map(Reply::Group),
+        Ask::Admin(operation) => admin(reader, version, operation),
+        Ask::DescribeConfigs { name } => describe_configs(reader, version, name),
+        Ask::Group(ask) => groups::response(reader, version, ask).map(Reply::Group),
         Ask::Transaction(ask) => {
-            let reply = transactions::response(&mut reader, version, ask);
-            reply.map(Reply::Transaction)
+            transactions::response(reader, version, ask).map(Reply::Transaction)
         }
     };
     let reply = reply.map_err(|error| error.of(key))?;
@@ -184,20 +183,16 @@ fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
                 partition.error_code,
             )
         });
+        let offline = topic.partitions.iter().flat_map(|it| {
+            let nodes = it.offline_replicas.iter();
+            nodes.map(|node| (it.partition_index, *node))
+        });
         topics.push(TopicShown {
             error: topic.error_code,
             name: topic.name.as_deref().unwrap_or("").into(),
             id: topic.topic_id.0,
             partitions: partitions.collect(),
-            offline: topic
-                .partitions
-                .iter()
-                .flat_map(|it| {
-                    it.offline_replicas
-                        .iter()
-                        .map(|node| (it.partition_index, *node))
-                })
-                .collect(),
+            offline: offline.collect(),
         });
     }
     Ok(Reply::Metadata { topics })
@@ -212,9 +207,8 @@ fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Inva
     })
 }
 
-fn produce(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Invalid> {
-    let response = ProduceResponse::decode(&mut reader, version)?;
-    reader.end()?;
+fn produce(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Invalid> {
+    let response = ProduceResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.responses {
         for entry in &topic.partition_responses {
@@ -237,13 +231,12 @@ fn produce(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result
 }
 
 fn fetch(
-    mut reader: Reader<'_>,
+    reader: &mut Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
     all: bool,
 ) -> Result<Reply, Invalid> {
-    let response = FetchResponse::decode(&mut reader, version)?;
-    reader.end()?;
+    let response = FetchResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.responses {
         for entry in &topic.partitions {
@@ -289,12 +282,11 @@ fn fetch(
 }
 
 fn list_offsets(
-    mut reader: Reader<'_>,
+    reader: &mut Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
 ) -> Result<Reply, Invalid> {
-    let response = ListOffsetsResponse::decode(&mut reader, version)?;
-    reader.end()?;
+    let response = ListOffsetsResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
@@ -313,12 +305,11 @@ fn list_offsets(
 }
 
 fn delete_records(
-    mut reader: Reader<'_>,
+    reader: &mut Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
 ) -> Result<Reply, Invalid> {
-    let response = DeleteRecordsResponse::decode(&mut reader, version)?;
-    reader.end()?;
+    let response = DeleteRecordsResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
@@ -330,9 +321,12 @@ fn delete_records(
     Ok(Reply::DeleteRecords { parts })
 }
 
-fn epoch_end(mut reader: Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Invalid> {
-    let response = OffsetForLeaderEpochResponse::decode(&mut reader, version)?;
-    reader.end()?;
+fn epoch_end(
+    reader: &mut Reader<'_>,
+    version: i16,
+    mut asked: Parts<'_>,
+) -> Result<Reply, Invalid> {
+    let response = OffsetForLeaderEpochResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
         for entry in &topic.partitions {

@@ -361,11 +361,15 @@ pub(super) fn create(partitions: i32) -> Operation {
 }
 
 pub(super) fn write(places: &[Place]) -> Operation {
+    produce(places, -1, 300)
+}
+
+pub(super) fn produce(places: &[Place], acks: i16, bytes: u32) -> Operation {
     Operation::Produce {
         places: places.to_vec(),
-        acks: -1,
+        acks,
         records: 3,
-        bytes: 300,
+        bytes,
         codec: 0,
         skew: 0,
     }
