@@ -21,7 +21,7 @@ pub(crate) fn serialize<S: Serializer>(nanos: &Nanos, to: S) -> Result<S::Ok, S:
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Nanos, D::Error> {
     let text = String::deserialize(from)?;
     parse(&text)
-        .ok_or_else(|| de::Error::custom(format!("invalid time {text}: use s, ms, us or ns")))
+        .ok_or_else(|| de::Error::custom(format!("invalid time {text}: expected s, ms, us or ns")))
 }
 
 fn print(nanos: Nanos) -> String {
