@@ -1,9 +1,17 @@
 //! Empty disks: this voter's own, and those of a quorum whose history does not continue its log.
 
-use ottla_quorum::{KRAFT_VERSION, Snapshot, SnapshotId, VoterSet};
+use bytes::Bytes;
+use ottla_machine::{Effects, LeaderEpoch, NodeId, Offset, Rng};
+use ottla_media::Media;
+use ottla_protocol::ErrorCode;
+use ottla_quorum::{
+    KRAFT_VERSION, PeerRequest, PeerResponse, QuorumEvent, QuorumState, ResponseBody, Snapshot,
+    SnapshotId, VoterSet,
+};
 use ottla_record::{Builder, BuilderSettings};
+use ottla_testdisk::Disk;
 
-use super::*;
+use crate::voter::{DIR, NoMachine, Voter, begin, disk_with, fetch, key, listener, vote};
 
 /// A batch of epoch 1 with one record.
 fn batch(offset: i64, value: &str) -> Bytes {
@@ -16,8 +24,8 @@ fn batch(offset: i64, value: &str) -> Bytes {
     builder.finish()
 }
 
-fn fetched(batches: &[Bytes], high_watermark: i64) -> PeerAnswer {
-    PeerAnswer::Fetch {
+fn fetched(batches: &[Bytes], high_watermark: i64) -> ResponseBody {
+    ResponseBody::Fetch {
         diverging: None,
         snapshot: None,
         high_watermark: Offset(high_watermark),
@@ -29,8 +37,8 @@ fn fetched(batches: &[Bytes], high_watermark: i64) -> PeerAnswer {
 fn redirected(
     diverging: Option<(LeaderEpoch, Offset)>,
     snapshot: Option<SnapshotId>,
-) -> PeerAnswer {
-    PeerAnswer::Fetch {
+) -> ResponseBody {
+    ResponseBody::Fetch {
         diverging,
         snapshot,
         high_watermark: Offset(2),
@@ -81,23 +89,23 @@ impl Voter {
     /// Follows node 2 in epoch 1, and knows that `history` is committed.
     fn follower() -> Voter {
         let mut voter = Voter::new();
-        voter.says(begin(2, 1));
+        voter.call(begin(2, 1));
         voter.respond(2, Some(2), fetched(&history(), 3));
         voter
     }
 
     /// Responds in epoch 1 to the request that is outstanding at `node`, and returns the request.
-    fn respond(&mut self, node: i32, leader: Option<i32>, body: PeerAnswer) -> PeerRequest {
+    fn respond(&mut self, node: i32, leader: Option<i32>, body: ResponseBody) -> PeerRequest {
         let (number, request) = self.request_to(node);
-        self.hears(number, 1, leader, body);
+        self.receive_response(number, 1, leader, body);
         request
     }
 
     fn request_to(&mut self, node: i32) -> (u64, PeerRequest) {
-        let is_to = |event: &QuorumEvent| matches!(event, QuorumEvent::Ask(peer, ..) if peer.id == Some(NodeId(node)));
+        let is_to = |event: &QuorumEvent| matches!(event, QuorumEvent::SendRequest(peer, ..) if peer.id == Some(NodeId(node)));
         let at = self.events.iter().rposition(is_to).expect("a request");
         match self.events.remove(at) {
-            QuorumEvent::Ask(_, number, request) => (number, request),
+            QuorumEvent::SendRequest(_, number, request) => (number, request),
             _ => unreachable!(),
         }
     }
@@ -105,12 +113,12 @@ impl Voter {
     /// Responds in epoch 0 to the survey's pre-vote.
     fn reports_empty(&mut self, node: i32) {
         let (number, _) = self.request_to(node);
-        self.hears(number, 0, None, PeerAnswer::Vote { granted: true });
+        self.receive_response(number, 0, None, ResponseBody::Vote { granted: true });
     }
 
-    fn is_down(&mut self, node: i32) {
+    fn fail_request_to(&mut self, node: i32) {
         let (number, _) = self.request_to(node);
-        self.misses(number);
+        self.fail_request(number);
     }
 
     fn offline(&self) -> Option<&str> {
@@ -142,10 +150,10 @@ fn wiped_voter_does_not_vote_before_or_after_a_restart() {
 fn wiped_voter_votes_in_a_new_cluster_only_when_all_others_are_empty() {
     let mut voter = Voter::wiped();
     voter.reports_empty(2);
-    voter.is_down(3);
-    let refused = voter.says(vote(2, 0, 0, false));
-    assert_eq!(refused.error, ErrorCode::BrokerNotAvailable);
-    voter.pass(20);
+    voter.fail_request_to(3);
+    let rejected = voter.call(vote(2, 0, 0, false));
+    assert_eq!(rejected.error, ErrorCode::BrokerNotAvailable);
+    voter.advance(20);
     voter.reports_empty(3);
     assert!(voter.restarted().grants(vote(2, 1, 0, false)));
 }
@@ -153,11 +161,11 @@ fn wiped_voter_votes_in_a_new_cluster_only_when_all_others_are_empty() {
 #[test]
 fn wiped_voter_votes_once_it_has_the_epoch_and_the_committed_log() {
     let mut voter = Voter::wiped();
-    voter.respond(2, Some(2), PeerAnswer::Vote { granted: false });
-    voter.is_down(3);
+    voter.respond(2, Some(2), ResponseBody::Vote { granted: false });
+    voter.fail_request_to(3);
     // Node 2 may be a deposed leader, which only node 3 would know: nothing is acknowledged yet.
     for node in [2, 2, 3] {
-        voter.pass(20);
+        voter.advance(20);
         let request = voter.respond(node, Some(2), fetched(&[], 3));
         assert!(matches!(request, PeerRequest::Fetch { replica, .. } if replica.is_anonymous()));
     }
@@ -173,15 +181,15 @@ fn voters_without_pre_votes_do_not_count_as_empty() {
     for node in [2, 3] {
         let (number, _) = voter.request_to(node);
         let stand_in = PeerResponse {
-            body: PeerAnswer::Vote { granted: true },
+            body: ResponseBody::Vote { granted: true },
             ..PeerResponse::refusal(ErrorCode::UnsupportedVersion)
         };
-        let (mut fx, events) = (Effects::<Nobody>::new(), &mut voter.events);
+        let (mut fx, events) = (Effects::<NoMachine>::new(), &mut voter.events);
         voter
             .quorum
             .on_response(voter.now, number, Ok(stand_in), &mut fx, events);
     }
-    voter.pass(20);
+    voter.advance(20);
     assert!(voter.quorum.is_catching_up());
     assert!(matches!(voter.request_to(2).1, PeerRequest::Fetch { .. }));
 }
@@ -191,13 +199,13 @@ fn preformatted_voters_found_with_a_majority_unless_one_has_a_history() {
     let preformatted = || Voter::started(Disk::over(Media::new(1 << 30)));
     let mut voter = preformatted();
     voter.reports_empty(2);
-    voter.is_down(3);
+    voter.fail_request_to(3);
     assert!(voter.grants(vote(2, 1, 0, false)));
 
     let mut voter = preformatted();
     voter.reports_empty(2);
     let (number, _) = voter.request_to(3);
-    voter.hears(number, 0, None, PeerAnswer::Vote { granted: false });
+    voter.receive_response(number, 0, None, ResponseBody::Vote { granted: false });
     assert!(!voter.grants(vote(3, 1, 5, false)));
 }
 
@@ -217,8 +225,8 @@ fn other_history_with_the_same_epoch_and_offsets_is_not_spliced_on() {
         if restarts {
             voter = voter.restarted();
         } else {
-            voter.is_down(2);
-            voter.pass(20);
+            voter.fail_request_to(2);
+            voter.advance(20);
         }
         assert!(!voter.quorum.shares_history());
         let other = [2, 3].map(|offset| batch(offset, "other"));
@@ -230,22 +238,27 @@ fn other_history_with_the_same_epoch_and_offsets_is_not_spliced_on() {
 #[test]
 fn other_history_is_not_spliced_on_after_a_search_for_the_leader() {
     let mut broker = Voter::observer();
-    broker.says(begin(2, 1));
+    broker.call(begin(2, 1));
     broker.respond(2, Some(2), fetched(&history(), 3));
-    broker.is_down(2);
-    broker.pass(2_000);
+    broker.fail_request_to(2);
+    broker.advance(2_000);
     // A new leader 2 of a new epoch 1 has a longer log.
     let other = [0, 1, 2, 3].map(|offset| batch(offset, "other"));
     while broker.offline().is_none() && broker.quorum.end_offset() == Offset(3) {
-        for (to, number, request) in broker.asks() {
+        for (to, number, request) in broker.take_requests() {
             match request {
                 PeerRequest::Fetch { offset, .. } if to == 2 => {
-                    broker.hears(number, 1, Some(2), fetched(&other[offset.0 as usize..], 4));
+                    broker.receive_response(
+                        number,
+                        1,
+                        Some(2),
+                        fetched(&other[offset.0 as usize..], 4),
+                    );
                 }
-                _ => broker.misses(number),
+                _ => broker.fail_request(number),
             }
         }
-        broker.pass(20);
+        broker.advance(20);
     }
     broker.assert_rejected_history();
 }
@@ -253,9 +266,9 @@ fn other_history_is_not_spliced_on_after_a_search_for_the_leader() {
 #[test]
 fn late_fetch_response_does_not_replace_the_comparison() {
     let mut broker = Voter::observer();
-    broker.says(begin(2, 1));
+    broker.call(begin(2, 1));
     broker.respond(2, Some(2), fetched(&history(), 3));
-    broker.pass(2_000);
+    broker.advance(2_000);
     broker.respond(2, Some(2), fetched(&[batch(3, "other")], 4));
     broker.respond(2, Some(2), fetched(&[batch(2, "other")], 4));
     broker.assert_rejected_history();
@@ -291,7 +304,7 @@ fn directory_without_a_committed_offset_still_rejects_another_history() {
     let mut disk = disk_with(QuorumState::default());
     disk.put(DIR, "00000000000000000000.log", &history().concat());
     let mut voter = Voter::started(disk);
-    voter.says(begin(2, 1));
+    voter.call(begin(2, 1));
     voter.respond(2, Some(2), fetched(&[batch(0, "other")], 4));
     voter.assert_rejected_history();
 }
@@ -306,23 +319,23 @@ fn former_single_node_does_not_start_with_static_voters() {
 #[test]
 fn voter_is_removed_only_while_the_remaining_majority_is_alive() {
     let mut leader = Voter::started(disk_naming(&[1, 2, 3]));
-    leader.pass(250);
+    leader.advance(250);
     leader.reports_empty(2);
-    leader.respond(2, None, PeerAnswer::Vote { granted: true });
+    leader.respond(2, None, ResponseBody::Vote { granted: true });
     // Node 3 has just fetched, and dies.
     for node in [2, 3] {
-        leader.ask(fetch(node, 1, leader.quorum.end_offset().0, 1, 0));
+        leader.send(fetch(node, 1, leader.quorum.end_offset().0, 1, 0));
     }
     let end = leader.quorum.end_offset();
     let remove = PeerRequest::RemoveVoter { voter: key(2) };
-    let ticket = leader.ask(remove.clone());
-    leader.pass(2_000);
-    let refused = leader.answer(ticket).expect("it has timed out");
-    assert_eq!(refused.error, ErrorCode::RequestTimedOut);
+    let ticket = leader.send(remove.clone());
+    leader.advance(2_000);
+    let rejected = leader.take_response(ticket).expect("it has timed out");
+    assert_eq!(rejected.error, ErrorCode::RequestTimedOut);
     assert_eq!(leader.quorum.end_offset(), end);
 
-    leader.ask(remove);
-    leader.pass(1);
-    leader.ask(fetch(3, 1, end.0, 1, end.0));
+    leader.send(remove);
+    leader.advance(1);
+    leader.send(fetch(3, 1, end.0, 1, end.0));
     assert_eq!(leader.quorum.view().voters.len(), 2);
 }
