@@ -380,6 +380,36 @@ fn generation_never_decreases_after_a_crash() {
 }
 
 #[test]
+fn generation_stays_hidden_if_the_log_rejects_its_predecessor() {
+    let mut world = World::new(&[]);
+    let (ids, _) = world.stable(1);
+    let join = |metadata: u8| JoinGroup {
+        protocols: vec![("range".into(), vec![metadata].into())],
+        ..consumer(&ids[0])
+    };
+    let ticket = world.join(join(1));
+    world.commit();
+    assert_eq!(world.joined(ticket).generation, 2);
+    // Generation 2 must be stored before a member sees generation 3, even on a retry.
+    world.log.refuse = Some(AppendRejection::Full);
+    for _ in 0..2 {
+        let ticket = world.join(join(2));
+        world.commit();
+        let rejected = Response::Refused(ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(world.response(ticket), rejected);
+    }
+    world.log.refuse = None;
+    let ticket = world.join(join(2));
+    world.commit();
+    let seen = world.joined(ticket).generation;
+
+    let mut world = world.crash(&[]);
+    let ticket = world.join(join(2));
+    world.commit();
+    assert!(world.joined(ticket).generation >= seen);
+}
+
+#[test]
 fn oversized_group_rebalances_after_loading() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(3);

@@ -284,6 +284,39 @@ fn corrupt_commit_loses_only_itself() {
     }
 }
 
+#[test]
+fn corrupt_commit_is_fetched_again_if_another_replica_has_it() {
+    let mut cluster = Cluster::new();
+    cluster.topic("t", 1, 4);
+    cluster.topic_on("__consumer_offsets", OFFSETS, 1, &[1, 2], &[1]);
+    let mut world = World::over(Media::new(1 << 30), cluster, Setting::seed(1)).up();
+    let path = "__consumer_offsets-0/00000000000000000000.log";
+    world.commit("g", 0, 7);
+    world.run();
+    let first_end = world.disk.bytes(path).expect("it is there").len();
+    world.commit("g", 1, 7);
+    world.run();
+    assert!(world.stop());
+    let (media, mut cluster) = world.killed();
+    let mut disk = Disk::over(media);
+    let mut bytes = disk.bytes(path).expect("it is there").to_vec();
+    bytes[first_end - 1] ^= 1;
+    disk.put("__consumer_offsets-0", "00000000000000000000.log", &bytes);
+    cluster.isr(OFFSETS, 0, &[1, 2]);
+    cluster.elect(OFFSETS, 0, 2);
+
+    let mut world = World::over(disk.media, cluster, Setting::seed(2)).up();
+    world.run();
+    let lost = [partition(OFFSETS, 0)];
+    assert_eq!(world.moved, lost, "the controller is notified");
+    world.cluster.isr(OFFSETS, 0, &[2]);
+    world.cluster.lose(OFFSETS, 0);
+    world.follow();
+    world.run();
+    let round = world.rounds.last().expect("it fetches");
+    assert_eq!(round.wanted[0].from.0, 0);
+}
+
 /// Compaction removed the last records of a sealed segment, and the next segment is empty.
 #[test]
 fn log_that_ends_in_a_compaction_gap_is_loaded() {
