@@ -27,7 +27,7 @@ use crate::client::Client;
 use crate::clock::Clock;
 use crate::draw::Draw;
 use crate::export::Export;
-use crate::history::Seen;
+use crate::history::{Death, Seen};
 use crate::host::{Outside, Surroundings};
 pub use crate::liveness::Phase;
 use crate::net::{Air, Net, NetTell};
@@ -241,6 +241,11 @@ impl World {
     /// One node.
     pub fn view(&self, id: NodeId) -> NodeView<'_> {
         self.nodes[index(id)].view(&self.around, self.now)
+    }
+
+    /// How the last process of a node ended, if one has.
+    pub fn last_death(&self, id: NodeId) -> Option<Death> {
+        self.atlas.of(id).last_death().cloned()
     }
 
     fn guarded(&mut self, act: impl FnOnce(&mut World)) {
