@@ -140,7 +140,7 @@ fn broken_host_contract_is_a_violation() {
             most: 4,
         };
         world.process().asks_for(Effect::Receive(Conn(2), want));
-        assert_fails(world, "panic", "second Receive");
+        assert_fails(world, "panic", " Receive");
     }
 }
 

@@ -75,7 +75,8 @@ fn determinism_check_reports_the_seed_that_differs() {
         let executable = std::fs::Permissions::from_mode(0o755);
         std::fs::set_permissions(&beside, executable).expect("the file exists");
         let mut command = std::process::Command::new(program);
-        command.args(["check-determinism", "--seeds", "1..3", "--beside"]);
+        command.args(["check-determinism", "--profile", "single"]);
+        command.args(["--seeds", "1..3", "--beside"]);
         let output = command.arg(&beside).output().expect("the simulator starts");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         (output.status.success(), text)
