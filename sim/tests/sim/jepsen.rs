@@ -49,6 +49,6 @@ fn histories_of_correct_runs_are_accepted() {
 #[test]
 fn history_with_lost_writes_is_rejected() {
     let mut script = with_isolated_leader();
-    script.planted = Some("members-behind-not-waited-for".to_owned());
+    script.planted = Some("ack-before-flush".to_owned());
     assert_verdict("lost-writes", script, 1);
 }
