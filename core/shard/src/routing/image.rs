@@ -129,6 +129,9 @@ impl Shard {
                 }
                 self.assume_role(now, slot, fx);
                 self.replace_if_lost(now, slot, fx);
+                // A delayed report may have overwritten a newer one on the controller.
+                let partition = &self.partitions[slot];
+                self.assignments.check(slot, partition, &self.dirs);
             }
         }
     }
