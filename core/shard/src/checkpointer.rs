@@ -116,12 +116,7 @@ impl Checkpointer {
                 if save_from(file + 1, at, dir, operations, fx) {
                     return SaveOutcome::Pending;
                 }
-                dir.checkpoints.on_saved();
-                // An entry that became stale during the save blocks its name until another one.
-                if dir.checkpoints.has_stale() {
-                    sometimes!(fx, "a directory name waited for a second checkpoint save");
-                    dirs.request_checkpoint();
-                }
+                finish_save(at, dirs, fx);
                 SaveOutcome::Durable
             }
             Some(Err(Fault::Broken)) => SaveOutcome::DiskFailed,
@@ -163,6 +158,15 @@ impl Checkpointer {
 
     pub fn take_deletions(&mut self) -> BTreeSet<u32> {
         std::mem::take(&mut self.deletions)
+    }
+}
+
+fn finish_save(at: usize, dirs: &mut LogDirs, fx: &mut ShardEffects) {
+    dirs[at].checkpoints.on_saved();
+    // An entry that became stale during the save blocks its name until another one.
+    if dirs[at].checkpoints.has_stale() {
+        sometimes!(fx, "a directory name waited for a second checkpoint save");
+        dirs.request_checkpoint();
     }
 }
 

@@ -181,11 +181,15 @@ impl Opener {
                 fx.note(Level::Warn, text);
             }
         } else {
-            sometimes!(fx, "a log could not be opened for lack of file descriptors");
-            self.queued.push_back(slot);
-            self.paused_until = Some(now.mono.after_ms(limits::BUSY_BACKOFF_MS));
+            self.wait_for_descriptors(now, slot, fx);
         }
         self.schedule(timers);
+    }
+
+    fn wait_for_descriptors(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        sometimes!(fx, "a log could not be opened for lack of file descriptors");
+        self.queued.push_back(slot);
+        self.paused_until = Some(now.mono.after_ms(limits::BUSY_BACKOFF_MS));
     }
 
     /// Drops a replica's log and its operations in flight. Its directory still exists.

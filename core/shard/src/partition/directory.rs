@@ -175,13 +175,15 @@ impl DirectoryCheck {
                 }
                 Err(why) => CheckOutcome::Untrusted(why.to_string()),
             },
-            Loading::Failed(Fault::Gone) => {
-                sometimes!(fx, "a partition directory was only partly created");
-                self.list(None, fx)
-            }
+            Loading::Failed(Fault::Gone) => self.on_missing_topic_id(fx),
             Loading::TooLong(len) => CheckOutcome::Untrusted(format!("it has {len} bytes")),
             Loading::Failed(fault) => CheckOutcome::Failed(fault),
         }
+    }
+
+    fn on_missing_topic_id(&mut self, fx: &mut impl Emit) -> CheckOutcome {
+        sometimes!(fx, "a partition directory was only partly created");
+        self.list(None, fx)
     }
 
     fn list(&mut self, after: Option<Name>, fx: &mut impl Emit) -> CheckOutcome {
