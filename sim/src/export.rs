@@ -163,7 +163,10 @@ impl Export {
                 ..
             }
         );
-        for (batch, is_hidden) in read_committed(fetched, &fetched.batches) {
+        // `read_committed` returns only transactional batches.
+        let plain = fetched.batches.iter().filter(|it| !it.is_transactional());
+        let plain = plain.map(|batch| (batch, false));
+        for (batch, is_hidden) in read_committed(fetched, &fetched.batches).chain(plain) {
             if !is_hidden && (is_committed || !batch.is_transactional()) {
                 let records = batch
                     .records
